@@ -32,6 +32,12 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
   isClaimed: ([yes]) =>
     yes === true ? 'a promotion has begun, and may still succeed' : 'no promotion has begun',
   isHalted: () => 'a restore of the cluster is replacing the data',
+  upgrade: ([state = 'ended']) =>
+    ({
+      converting: 'a major upgrade is converting the data',
+      ended: 'a major upgrade has ended',
+      reserve: 'this member is the reserve of a major upgrade',
+    })[state],
   isLeftAlone: () => 'this member is in maintenance',
   order: ([kind]) => `an operation has the order \`${String(kind)}\` for this member`,
   isHandingOver: () => 'the target of a switchover waits for its shutdown',

@@ -77,6 +77,7 @@ const parts = {
           environment: { PGCM_RELEASE: release },
         }),
     })),
+    { name: 'major upgrade', plan: majorUpgrade },
     { name: `PostgreSQL ${newestPostgresql}`, plan: testsOnNewestPostgresql },
   ],
 };
@@ -140,7 +141,8 @@ async function sayNode() {
 /** Plans the contract tests. If PGCM_POSTGRESQL is set, they use that PostgreSQL version instead of Debian's. */
 async function contractTests(options) {
   const version = process.env.PGCM_POSTGRESQL;
-  if (!version) return planTestFiles('contract', options);
+  // A major upgrade needs a second version.
+  if (!version) return planTestFiles('contract', { ...options, except: /^native-upgrade$/ });
   return withProgram('postgresql', version, () => planTestFiles('contract', options));
 }
 
@@ -156,6 +158,15 @@ async function testsOnNewestPostgresql({ pattern, ...options }) {
       pattern: /^(server-(create|run|rewind|promote)|failover-slots)\./,
       environment: { PGCM_POSTGRESQL: newestPostgresql },
     }),
+  );
+}
+
+/** From PostgreSQL 15 to the version of Debian 13. The new version must not be an older release than the old one. */
+function majorUpgrade({ pattern, ...options }) {
+  if (pattern !== undefined) return [];
+  const environment = { PGCM_RELEASE: 'trixie', PGCM_POSTGRESQL: '15' };
+  return withProgram('postgresql', '15', () =>
+    planTestFiles('contract', { ...options, pattern: /^native-upgrade\./, environment }),
   );
 }
 

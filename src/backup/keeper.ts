@@ -158,7 +158,7 @@ export class BackupKeeper implements Service {
       this.#configured = wanted;
     }
     if (running(known.operations)?.kind !== 'restore') await local.data.dropPrepared();
-    const key = `${this.#timeline} ${policy.repository}`;
+    const key = `${this.#options.shared.trusted?.system} ${this.#timeline} ${policy.repository}`;
     if (this.#term?.key !== key) this.#term = { key, since: monotonic() };
     if (known.moves.length > 0) return RETRY;
     const isPrimary = this.#timeline !== undefined;
@@ -207,6 +207,8 @@ export class BackupKeeper implements Service {
     let isKnown = true;
     if (isStale || (this.#job === undefined && due() !== undefined)) {
       try {
+        const { trusted } = this.#options.shared;
+        if (trusted !== undefined) await local.followUpgrade(trusted, signal);
         update(await local.survey(policy, signal));
         term.surveyedAt = monotonic();
         if (term.hasNoGaps !== true) await local.fillGaps(timeline, signal);

@@ -1,5 +1,6 @@
 import { statfs } from 'node:fs/promises';
 import type { Backup, BackupPolicy, BackupStore } from '../domain/backup.js';
+import type { Entitlement } from '../domain/entitlement.js';
 import type { Milliseconds } from '../domain/time.js';
 import { textOf, withConnection, WRITTEN_TIMELINE, type Row } from '../postgres/client/connection.js';
 import { resolved } from '../postgres/server/kept-data.js';
@@ -35,6 +36,13 @@ export class LocalBackups {
 
   async configure({ repository, keep }: BackupPolicy, signal: AbortSignal): Promise<void> {
     await this.#tool.configure(await this.#store.repository(repository, signal), keep);
+  }
+
+  /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */
+  async followUpgrade({ system, formerSystems }: Entitlement, signal: AbortSignal): Promise<void> {
+    const stored = formerSystems && (await this.#tool.inventory(signal)).database?.system;
+    if (stored !== undefined && stored !== system && formerSystems?.includes(stored) === true)
+      await this.#tool.upgradeStanza(signal);
   }
 
   /** @returns the backups, and a warning if the repository will soon be full */

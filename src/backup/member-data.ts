@@ -1,4 +1,4 @@
-import { cp, readdir, readFile, rename, rm, stat, symlink } from 'node:fs/promises';
+import { readdir, readFile, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Restored } from '../domain/backup.js';
 import { PgcmError } from '../domain/errors.js';
@@ -10,17 +10,17 @@ import { makeFolder, replaceDurably, syncFolder } from '../postgres/server/files
 import {
   keptFolder,
   keptFolders,
+  moveWalOut,
   outerFoldersBeside,
   resolved,
   restoreFolder,
 } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { outerFoldersOf, placeFor } from '../postgres/server/outer-folders.js';
+import { placeFor } from '../postgres/server/outer-folders.js';
 import { restoreConfiguration, saveConfiguration } from '../postgres/server/own-configuration.js';
 import { canBuildBeside, endOrphans, replaceData } from '../postgres/server/replace-data.js';
 import { makeStandby, writeSettings } from '../postgres/server/settings.js';
 import { markFinished, markUnfinished } from '../postgres/server/state-files.js';
-import { execOk } from '../util/exec.js';
 import { ifExists } from '../util/if-exists.js';
 import type { PgBackRest, Stored } from './pgbackrest.js';
 import { discard, recover, SAVED_SETTINGS, type OnProgress, type Recovery } from './recover.js';
@@ -207,20 +207,6 @@ export class MemberData {
     }
     await rename(join(data, SAVED_SETTINGS), join(data, 'postgresql.auto.conf'));
     await writeSettings(data, { restore_command: undefined, recovery_target_timeline: undefined });
-    await this.#moveWal(data, keep);
-  }
-
-  /** If this member has its WAL on a disk of its own, the restored data gets the same. */
-  async #moveWal(data: string, keep: Recovery['keep']): Promise<void> {
-    const { wal } = await outerFoldersOf(this.#options.dataDirectory);
-    if (wal === undefined) return;
-    const [inside, place] = [join(data, 'pg_wal'), await placeFor(wal, keep)];
-    await cp(inside, place, { recursive: true });
-    await execOk('sync', ['--file-system', place], {
-      signal: new AbortController().signal,
-      timeout: Infinity,
-    });
-    await rm(inside, { recursive: true });
-    await symlink(place, inside);
+    await moveWalOut(options, data, keep);
   }
 }

@@ -146,6 +146,10 @@ export class PgBackRest {
     await this.#run('prepare the repository', [STANZA, 'stanza-create'], { signal });
   }
 
+  async upgradeStanza(signal: AbortSignal): Promise<void> {
+    await this.#run('prepare the repository for another version', [STANZA, 'stanza-upgrade'], { signal });
+  }
+
   async push(path: string, signal: AbortSignal): Promise<void> {
     await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: 10 * SHORT });
   }

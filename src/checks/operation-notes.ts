@@ -1,6 +1,7 @@
 import type { Coordination } from '../domain/coordination.js';
 import { unfinished } from '../domain/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/spec.js';
+import type { Upgraded } from '../domain/upgrade.js';
 
 /** What `pgcm status` says about operations, the spec and updates of PostgreSQL. */
 export function operationNotes({
@@ -25,6 +26,7 @@ export function operationNotes({
         ({ name }) =>
           `${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=${MEMBER_DEFAULTS.priority}`,
       ),
+    ...(spec?.upgraded === undefined ? [] : [upgradeNote(spec.upgraded)]),
     ...reports.flatMap(({ name, overridden = [] }) =>
       overridden.map(
         (setting) =>
@@ -33,4 +35,12 @@ export function operationNotes({
     ),
     ...(old.length === 0 || reports.some(({ obeys }) => obeys === undefined) ? [] : [update]),
   ];
+}
+
+function upgradeNote({ reserve, from, to }: Upgraded): string {
+  const state =
+    reserve === ''
+      ? `the upgrade to PostgreSQL ${to} has left data behind`
+      : `${reserve} keeps PostgreSQL ${from} as a reserve`;
+  return `${state}. When all is well, run: pgcm upgrade --finish`;
 }

@@ -101,7 +101,11 @@ async function observeUntilSettled(
   const [began, date] = [monotonic(), now().getTime()];
   for (;;) {
     const facts = await observe(sources, timeouts, signal);
-    const findings = statusFindings(facts, (run) => hasEnded(run, facts));
+    // The reserve of an upgrade is stopped on purpose.
+    const reserve = valueOf(facts.coordination)?.spec?.upgraded?.reserve || undefined;
+    const findings = statusFindings(facts, (run) => hasEnded(run, facts)).filter(
+      ({ subject }) => subject !== reserve,
+    );
     const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;
     const isOver = monotonic() - began >= settle * (isRecent ? PROMOTION_PATIENCE : 1);
     if (isOver || !mayPass(facts, findings)) return { facts, findings };

@@ -143,7 +143,7 @@ async function rollback(given: Given): Promise<number> {
   const restored = (old: Spec): Spec =>
     [...old.members, ...now.members].reduce<Spec>(
       (spec, { name }) => withMember(spec, name, { maintenance: memberIn(now, name).maintenance }),
-      { ...old, backup: now.backup, restored: now.restored },
+      { ...old, backup: now.backup, restored: now.restored, upgraded: now.upgraded },
     );
   const versions = (await versionsOf(given)).map(({ spec }) => spec);
   const isComplete = now.revision === 0 || versions.at(-1)?.revision === 1;

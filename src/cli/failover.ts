@@ -8,6 +8,7 @@ import { events } from '../domain/events.js';
 import { managerLog } from '../domain/log.js';
 import type { NodeApi } from '../domain/node-api.js';
 import type { Finding } from '../domain/switchover.js';
+import type { PauseState } from '../domain/upgrade.js';
 import { etcdAlarms } from '../etcd/alarms.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
@@ -83,6 +84,16 @@ export async function runFailover(
     { id: randomUUID(), host: hostname(), pid, since: new Date().toISOString() },
   );
   try {
+    if (config['for-upgrade'] !== '') {
+      const { holdPause, tryPause } = await import('../switchover/upgrade-pause.js');
+      const say = (state: PauseState): void => stdout.write(`${JSON.stringify(state)}\n`);
+      const upgrade = { id: config['for-upgrade'], coordination: coordinationStore(etcd, followed, log) };
+      const onPaused = (elapsed: number): void => say({ kind: 'paused', elapsed });
+      say(
+        await (config['dry-run'] ? tryPause(context, signal) : holdPause(context, upgrade, onPaused, signal)),
+      );
+      return 0;
+    }
     if (config['dry-run']) {
       const plan = await dryRun(context, steps, signal);
       stdout.write(config.json ? `${planJson(plan)}\n` : describeDryRun(plan));
@@ -136,5 +147,6 @@ function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
     force: config.force,
     terminateBlockers: config['terminate-blockers'] === 0 ? undefined : config['terminate-blockers'],
     maxLag: config['max-lag'],
+    isOutage: config['for-upgrade'] !== '',
   };
 }

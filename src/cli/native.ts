@@ -25,7 +25,7 @@ import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
-import { lastOrder, rememberOrder } from '../postgres/server/state-files.js';
+import { lastOrder, markUpgrade, rememberOrder, upgradeMark } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../postgres/server/options.js';
@@ -37,6 +37,7 @@ import { PostgresServer } from '../postgres/server/server.js';
 import { LastKnownFile } from '../postgres/sync/last-known-file.js';
 import { PostgresReplication } from '../postgres/sync/replication.js';
 import { seenRecord, storeSeenRecord } from '../postgres/sync/seen-record.js';
+import type { LocalUpgrade } from '../upgrade/local.js';
 import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
 import { ifExists } from '../util/if-exists.js';
 import { markFormat, requireKnownFormat } from '../util/state-format.js';
@@ -48,6 +49,9 @@ type NativeConfig = ConfigOf<'supervise'>;
 
 /** The timeout for a request to `pgcm supervise` on another member. */
 const MEMBER_TIMEOUT = 1_000;
+
+/** For a piece of a file. */
+const TRANSFER_TIMEOUT = 30_000;
 
 /** How long a single member of etcd may take to answer. */
 const ETCD_MEMBER_TIMEOUT = 500;
@@ -94,6 +98,12 @@ export async function nativeOptions(
   let backups: Promise<LocalBackups> | undefined;
   const loadBackups = async (): Promise<LocalBackups> =>
     new (await import('../backup/local.js')).LocalBackups(options, { store: backupStore, record });
+  let upgrade: Promise<LocalUpgrade> | undefined;
+  const loadUpgrade = async (): Promise<LocalUpgrade> =>
+    new (await import('../upgrade/local.js')).LocalUpgrade(options, {
+      ...{ server, log },
+      readPart: async (api, part, signal) => apiOf(api).upgradeFile?.(part, TRANSFER_TIMEOUT, signal),
+    });
   return {
     self,
     listen,
@@ -138,10 +148,15 @@ export async function nativeOptions(
       journal: new EtcdJournal(etcd),
       switchover: async (to, flags) =>
         (await import('./operations/switchover-child.js')).runSwitchover(to, flags),
+      pauser: async () => new (await import('./operations/pause-child.js')).ChildPauser(),
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
     backups: { store: backupStore, local: () => (backups ??= loadBackups()) },
+    upgrades: {
+      local: () => (upgrade ??= loadUpgrade()),
+      mark: { read: () => upgradeMark(options), write: (mark) => markUpgrade(options, mark) },
+    },
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
   };

@@ -1,5 +1,3 @@
-import { stdin } from 'node:process';
-import { createInterface } from 'node:readline';
 import type { Repository } from '../domain/backup.js';
 import { ago } from '../domain/backup-standing.js';
 import { PgcmError } from '../domain/errors.js';
@@ -11,10 +9,10 @@ import { ask } from './backup/ask.js';
 import { restoreInto } from './backup/into.js';
 import { readKit } from './backup/kit.js';
 import { parseTarget } from './backup/target.js';
+import { requestConfirmed } from './confirm.js';
 import type { Command, CommandContext } from './context.js';
 import {
   flagsOf,
-  request,
   requireOperator,
   unlessRefused,
   withCluster,
@@ -99,27 +97,7 @@ function discard(context: Context, opened: Opened): Promise<number> {
   );
 }
 
-/** A dry run comes first, so that nobody confirms what cannot work. */
-async function confirmed(context: Context, opened: Opened, given: Wish, loss: string): Promise<number> {
-  const { config, flags, stderr, signal } = context;
-  const wish = { ...given, flags: [...(given.flags ?? []), ...flagsOf(config, 'force')] };
-  (config.json ? stderr : context.stdout).write(`${loss}\n`);
-  // In a configuration file, this option would confirm every future restore.
-  if (config['dry-run'] || (config.yes && flags?.has('yes') === true)) return request(context, opened, wish);
-  const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish);
-  if (status !== 0) return status;
-  if (!stdin.isTTY)
-    throw new PgcmError(
-      'refused',
-      'nothing is changed, because there is no terminal to confirm in. Add --yes',
-    );
-  const terminal = createInterface({ input: stdin, terminal: false, signal });
-  stderr.write('Type "yes" to go on: ');
-  // Unlike `question`, this also ends at Ctrl-D.
-  const typed = await terminal[Symbol.asyncIterator]()
-    .next()
-    .finally(() => terminal.close());
-  const answer = typed.done === true ? '' : typed.value;
-  if (answer.trim() !== 'yes') throw new PgcmError('refused', 'nothing is changed');
-  return request(context, opened, wish);
+function confirmed(context: Context, opened: Opened, given: Wish, loss: string): Promise<number> {
+  const flags = [...(given.flags ?? []), ...flagsOf(context.config, 'force')];
+  return requestConfirmed(context, opened, { ...given, flags }, loss);
 }

@@ -44,6 +44,7 @@ export const allCommands: Commands = {
   member: () => import('./member.js'),
   restart: () => import('./restart.js'),
   reload: () => import('./reload.js'),
+  upgrade: () => import('./upgrade.js'),
   rebuild: () => import('./rebuild.js'),
   backup: () => import('./backup.js'),
   restore: () => import('./restore.js'),

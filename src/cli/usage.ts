@@ -10,7 +10,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   },
   {
     task: 'Operate it',
-    topics: ['failover', 'config', 'restart', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
+    topics: ['failover', 'config', 'restart', 'upgrade', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
   },
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
   {
@@ -76,6 +76,10 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: ['pending', 'at', 'dry-run', 'terminate-blockers', 'json'],
   },
   reload: { examples: ['pgcm reload'], options: ['dry-run', 'json'] },
+  upgrade: {
+    examples: ['pgcm upgrade --to 17 --dry-run', 'pgcm upgrade --to 17', 'pgcm upgrade --finish'],
+    options: ['to', 'max-pause', 'finish', 'back', 'at', 'dry-run', 'json'],
+  },
   rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'dry-run', 'json'] },
   backup: {
     examples: [

@@ -49,6 +49,7 @@ export const commandNames = [
   'rebuild',
   'backup',
   'restore',
+  'upgrade',
   'operations',
   'cancel',
   'adopt',
@@ -141,10 +142,11 @@ const requesting = [
   'maintenance',
   'backup',
   'restore',
+  'upgrade',
 ] as const;
 const operating = [...requesting, 'operations', 'cancel'] as const;
 /** The commands that may move the primary. */
-const moving = ['failover', 'config', 'restart', 'maintenance'] as const;
+const moving = ['failover', 'config', 'restart', 'maintenance', 'upgrade'] as const;
 /** The commands that read the status of the cluster. */
 const looking = ['status', 'report'] as const;
 const api = ['supervise', 'failover', 'cleanup', ...looking] as const;
@@ -841,7 +843,8 @@ export const options = {
     kind: path('allowed'),
     default: '',
     commands: [...native, 'adopt', 'cluster-config', 'stop-postgres'],
-    explain: 'The folder of the programs of PostgreSQL. If not set: /usr/lib/postgresql/VERSION/bin.',
+    explain:
+      'The folder of the programs of PostgreSQL. In a native cluster, %v stands for the major version. If not set: /usr/lib/postgresql/VERSION/bin.',
   }),
   'agent-state-dir': option({
     kind: path('refused'),
@@ -1172,11 +1175,11 @@ export const options = {
       '(ocf:heartbeat:pgsql), the old primary then stays down until an administrator starts it.',
   }),
   to: option({
-    kind: text({ empty: 'allowed' }, 'NODE|TIME'),
+    kind: text({ empty: 'allowed' }, 'NODE|TIME|VERSION'),
     default: '',
-    commands: ['failover', 'restore', 'init', 'create'],
+    commands: ['failover', 'restore', 'upgrade', 'init', 'create'],
     explain:
-      'restore, init and create: where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore ' +
+      'upgrade: the major version of PostgreSQL. restore, init and create: where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore ' +
       'point, or latest. failover: the member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
       'any healthy standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
   }),
@@ -1202,7 +1205,7 @@ export const options = {
   at: option({
     kind: text({ empty: 'allowed' }, 'TIME'),
     default: '',
-    commands: ['failover', 'restart'],
+    commands: ['failover', 'restart', 'upgrade'],
     explain:
       'Only in a native cluster: runs the command later, even if the terminal is closed. Examples: 03:00, ' +
       '"2030-01-31 03:00", +30m. A time without a zone is the local time of this host.',
@@ -1313,6 +1316,32 @@ export const options = {
     commands: ['restore'],
     explain: 'Starts a separate server in this new or empty folder, and leaves the cluster alone.',
   }),
+  'max-pause': option({
+    kind: duration(),
+    default: 25_000,
+    commands: ['upgrade'],
+    explain:
+      'The longest time for which clients may wait. pgcm refuses an upgrade that would take longer, and undoes one that is ' +
+      'about to. Keep the value below the timeouts of your clients.',
+  }),
+  finish: option({
+    kind: boolean(),
+    default: false,
+    commands: ['upgrade'],
+    explain: 'Upgrades the reserve, and deletes the old data. Afterwards, --back is not possible.',
+  }),
+  back: option({
+    kind: boolean(),
+    default: false,
+    commands: ['upgrade'],
+    explain: 'Returns to the old version on the reserve. All commits since the upgrade are lost.',
+  }),
+  'for-upgrade': option({
+    kind: text({ empty: 'allowed' }, 'ID'),
+    default: '',
+    commands: ['failover'],
+    explain: 'Only for pgcm supervise: pauses the clients for this upgrade, instead of moving the primary.',
+  }),
   undo: option({
     kind: boolean(),
     default: false,
@@ -1328,7 +1357,7 @@ export const options = {
   yes: option({
     kind: boolean(),
     default: false,
-    commands: ['restore'],
+    commands: ['restore', 'upgrade'],
     explain: 'Does not ask for confirmation. It counts only as a flag.',
   }),
   'from-backup': option({

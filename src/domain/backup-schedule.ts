@@ -98,6 +98,10 @@ const HARMLESS: readonly string[] = ['configure', 'reload'];
 export function mustYield({ moves, operations, maintenance }: Coordination): boolean {
   const operation = running(operations);
   const isBusy =
-    operation !== undefined && !HARMLESS.includes(operation.kind) && !operation.flags.includes('dry-run');
+    operation !== undefined &&
+    !HARMLESS.includes(operation.kind) &&
+    !operation.flags.includes('dry-run') &&
+    // The new version has no backup yet, and ANALYZE can take hours.
+    operation.phase !== 'analyse';
   return maintenance || isBusy || moves.length > 0;
 }

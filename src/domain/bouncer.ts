@@ -47,6 +47,8 @@ export interface Bouncer {
   /** The socket path, which identifies this PgBouncer in messages. Example: `/var/run/postgresql/.s.PGSQL.6432`. */
   readonly name: string;
 
+  readonly connections?: { reconnect(database: undefined, signal: AbortSignal): Promise<void> };
+
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
 
   pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;

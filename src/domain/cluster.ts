@@ -8,6 +8,7 @@ import type { Probe } from './node-api.js';
 import type { SyncPolicy } from './spec.js';
 import type { Milliseconds } from './time.js';
 import type { Member, Topology } from './topology.js';
+import type { BundlePart } from './upgrade.js';
 
 /** The cluster as the cluster manager shows it on this host. */
 export interface ClusterView {
@@ -156,6 +157,8 @@ export interface BuiltInManager {
   readonly coordination?: () => Coordination | undefined;
 
   readonly syncPolicy?: () => SyncPolicy;
+
+  readonly upgradeFile?: ((part: BundlePart) => Promise<Buffer | undefined>) | undefined;
 
   /** The longest time for which the host of the primary has not answered this member. */
   readonly longestSilence?: () => Milliseconds;

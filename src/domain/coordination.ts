@@ -76,6 +76,8 @@ export interface MemberReport {
   /** The answer to this member's current order, once it is carried out. */
   readonly answer?: Answer | undefined;
   readonly job?: Job | undefined;
+  /** The newest format that this build can read. Absent means 1. */
+  readonly knowsFormat?: number | undefined;
 }
 
 /** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */

@@ -22,6 +22,8 @@ export interface Entitlement {
   readonly entitled: ReadonlyMap<string, bigint>;
   /** The highest timeline that any member has reserved for its promotion. No timeline is used twice. */
   readonly highest: number;
+  /** The earlier values of `system`, oldest first. A major upgrade adds one, and so does the way back. */
+  readonly formerSystems?: readonly string[] | undefined;
 }
 
 export interface Claim {
@@ -56,10 +58,13 @@ export interface SeenRecord {
  * cluster, or if this node has already seen a newer one (for example, because etcd was restored from a backup).
  */
 export function whyOlder(
-  { system, counter, highest }: Entitlement,
+  { system, counter, highest, formerSystems = [] }: Entitlement,
   seen: SeenRecord | undefined,
 ): string | undefined {
   if (seen === undefined) return undefined;
+  // The counter goes on across an upgrade, whereas the timelines begin anew.
+  if (system !== seen.system && formerSystems.includes(seen.system) && counter > seen.counter)
+    return undefined;
   if (system !== seen.system)
     return `the record in etcd belongs to the PostgreSQL system ${system}, but this node has seen a record of system ${seen.system}`;
   if (counter >= seen.counter && highest >= seen.timeline) return undefined;

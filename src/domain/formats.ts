@@ -6,6 +6,9 @@ import { PgcmError } from './errors.js';
  */
 export const FORMAT = 1;
 
+/** Only the entitlement record has this format, and only after a major upgrade of PostgreSQL. */
+export const NEWEST_FORMAT = 2;
+
 /**
  * The error for data that a later release has stored. Such data is not damaged, so it must never be repaired or
  * replaced.

@@ -5,6 +5,7 @@ import type { SeenRecord } from './entitlement.js';
 import type { NodeInspection } from './inspection.js';
 import type { Mandate } from './mandate.js';
 import type { Milliseconds } from './time.js';
+import type { BundlePart } from './upgrade.js';
 
 export interface PartHealth {
   /** The checked component: `pgbouncer`, `postgres`, `etcd`, or the name of the cluster manager. */
@@ -89,6 +90,8 @@ export interface NodeService {
   unloggedTables(signal: AbortSignal): Promise<UnloggedTables>;
   /** Returns the newest version of the entitlement record that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
+  /** Returns undefined if the file does not exist yet. Only a native cluster has this call. */
+  upgradeFile?(part: BundlePart): Promise<Buffer | undefined>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
    * Ends the pause, so that the clients of PgBouncer continue. If `target` is given, first waits until PgBouncer points
@@ -145,6 +148,7 @@ export interface NodeApi {
   inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
   unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;
   recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
+  upgradeFile?(part: BundlePart, timeout: Milliseconds, signal: AbortSignal): Promise<Buffer | undefined>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   resume(

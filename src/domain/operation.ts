@@ -1,10 +1,27 @@
+import type { Entitlement } from './entitlement.js';
+import type { Revision } from './route.js';
 import type { RestartFacts, Spec } from './spec.js';
 import type { Milliseconds } from './time.js';
+import type { UpgradeFindings, UpgradePlan } from './upgrade.js';
 
 /** The orders of `pgcm backup setup` and `pgcm restore`. They run in the background. `swap` includes `halt`. */
 export const taskKinds = ['write-probe', 'read-probes', 'end-probe', 'prepare', 'swap', 'discard'] as const;
 
 export type TaskKind = (typeof taskKinds)[number];
+
+/** The orders of `pgcm upgrade`. They run in the background too. */
+export const upgradeTaskKinds = [
+  'survey',
+  'rehearse',
+  'stage',
+  'convert',
+  'warm',
+  'analyse',
+  'vouch',
+  'forget',
+] as const;
+
+export type UpgradeTaskKind = (typeof upgradeTaskKinds)[number];
 
 /**
  * - `look`: apply the spec, and report what a restart would change.
@@ -12,6 +29,7 @@ export type TaskKind = (typeof taskKinds)[number];
  * - `reload`: reload the configuration, and then look.
  * - `restart`, `restart-primary`, `rebuild`: rows of the decision table carry these out.
  * - `halt`: stop PostgreSQL, and leave it stopped while the order stands.
+ * - `confirm`: answer once no part of an upgrade is left to do.
  */
 export const orderKinds = [
   'look',
@@ -21,7 +39,9 @@ export const orderKinds = [
   'restart-primary',
   'rebuild',
   'halt',
+  'confirm',
   ...taskKinds,
+  ...upgradeTaskKinds,
 ] as const;
 
 export type OrderKind = (typeof orderKinds)[number];
@@ -40,6 +60,7 @@ export interface Answer extends RestartFacts {
   readonly problem: string;
   /** Only in the answer to `check`. */
   readonly warnings?: readonly string[] | undefined;
+  readonly upgrade?: UpgradeFindings | undefined;
   /** The revision of the spec in the member's files. */
   readonly revision: number;
 }
@@ -78,6 +99,7 @@ export interface Request {
   readonly proposal: Spec | undefined;
   /** Where a restore ends. */
   readonly target?: string | undefined;
+  readonly upgrade?: UpgradePlan | undefined;
 }
 
 /** What the planner needs to continue, on any host. An empty name means no member. */
@@ -142,15 +164,26 @@ export interface OperationStore {
   lead(member: string, signal: AbortSignal): Promise<Leadership | undefined>;
 }
 
+export interface RecordChange {
+  readonly next: Entitlement;
+  readonly expected: Revision;
+}
+
 export interface Leadership {
   readonly lost: AbortSignal;
 
   /**
-   * Replaces an operation, and the spec with it.
-   * @returns false if the operation is no longer `before`
+   * Replaces an operation, and the spec and the entitlement record with it.
+   * @returns false if the operation is no longer `before`, or the record has another revision
    * @throws PgcmError `lock-lost`
    */
-  write(before: Operation, after: Operation, spec: Spec | undefined, signal: AbortSignal): Promise<boolean>;
+  write(
+    before: Operation,
+    after: Operation,
+    spec: Spec | undefined,
+    signal: AbortSignal,
+    record?: RecordChange,
+  ): Promise<boolean>;
 
   release(signal: AbortSignal): Promise<void>;
 }

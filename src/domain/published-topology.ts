@@ -4,6 +4,8 @@ import type { Milliseconds } from './time.js';
 export interface PublishedTopology {
   readonly systemIdentifier: string;
   readonly timeline: number;
+  /** How often a major upgrade, or the way back from one, has changed the system identifier. Absent means 0. */
+  readonly generation?: number | undefined;
   readonly members: readonly PublishedMember[];
   /** Whether there is a working primary, and since when (RFC 3339). */
   readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };

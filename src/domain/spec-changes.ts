@@ -9,6 +9,10 @@ function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, s
   if (spec.backup !== undefined) values.set('backups', describePolicy(spec.backup));
   if (spec.restored !== undefined)
     values.set('data kept from before a restore', `on ${spec.restored.keeper}, since ${spec.restored.at}`);
+  if (spec.upgraded !== undefined) {
+    const { from, to, isBack } = spec.upgraded;
+    values.set('unfinished upgrade', `from ${from} to ${to}${isBack ? ', and back' : ''}`);
+  }
   for (const member of members) {
     const { settings, priority, zone, readers, maintenance } = memberIn(spec, member);
     const own = {

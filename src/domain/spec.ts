@@ -1,4 +1,5 @@
 import { withArchiveSettings, type BackupPolicy, type Restored } from './backup.js';
+import type { Upgraded } from './upgrade.js';
 
 /** Settings of PostgreSQL, by their names in lower case. */
 export type Values = Readonly<Record<string, string>>;
@@ -35,6 +36,7 @@ export interface Spec extends SettingsPart {
   readonly working: SettingsPart | undefined;
   readonly backup?: BackupPolicy | undefined;
   readonly restored?: Restored | undefined;
+  readonly upgraded?: Upgraded | undefined;
 }
 
 export const EMPTY_SPEC: Spec = {
@@ -85,7 +87,7 @@ export function withWorking(spec: Spec, names: readonly string[]): Spec {
 
 export function isPromotable(spec: Spec | undefined, name: string): boolean {
   const { priority, maintenance } = memberIn(spec, name);
-  return priority > 0 && !maintenance;
+  return priority > 0 && !maintenance && spec?.upgraded?.reserve !== name;
 }
 
 /**

@@ -41,6 +41,8 @@ export interface PauseRequest {
   readonly attempt?: number | undefined;
   /** Set in phase `pause` once the move is certain. The proxies then close the sessions of their session endpoints. */
   readonly closeSessions?: boolean | undefined;
+  /** All members will stop, for a major upgrade. So readers wait too, and PgBouncer's own limits for a wait do not apply. */
+  readonly isOutage?: boolean | undefined;
 }
 
 /** How a proxy has reacted to a pause request. */
@@ -94,6 +96,8 @@ export interface ProxyState {
   readonly longestWait: Milliseconds;
   /** Whether the proxy knows `PauseRequest.attempt`. Older versions pause only once for each switchover. */
   readonly repeatsPauses?: boolean | undefined;
+  /** Whether the proxy knows `PauseRequest.isOutage`. */
+  readonly knowsOutage?: boolean | undefined;
   /** Set once the clients that a switchover had paused have been served. */
   readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];

@@ -40,7 +40,9 @@ export interface Topology {
    * The primary's system identifier and timeline. If the cluster manager does not report them, `pgcm supervise` reads
    * them from the local PostgreSQL.
    */
-  readonly data?: { readonly systemIdentifier: string; readonly timeline: number } | undefined;
+  readonly data?:
+    | { readonly systemIdentifier: string; readonly timeline: number; readonly generation?: number }
+    | undefined;
   /**
    * If true, the target of a switchover may be an asynchronous standby. `ClusterManager.switchover` then waits for the
    * target to catch up before it requests the move. So no commit is lost, provided that the clients stay paused.

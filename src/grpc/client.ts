@@ -21,6 +21,7 @@ import {
   recordSeenResponse,
   rejoinResponse,
   terminateResponse,
+  upgradeFileResponse,
 } from './messages.js';
 import { timeoutMetadata } from './caller-timeout.js';
 import { failoverService } from './proto.js';
@@ -98,7 +99,7 @@ function caller(
   };
 }
 
-type Observer = 'healthCheck' | 'inspect' | 'unloggedTables' | 'recordSeen' | 'probe';
+type Observer = 'healthCheck' | 'inspect' | 'unloggedTables' | 'recordSeen' | 'upgradeFile' | 'probe';
 
 /** Calls that return the state of the node. */
 function observers(call: Call): Pick<NodeApi, Observer> {
@@ -124,6 +125,10 @@ function observers(call: Call): Pick<NodeApi, Observer> {
     async recordSeen(timeout, signal) {
       const seen = await call('record_seen', {}, recordSeenResponse, timeout, signal);
       return seen.system === '' ? undefined : seen;
+    },
+    async upgradeFile(part, timeout, signal) {
+      const { exists, data } = await call('upgrade_file', part, upgradeFileResponse, timeout, signal);
+      return exists ? data : undefined;
     },
     async probe(wait, timeout, signal) {
       const answer = await call('probe', { wait_ms: wait }, probeResponse, wait + timeout, signal);

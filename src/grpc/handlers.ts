@@ -26,6 +26,7 @@ import {
   terminateRequest,
   timestamp,
   unmigrateRequest,
+  upgradeFileRequest,
 } from './messages.js';
 import { withinCallerTimeout } from './caller-timeout.js';
 import { toServiceError } from './status.js';
@@ -113,6 +114,12 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
     record_seen: unary('record_seen', anyMessage, async (_request, signal, call) => {
       const seen = await serviceWith(node, 'recordSeen', call).recordSeen(signal);
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
+    }),
+    upgrade_file: unary('upgrade_file', upgradeFileRequest, async (part, _signal, call, caller) => {
+      // The catalogs have the hashes of all passwords.
+      requireOperator(caller, 'upgrade_file');
+      const data = await serviceWith(node, 'upgradeFile', call).upgradeFile?.(part);
+      return { exists: data !== undefined, data };
     }),
     probe: unary('probe', probeRequest, async ({ wait_ms }, signal, call, caller) => {
       // Refuse read-only callers, because a probe has side effects. On a primary, a probe consumes a transaction ID. On

@@ -89,6 +89,14 @@ export const healthCheckResponse = z.object({
 
 export const migrateResponse = z.object({ migrating_to: name.min(1), address: z.string() });
 
+export const upgradeFileRequest = z.object({
+  upgrade: z.string().regex(/^\w{1,64}$/),
+  name: z.enum(['stopped.json', 'linked.json', 'files.tar']),
+  offset: z.coerce.number().int().min(0),
+});
+
+export const upgradeFileResponse = z.object({ exists: z.boolean(), data: z.instanceof(Buffer) });
+
 export const recordSeenResponse = z.object({
   system: z.string().regex(/^\d{0,20}$/),
   timeline: z.number().int().min(0),

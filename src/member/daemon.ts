@@ -98,6 +98,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   const node = new SuperviseNode({
     ...{ manager, cluster, routes, bouncers, postgres, gate, rejoin, log },
     recordSeen: outside.recordSeen,
+    upgradeFile: manager.builtIn?.upgradeFile,
     doctor: outside.doctor,
     prefer: (member) => replication.prefer(member),
     onPrepared: (mandate) => orphanRejoin.serves(mandate),

@@ -44,6 +44,7 @@ import type { PromotionOptions } from './control/promotion.js';
 import { SettingsKeeper } from './control/settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './control/shared.js';
 import { SilentHosts } from './observing/silent-hosts.js';
+import { Upgrading, type UpgradingOptions } from './control/upgrading.js';
 
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -74,9 +75,10 @@ export interface MemberOptions {
   readonly readers: Pick<ReaderDrainOptions, 'count' | 'timeout'>;
   /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
   readonly onTurn: () => void;
-  readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover'> &
+  readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover' | 'pauser'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
+  readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
@@ -97,6 +99,7 @@ export class Member {
   readonly handover: Handover;
   readonly #lastKnown: LastKnownKeeper;
   readonly #orders: Orders | undefined;
+  readonly #upgrading: Upgrading;
   #onPromotion: () => void = () => undefined;
   #onRecord: Parameters<BuiltInManager['onRecord']>[0] = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
@@ -130,7 +133,14 @@ export class Member {
     const isOwn = director === undefined;
     const onJob = (job: Job | undefined): void => reporter.showJob(job);
     const { local: backups, store: backupStore } = options.backups;
-    const task = new BackgroundTask({ backups, onJob });
+    const upgrading = (this.#upgrading = new Upgrading({
+      ...options.upgrades,
+      member,
+      shared,
+      coordination,
+      record,
+    }));
+    const task = new BackgroundTask({ backups, upgrading, onJob });
     const keeper = isOwn
       ? new BackupKeeper({
           member,
@@ -186,6 +196,7 @@ export class Member {
       isHandingOver: () => handover.due !== undefined,
       order: () => orders?.open?.kind,
       isHalted: () => orders?.isHalted === true,
+      upgrade: (system) => upgrading.stateOf(system),
       onCompared: onChange,
       fitness: () => settings.fitness,
     }));
@@ -217,7 +228,7 @@ export class Member {
     };
     const loop: ControlLoop = new ControlLoop({
       ...{ member, shared, observer, server, settings, store: record, promotion, handover, readers, log },
-      ...{ director, orders, chronicle, backups },
+      ...{ director, orders, chronicle, backups, upgrading },
       onReport: (found, doing, problem) => reporter.report(found, doing, problem),
       onTurn: options.onTurn,
     });
@@ -277,6 +288,7 @@ export class Member {
       standbyHosts: director === undefined ? standbyHosts : undefined,
       observedRole: () => observer.role,
       coordination: () => shared.coordination,
+      upgradeFile: isOwn ? async (part) => (await options.upgrades.local()).readPart(part) : undefined,
       syncPolicy: () => shared.syncPolicy,
       longestSilence: () => host.longestSilence,
       couldTakeOver: (name) =>
@@ -290,6 +302,7 @@ export class Member {
       signal,
     );
     await this.#retryUntilDone(async () => this.#orders?.recall(), signal);
+    await this.#retryUntilDone(() => this.#upgrading.recall(), signal);
     const [failure] = await runServices(services, signal);
     await this.#options.removals.stopIfRemoved(signal);
     if (failure !== undefined) throw failure.error;

@@ -1,4 +1,5 @@
 import type { Milliseconds } from '../domain/time.js';
+import { holdsClients } from '../domain/upgrade.js';
 import { backupSetup } from './kinds/backup-setup.js';
 import { configure } from './kinds/configure.js';
 import { maintain } from './kinds/maintain.js';
@@ -7,6 +8,7 @@ import { reload } from './kinds/reload.js';
 import { restart } from './kinds/restart.js';
 import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
+import { upgrade } from './kinds/upgrade.js';
 import { answerOf, end, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
 import type { Next, Planner, World } from './planning.js';
 
@@ -20,6 +22,7 @@ const planners: Readonly<Record<string, Planner | undefined>> = {
   restart,
   restore,
   switchover,
+  upgrade,
 };
 
 /** An operation for the night must not begin in the morning, because the cluster was down or busy. */
@@ -36,7 +39,8 @@ const PRIMARY_LIMIT: Milliseconds = 120_000;
 export function plan(world: World): Next {
   const { operation, primary, maintenance } = world;
   const hasBegun = operation.phase !== '';
-  if (operation.isCancelled) {
+  // Clients that wait for an upgrade must first get a primary again.
+  if (operation.isCancelled && !holdsClients(operation) && operation.phase !== 'undone') {
     return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
   }
   if (maintenance) {
@@ -54,7 +58,7 @@ export function plan(world: World): Next {
     .map(({ member }) => member);
   if (silent.length > 0) return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`);
   // A failover has priority. But new settings, or older data, may be all that a primary needs to start.
-  if (primary === '' && !['configure', 'restore'].includes(operation.kind))
+  if (primary === '' && !['configure', 'restore', 'upgrade'].includes(operation.kind))
     return withoutPrimary(world, phase);
   return phase(world);
 }

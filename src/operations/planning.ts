@@ -1,7 +1,9 @@
 import type { MemberReport } from '../domain/coordination.js';
+import type { Entitlement } from '../domain/entitlement.js';
 import type { Answer, Operation, Order, OrderKind, Progress, Result } from '../domain/operation.js';
 import { isPromotable, memberIn, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
+import type { PauseState } from '../domain/upgrade.js';
 
 /** Everything that a planner knows. */
 export interface World {
@@ -25,18 +27,33 @@ export interface World {
   /** The time by which the operation is overdue. */
   readonly late: Milliseconds;
   readonly now: string;
+  /** Undefined unless it can be trusted. */
+  readonly record: Entitlement | undefined;
+  /** The pause of an upgrade, and the check that it would work. */
+  readonly pause: PauseState;
+  readonly trial: PauseState;
 }
 
-export type Next =
+export type Next = Move & {
+  /** For a step or an end: more lines for the administrator. They come first. */
+  readonly lines?: readonly string[];
+  /** For a step: replaces the record, unless that has changed meanwhile. */
+  readonly record?: Entitlement;
+};
+
+type Change = Partial<Progress & Pick<Operation, 'upgrade'>>;
+
+type Move =
   | { readonly kind: 'wait'; readonly what: string }
   | {
       readonly kind: 'step';
       /** Empty if the step is of no interest to the administrator. */
       readonly text: string;
       /** With `kind`, another planner continues the operation. */
-      readonly change: Partial<Progress & Pick<Operation, 'kind' | 'flags' | 'members'>>;
+      readonly change: Change & Partial<Pick<Operation, 'kind' | 'flags' | 'members'>>;
       readonly spec?: Spec;
     }
+  | { readonly kind: 'pause'; readonly isTrial: boolean }
   | { readonly kind: 'switchover'; readonly to: string }
   | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
 
@@ -52,7 +69,7 @@ export const end = (result: Result, message: string, spec?: Spec): Next =>
   spec === undefined ? { kind: 'end', result, message } : { kind: 'end', result, message, spec };
 
 /** Goes to a phase. Earlier orders end. */
-export function step(phase: string, text: string, change: Partial<Progress> = {}, spec?: Spec): Next {
+export function step(phase: string, text: string, change: Change = {}, spec?: Spec): Next {
   const next = { kind: 'step', text, change: { phase, orders: [], ...change } } as const;
   return spec === undefined ? next : { ...next, spec };
 }
@@ -97,9 +114,9 @@ export function problems(world: World): string {
 
 export const named = (names: readonly string[]): string => names.join(', ');
 
-/** The members that are not in maintenance. */
+/** The members that are neither in maintenance, nor the reserve of an upgrade. */
 export const active = ({ members, spec }: World): readonly string[] =>
-  members.filter((name) => !memberIn(spec, name).maintenance);
+  members.filter((name) => !memberIn(spec, name).maintenance && name !== spec.upgraded?.reserve);
 
 export const present = (world: World): readonly string[] =>
   active(world).filter((name) => reportOf(world, name) !== undefined);

@@ -1,13 +1,15 @@
 import type { Coordination, CoordinationStore } from '../domain/coordination.js';
 import { standbysOf } from '../domain/entitlement-plan.js';
-import type { Entitlement } from '../domain/entitlement.js';
+import type { Entitlement, EntitlementReading } from '../domain/entitlement.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
+import { oneLine } from '../domain/one-line.js';
 import { running, unfinished } from '../domain/operation.js';
 import type { Journal, Leadership, Operation, OperationStore } from '../domain/operation.js';
 import { EMPTY_SPEC, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
+import type { Pauser } from '../domain/upgrade.js';
 import { monotonic } from '../util/clock.js';
 import { sleep, withEither } from '../util/deadline.js';
 import { LogOnce } from '../util/log-once.js';
@@ -22,12 +24,14 @@ export interface RunnerOptions {
   readonly shared: {
     readonly coordination: Coordination | undefined;
     readonly trusted: Entitlement | undefined;
+    readonly record?: EntitlementReading | undefined;
   };
   readonly coordination: Pick<CoordinationStore, 'read'>;
   readonly store: Pick<OperationStore, 'lead'>;
   readonly journal: Pick<Journal, 'add' | 'addVersion'>;
   /** Runs a switchover to its end. Resolves with the reason if it has failed, and otherwise with ''. */
   readonly switchover: (to: string, flags: readonly string[]) => Promise<string>;
+  readonly pauser: () => Promise<Pauser>;
   /** Whether the option sync-mode of this host is strict. */
   readonly strict: boolean;
   readonly log: Log;
@@ -39,12 +43,15 @@ const INTERVAL: Milliseconds = 1_000;
 /** The wall clock can jump, so the runner does not sleep until a scheduled operation is due. */
 const SCHEDULE_INTERVAL: Milliseconds = 10_000;
 
+const LONGEST_STEP = 1_000;
+
 /** Carries out operations. Every member runs this service, but only the one with the lease acts. */
 export class OperationRunner implements Service {
   readonly name = 'running operations';
   readonly #options: RunnerOptions;
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
+  #pauser: Pauser | undefined;
   /** The step that the operation has reached, and when this member first saw it. */
   #reached = { step: '', since: 0 };
 
@@ -102,12 +109,15 @@ export class OperationRunner implements Service {
     const known = await coordination.read(signal);
     const operation = dueIn(known);
     if (operation === undefined) return false;
+    const expected = shared.record?.revision ?? 0n;
     const next = plan(this.#world(operation, known));
-    const after = await this.#carryOut(operation, next, signal);
+    const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
+    const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
+    const after = await this.#carryOut(told, next, signal);
     const spec = 'spec' in next ? next.spec : undefined;
     if (after !== operation) {
       await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
-      await leadership.write(operation, after, spec, signal);
+      await leadership.write(operation, after, spec, signal, next.record && { next: next.record, expected });
     }
     if (next.kind === 'wait') await this.#wake.wait(INTERVAL, signal);
     return true;
@@ -123,7 +133,9 @@ export class OperationRunner implements Service {
       ({ name, primaryOf }) => name === record?.primary && primaryOf === record.timeline,
     );
     return {
-      ...{ operation, spec, reports, maintenance, members: members.map(({ name }) => name) },
+      pause: this.#pauser?.stateOf(operation, false) ?? { kind: 'none' },
+      trial: this.#pauser?.stateOf(operation, true) ?? { kind: 'none' },
+      ...{ operation, spec, record, reports, maintenance, members: members.map(({ name }) => name) },
       primary: works ? (record?.primary ?? '') : '',
       lastPrimary: record?.primary ?? '',
       timeline: record?.timeline ?? 0,
@@ -146,6 +158,10 @@ export class OperationRunner implements Service {
       case 'step':
         if (next.text !== '') log.info(events.operationStep, fields, next.text);
         return { ...operation, ...next.change, steps: [...operation.steps, next.text], waitsFor: '' };
+      case 'pause':
+        this.#pauser ??= await this.#options.pauser();
+        this.#pauser.start(operation, next.isTrial, () => this.#wake.now());
+        return operation;
       case 'switchover': {
         // A switchover must not stop halfway, so it goes on if this process ends.
         const failure = await unlessAborted(switchover(next.to, operation.flags), signal);

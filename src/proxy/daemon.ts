@@ -16,6 +16,7 @@ import { ClientList, type ClientListOptions } from './client-list.js';
 import { ProxyControl } from './control.js';
 import { endpoints, type EndpointParts } from './endpoints/endpoints.js';
 import { HoldWatch } from './hold-watch.js';
+import { Outage } from './outage.js';
 import { OutputUpdater, type OutputState } from './outputs/output-updater.js';
 import { PauseRequestHandler } from './pause-request-handler.js';
 import { PooledWatch } from './pooled-watch.js';
@@ -107,6 +108,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
+ *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
@@ -127,7 +129,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const topologies = new TopologyFeed(parts.topologies, log);
   const views = new RouteViews(topologies.latest, parts.replicas, log);
-  const afterReload = (bouncer: Bouncer, on: AbortSignal): Promise<void> => pauses.afterReload(bouncer, on);
+  const outage: Outage = new Outage(() => all, log);
+  const afterReload = (bouncer: Bouncer, on: AbortSignal): Promise<void> =>
+    outage.isOn.value ? outage.lift() : pauses.afterReload(bouncer, on);
   const proxy = new RouteApplier({
     routes,
     bouncers,
@@ -147,6 +151,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     topology: topologies.latest,
     views,
     pausing: pauses.pausing,
+    outage: outage.isOn,
     ready,
     log,
   });
@@ -167,6 +172,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     verified,
     probe: parts.probe,
     sessions: others.session,
+    outage,
     log,
   });
   const hold = new HoldWatch({
@@ -224,6 +230,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       proxy,
       topologies,
       requests,
+      outage,
       ...holding,
       registrar,
       ...others.services,

@@ -15,6 +15,7 @@ import { anyChanged, Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';
 import { runServices, type Service } from '../util/service-group.js';
 import type { SessionEndpoint } from './endpoints/session-endpoint.js';
+import type { Outage } from './outage.js';
 import type { VerifiedRoute } from './route-applier.js';
 
 export interface PauseRequestHandlerOptions {
@@ -27,6 +28,7 @@ export interface PauseRequestHandlerOptions {
    */
   readonly probe: RouteProbe | undefined;
   readonly sessions?: Pick<SessionEndpoint, 'sessions' | 'untilHeld' | 'close'> | undefined;
+  readonly outage?: Pick<Outage, 'isOn' | 'forgetServers'>;
   readonly log: Log;
   /** The time between two checks by `probe`; by default 250 ms. */
   readonly probeInterval?: Milliseconds;
@@ -169,7 +171,7 @@ export class PauseRequestHandler implements Service {
     if (oldest !== undefined && this.#seen.size > MAX_REMEMBERED_REQUESTS) this.#seen.delete(oldest);
   }
 
-  async #hold({ id, timeout, attempt }: PauseRequest, signal: AbortSignal): Promise<void> {
+  async #hold({ id, timeout, attempt, isOutage }: PauseRequest, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
     if (seen === undefined || seen.isDecided) return;
     const { pauses } = this.#options;
@@ -178,6 +180,7 @@ export class PauseRequestHandler implements Service {
     try {
       if (monotonic() >= seen.endsAt)
         throw new PgcmError('refused', 'the pause had expired before this proxy could begin it');
+      if (isOutage === true) this.#options.outage?.isOn.set(true);
       await pauses.hold(reasonOf(id), { timeout, endsAt: seen.endsAt }, undefined, signal);
       await this.#options.sessions?.untilHeld(signal);
       this.pause.set({ kind: 'paused', ...answer });
@@ -197,6 +200,7 @@ export class PauseRequestHandler implements Service {
       const isBusy = attempt !== undefined && hasCode(thrown, 'timed-out') && !pauses.paused;
       this.pause.set({ kind: 'failed', ...answer, error, ...(isBusy ? { busy: true } : {}) });
     } finally {
+      this.#endOutageIfOver();
       // If no pause has begun, `longestWait` still belongs to an earlier one.
       if (this.#isHeld(id) || pauses.longestWait !== before)
         seen.longestWait = Promise.all([seen.longestWait, pauses.longestWait]).then((both) =>
@@ -292,11 +296,13 @@ export class PauseRequestHandler implements Service {
   async #letGo(id: string, signal: AbortSignal): Promise<void> {
     const seen = this.#seen.get(id);
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;
+    if (this.#options.outage?.isOn.value === true) await this.#options.outage.forgetServers();
     for (;;) {
       try {
         // Pass a signal that never aborts, because a RESUME must not be interrupted.
         const outcome = await this.#options.pauses.release(reasonOf(id), new AbortController().signal);
         this.#problems.settle('release');
+        this.#endOutageIfOver();
         const elapsed = formatDuration(Math.round(monotonic() - (this.#reading.value?.at ?? monotonic())));
         this.#log.info(events.pauseRequest, { switchover: id, outcome, elapsed });
         const { value } = this.pause;
@@ -323,12 +329,18 @@ export class PauseRequestHandler implements Service {
   async #watchExpiry(signal: AbortSignal): Promise<void> {
     while ((await this.#options.pauses.status.changed(undefined, signal)) !== 'aborted') {
       const { value } = this.pause;
+      if (value.kind === 'paused') this.#endOutageIfOver();
       if (value.kind !== 'paused' || this.#isHeld(value.request)) continue;
       if (this.#seen.get(value.request)?.isLetGo === true) continue;
       const { request } = value;
       const isCurrent = this.#reading.value?.request?.id === request;
       this.pause.set(isCurrent ? { ...value, kind: 'failed', error: EXPIRED } : { kind: 'running' });
     }
+  }
+
+  #endOutageIfOver(): void {
+    const { outage } = this.#options;
+    if (outage?.isOn.value === true && this.#heldIds().length === 0) outage.isOn.set(false);
   }
 
   #isHeld(id: string): boolean {

@@ -179,6 +179,7 @@ export class Registrar implements Service {
       // The longest client wait is not known until the pause ends, so keep the previous value until then.
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
       repeatsPauses: true,
+      knowsOutage: true,
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),

@@ -67,6 +67,8 @@ export interface SwitchoverPorts extends Pick<Sources, 'coordination' | 'alarms'
 export type Move =
   | { readonly kind: 'not-begun' }
   | { readonly kind: 'requested' }
+  /** All members have stopped and started for a major upgrade, and this one accepts writes. */
+  | { readonly kind: 'upgrade'; readonly primary: string }
   | { readonly kind: 'accepted'; readonly target: Located }
   | { readonly kind: 'done'; readonly target: Located; readonly route: Route };
 

@@ -14,8 +14,8 @@ export interface MonitoredCluster extends OperatedCluster {
 }
 
 /** Three members and an application host, whose daemons all serve HTTP. */
-export async function monitoredCluster(): Promise<MonitoredCluster> {
-  const operated = await operatedCluster('', (address) => ({ 'http-address': address }));
+export async function monitoredCluster(version?: string): Promise<MonitoredCluster> {
+  const operated = await operatedCluster('', (address) => ({ 'http-address': address }), version);
   const { cluster } = operated;
   await (await cluster.primary()).ask("CREATE ROLE app LOGIN PASSWORD 'app'");
   const bouncer = await startPgBouncer({ databases: '' });

@@ -28,6 +28,8 @@ export interface Place {
   readonly name: string;
   readonly address: string;
   readonly etcd: readonly string[];
+  /** With this major version, the member chooses its programs by its data, and `addPrograms` can add a version. */
+  readonly version?: string | undefined;
   /** Extra pgcm options. They override the defaults of NativeMember. */
   readonly settings?: Readonly<Record<string, unknown>>;
 }
@@ -55,7 +57,7 @@ export class NativeMember {
   #supervise: Supervise | undefined;
   #earlier = '';
 
-  constructor({ name, address, etcd, settings = {} }: Place) {
+  constructor({ name, address, etcd, version, settings = {} }: Place) {
     this.name = name;
     this.address = address;
     // Use a tmpfs for speed: pgcm calls fsync on all data files, which takes seconds on a real disk.
@@ -64,8 +66,12 @@ export class NativeMember {
     this.configFile = join(path, 'config.toml');
     this.setPassword(PASSWORD);
     writeFileSync(join(path, 'new-password'), PASSWORD, { mode: 0o600 });
-    this.#makePrograms();
-    this.#writeConfig(etcd, settings);
+    this.#makePrograms('programs', BINARIES);
+    if (version !== undefined) this.addPrograms(version);
+    this.#writeConfig(etcd, {
+      ...(version && { 'postgres-bin-dir': join(path, 'programs-%v') }),
+      ...settings,
+    });
   }
 
   /** The folder that contains all of this member's files. */
@@ -91,17 +97,21 @@ export class NativeMember {
     return '/usr/sbin:/usr/bin:/sbin:/bin';
   }
 
+  addPrograms(version: string): void {
+    this.#makePrograms(`programs-${version}`, `/usr/lib/postgresql/${version}/bin`);
+  }
+
   /** Creates this member's bin directory, with a `postgres` wrapper that sets listen_addresses. */
-  #makePrograms(): void {
-    const folder = join(this.folder, 'programs');
+  #makePrograms(place: string, binaries: string): void {
+    const folder = join(this.folder, place);
     mkdirSync(folder);
-    for (const name of readdirSync(BINARIES)) {
-      if (name !== 'postgres') symlinkSync(join(BINARIES, name), join(folder, name));
+    for (const name of readdirSync(binaries)) {
+      if (name !== 'postgres') symlinkSync(join(binaries, name), join(folder, name));
     }
     const text = `#!/bin/sh
 # Set listen_addresses only for a normal start (first argument -D). Single-user mode (--single) needs no address.
 [ "$1" != -D ] || set -- "$@" -c listen_addresses=${this.address}
-exec ${BINARIES}/postgres "$@"
+exec ${binaries}/postgres "$@"
 `;
     writeFileSync(join(folder, 'postgres'), text, { mode: 0o755 });
   }

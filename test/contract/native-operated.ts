@@ -18,6 +18,7 @@ export interface OperatedCluster {
 export async function operatedCluster(
   lines = '',
   more: (address: string) => object = () => ({}),
+  version?: string,
 ): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
   const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
@@ -29,7 +30,7 @@ export async function operatedCluster(
       'health-check-timeout': '20s',
       ...more(cluster.addressOf(number)),
     };
-    cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${number + 1}`);
+    cluster.addAs((place) => new NativeMember({ ...place, settings, version }), `pg0${number + 1}`);
   }
   assert.equal((await cluster.member('pg01').pgcm('create')).status, 0);
   appendFileSync(join(cluster.member('pg01').data, 'postgresql.conf'), lines);

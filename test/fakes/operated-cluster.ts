@@ -164,6 +164,7 @@ export class SimulatedCluster {
         return { name, state, answer, readers, streams: state === 'standby', obeys: true } as MemberReport;
       });
     return {
+      ...{ record: undefined, pause: { kind: 'none' }, trial: { kind: 'none' } },
       ...{
         operation: this.#operation,
         spec: this.spec,

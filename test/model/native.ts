@@ -61,9 +61,10 @@ function carryOut(world: World, state: State, id: MemberId, action: Action): rea
       return asksInVain(world, state, id) ? [] : withdraw(world, state, id, action === 'rebuild');
     case 'promote':
       return asksInVain(world, state, id) ? [] : claim(world, state, id);
-    // The model does not need to simulate the three actions below. A simulated standby connects by itself to a primary
+    // The model does not need to simulate the actions below. upgrade.ts covers `settle`. A simulated standby connects by itself to a primary
     // that accepts writes. A member without data connects in the same way, and receives all data by streaming.
     case 'follow':
+    case 'settle':
     case 'copy':
     case 'wait':
       return [];

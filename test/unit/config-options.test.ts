@@ -88,6 +88,10 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   ...{
     into: '/srv/old',
     undo: 'true',
+    'max-pause': '90s',
+    finish: 'true',
+    back: 'true',
+    'for-upgrade': 'abc',
     discard: 'true',
     yes: 'true',
     'from-backup': '/root/kit',

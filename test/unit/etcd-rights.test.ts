@@ -31,7 +31,16 @@ describe('the roles in etcd', () => {
       'stop-postgres',
       'vip',
     ];
-    const likeConfig = ['member', 'restart', 'reload', 'rebuild', 'operations', 'cancel', 'restore'];
+    const likeConfig = [
+      'member',
+      'restart',
+      'reload',
+      'rebuild',
+      'operations',
+      'cancel',
+      'restore',
+      'upgrade',
+    ];
     const likeStatus = ['report'];
     const users = commandNames.filter((name) => ![...others, ...likeConfig, ...likeStatus].includes(name));
     assert.deepEqual(Object.keys(etcdRights).sort(), [...users].sort());

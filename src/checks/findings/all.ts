@@ -36,6 +36,8 @@ import { blockerFindings, type BlockerOptions } from './transactions.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
+  /** See `PauseRequest`. */
+  readonly isOutage?: boolean;
   /** True if --force was given. Findings whose `weight` is `overridable` then do not stop the switchover. */
   readonly force: boolean;
   readonly pauseExpiry: Milliseconds | 'never';
@@ -60,7 +62,10 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...lockFindings(facts, ownId),
     ...historyFindings(facts, options.pauseExpiry),
     ...proxyFindings(facts, isLeftover),
-    ...pauseFindings(facts, options.pauseExpiry),
+    // For an upgrade, the proxies lift this limit.
+    ...pauseFindings(facts, options.pauseExpiry).filter(
+      ({ kind }) => options.isOutage !== true || kind !== 'query-wait-timeout',
+    ),
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
     ...closedSessionFindings(facts),

@@ -78,6 +78,15 @@ export const operationTexts = {
     ],
     statuses: operationStatuses,
   },
+  upgrade: {
+    summary: 'upgrade PostgreSQL to a later major version',
+    about: [
+      'pgcm checks all members, rehearses on a copy of the schema, and runs pg_upgrade while pooled clients wait. One standby ' +
+        'keeps the old version until --finish. --back returns to it, and loses all commits since the upgrade.',
+      'Requires cluster-manager = "native".',
+    ],
+    statuses: operationStatuses,
+  },
   operations: {
     summary: 'list the running and scheduled operations, or watch one',
     about: ['With an ID, the command shows the progress of this operation, and exits with its status.'],

@@ -22,8 +22,8 @@ export async function propose(
     ({ name, ...own }) => !isDeepStrictEqual(own, MEMBER_DEFAULTS) && name !== '',
   );
   // Only their own commands change the backups and the kept data.
-  const { backup, restored, revision } = before;
-  const proposal = { ...spec, members, revision, backup, restored };
+  const { backup, restored, upgraded, revision } = before;
+  const proposal = { ...spec, members, revision, backup, restored, upgraded };
   // A member that was removed may stay in the spec.
   const isNew = (name: string): boolean => !before.members.some((one) => one.name === name);
   requireMembers(known, members.map(({ name }) => name).filter(isNew));

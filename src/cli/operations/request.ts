@@ -42,7 +42,7 @@ export async function withCluster(
 }
 
 export type Wish = Pick<Request, 'kind' | 'summary'> &
-  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at' | 'target'>>;
+  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at' | 'target' | 'upgrade'>>;
 
 /** Stores a request, and shows its progress until it ends. @returns the exit status */
 export async function request(context: Context, { etcd, known }: Opened, wish: Wish): Promise<number> {

@@ -1,6 +1,7 @@
-import { spawn } from 'node:child_process';
+import { spawn, type ChildProcessByStdio } from 'node:child_process';
 import { once } from 'node:events';
 import { argv, env, execPath } from 'node:process';
+import type { Readable } from 'node:stream';
 import { declaration, variableName } from '../../config/options.js';
 import { switchoverReport } from '../../etcd/stores/history-store.js';
 import { programFile } from '../../util/package-root.js';
@@ -13,12 +14,7 @@ import { switchoverArguments } from './switchover-flags.js';
  * @returns why it has failed, or ''
  */
 export async function runSwitchover(to: string, flags: readonly string[]): Promise<string> {
-  const args = ['failover', '--json', `--to=${to}`, '--dry-run=false', ...switchoverArguments(flags)];
-  const child = spawn(execPath, [programFile(), ...args], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-    detached: true,
-    env: { ...env, ...sharedOptions(), NOTIFY_SOCKET: undefined },
-  });
+  const child = spawnFailover(['--json', `--to=${to}`, '--dry-run=false'], flags);
   const chunks: Buffer[] = [];
   child.stdout.on('data', (chunk: Buffer) => chunks.push(chunk));
   const [status] = (await once(child, 'close')) as [number | null];
@@ -28,6 +24,18 @@ export async function runSwitchover(to: string, flags: readonly string[]): Promi
   } catch {
     return 'pgcm failover has ended without a report. See the log of pgcm supervise';
   }
+}
+
+/** @param flags those of the operation */
+export function spawnFailover(
+  args: readonly string[],
+  flags: readonly string[],
+): ChildProcessByStdio<null, Readable, null> {
+  return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(flags)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+    detached: true,
+    env: { ...env, ...sharedOptions(), NOTIFY_SOCKET: undefined },
+  });
 }
 
 /** The flags of this process that `pgcm failover` needs too, as variables. */

@@ -4,7 +4,7 @@ import { declaration, flagNames, type Config, type OptionName } from '../../conf
 
 const PREFIX = 'failover:';
 
-const NOT_PASSED: readonly string[] = ['at', 'to', 'dry-run', 'json'];
+const NOT_PASSED: readonly string[] = ['at', 'to', 'dry-run', 'json', 'for-upgrade'];
 
 /** The options that say how a switchover behaves. The others say how this host reaches the cluster. */
 const passed = flagNames.filter((name) => {

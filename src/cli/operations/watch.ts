@@ -83,10 +83,12 @@ export function progressBar(percent: number): string {
   return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} %`;
 }
 
-function waitLine({ phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
+function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return 'waiting until another operation has ended';
-  const doing = reports.find(({ name }) => name === spared)?.doing;
+  // In an upgrade, `spared` is the reserve, which matters only at the end.
+  const isWatched = kind !== 'upgrade' || phase === 'rejoin';
+  const doing = reports.find(({ name }) => isWatched && name === spared)?.doing;
   const [, percent, size] = /^copying .*: (\d+) % of (.*)$/.exec(doing ?? '') ?? [];
   if (percent !== undefined) return `${progressBar(Number(percent))} of ${size ?? ''}`;
   const job = reports.find((one) => one.job?.kind === 'restore')?.job;

@@ -33,7 +33,11 @@ export function viewOf(known: NativeState): ClusterView {
           reports.find(({ name }) => name === member.name),
         ),
       ),
-      data: record && { systemIdentifier: record.system, timeline: record.timeline },
+      data: record && {
+        systemIdentifier: record.system,
+        timeline: record.timeline,
+        ...(record.formerSystems && { generation: record.formerSystems.length }),
+      },
     },
     addresses: new Map(members.map(({ name, address }) => [name, address])),
   };

@@ -9,6 +9,7 @@ import {
 } from '../../domain/entitlement.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
+import { NEWEST_FORMAT } from '../../domain/formats.js';
 import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/route.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
@@ -40,26 +41,34 @@ const json = z.object({
       'position at which the member was added to this list.',
   }),
   highest: timeline('The highest timeline that was ever reserved for a promotion.'),
+  former_systems: z.array(decimal('')).readonly().optional().meta({
+    description:
+      'The earlier system identifiers, oldest first. Omitted until a major upgrade. With this field, the record has format 2.',
+  }),
 });
 
 /** The first resource agent accepts no further field in this record, so format 1 is stated by omitting `format`. */
 class EntitlementRecord extends StoredRecord<Entitlement> {
-  protected override readonly version = {};
+  protected override versionOf({ formerSystems }: Entitlement): Readonly<Record<string, unknown>> {
+    return formerSystems === undefined ? {} : { format: NEWEST_FORMAT };
+  }
 }
 
 export const entitlement = new EntitlementRecord(
   'record of who may be promoted',
   64_000,
   z.codec(json, z.custom<Entitlement>(), {
-    decode: ({ claimant, claimed, entitled, ...rest }) => ({
+    decode: ({ claimant, claimed, entitled, former_systems: formerSystems, ...rest }) => ({
       ...rest,
+      ...(formerSystems && { formerSystems }),
       claim: claimant === '' ? undefined : { member: claimant, timeline: claimed },
       entitled: new Map(
         Object.entries(entitled).map(([member, position]) => [member, parsePosition(position) ?? 0n]),
       ),
     }),
-    encode: ({ claim, entitled, ...rest }) => ({
+    encode: ({ claim, entitled, formerSystems, ...rest }) => ({
       ...rest,
+      ...(formerSystems && { former_systems: formerSystems }),
       claimant: claim?.member ?? '',
       claimed: claim?.timeline ?? 0,
       entitled: Object.fromEntries(

@@ -8,6 +8,7 @@ import { job } from './backup-records.js';
 import { count, flag, id, list, object, openChoice, shorten, sparse, text } from './json-record.js';
 import { settingNames } from './operation-records.js';
 import { StoredRecord } from './stored-record.js';
+import { MOST_LINES, upgradeFindings } from './upgrade-records.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
 
@@ -97,16 +98,20 @@ export const memberReport = new StoredRecord<MemberReport>(
             5,
             'What is valid in a proposal, but probably a mistake. Otherwise omitted.',
           ).optional(),
+          upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
         }),
         'warnings',
+        'upgrade',
       )
         .optional()
         .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
+      knows_format: count('The newest format that the build can read. Omitted means 1.').optional(),
       job: job.optional().meta({
         description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
       }),
     }),
     'job',
+    'knowsFormat',
     'isOldProgram',
     'overridden',
     'obeys',
@@ -123,12 +128,19 @@ export const memberReport = new StoredRecord<MemberReport>(
 export function serialiseReport(report: MemberReport): string {
   for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
     const { doing, unfit, problem, answer } = report;
+    const lines = answer?.upgrade?.lines;
     const value = memberReport.stored({
       ...report,
       doing: shorten(doing, max),
       unfit: unfit && shorten(unfit, max),
       problem: problem && shorten(problem, max),
-      answer: answer && { ...answer, problem: shorten(answer.problem, max) },
+      answer: answer && {
+        ...answer,
+        problem: shorten(answer.problem, max),
+        ...(lines && {
+          upgrade: { ...answer.upgrade, lines: lines.slice(0, MOST_LINES).map((line) => shorten(line, max)) },
+        }),
+      },
     });
     if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
   }

@@ -19,6 +19,7 @@ import {
   text,
 } from './json-record.js';
 import { StoredRecord } from './stored-record.js';
+import { upgraded, upgradePlan } from './upgrade-records.js';
 
 /** Every member reads the spec at each change in etcd, so it must stay small. */
 export const MAX_SPEC_BYTES = 100_000;
@@ -79,9 +80,13 @@ export const clusterSpec = new StoredRecord<Spec>(
       restored: restored
         .optional()
         .meta({ description: 'The last restore of the cluster. Omitted once its old data is discarded.' }),
+      upgraded: upgraded
+        .optional()
+        .meta({ description: 'The last major upgrade. Omitted once it is finished.' }),
     }),
     'backup',
     'restored',
+    'upgraded',
   ),
 );
 
@@ -108,6 +113,7 @@ export const operationRecord = new StoredRecord<Operation>(
           'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
       }),
       target: text(200, 'Where a restore ends. Otherwise omitted.').optional(),
+      upgrade: upgradePlan.optional().meta({ description: 'Only for a major upgrade.' }),
       phase: text(64, 'Empty until the operation begins.'),
       orders: list(
         object({
@@ -126,12 +132,13 @@ export const operationRecord = new StoredRecord<Operation>(
       lowers: flag('Whether the promotion lowers limits such as max_connections.'),
       settings: settingNames('The settings that wait for a restart.'),
       failure: text(4_000, 'Why the last switchover has failed.'),
-      steps: list(text(500, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
+      steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
       waits_for: text(500, 'What the operation waits for.'),
       is_cancelled: flag('Set by `pgcm cancel`.'),
       outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
     }),
     'target',
+    'upgrade',
   ),
 );
 

@@ -1,11 +1,12 @@
 import { PgcmError } from '../../domain/errors.js';
-import type { Leadership, Operation, OperationStore } from '../../domain/operation.js';
+import type { Leadership, Operation, OperationStore, RecordChange } from '../../domain/operation.js';
 import type { Revision } from '../../domain/route.js';
 import type { Spec } from '../../domain/spec.js';
 import type { Etcd } from '../client/client.js';
 import type { Compare, Operation as Write } from '../client/kv.js';
 import { Lease } from '../client/lease.js';
-import { operationKeys } from './keys.js';
+import { entitlement } from './entitlement-store.js';
+import { keys, operationKeys } from './keys.js';
 import { clusterSpec, operationRecord } from './operation-records.js';
 
 /** If the member that runs the planner dies, another one continues after this many seconds. */
@@ -77,6 +78,7 @@ class EtcdLeadership implements Leadership {
     after: Operation,
     spec: Spec | undefined,
     signal: AbortSignal,
+    record?: RecordChange,
   ): Promise<boolean> {
     const etcd = this.#etcd;
     const key = operationKeys.operations + before.id;
@@ -100,6 +102,11 @@ class EtcdLeadership implements Leadership {
       const old = await etcd.get(operationKeys.spec, signal);
       compare.push({ key: operationKeys.spec, modRevision: old.kv?.modRevision ?? 0n });
       then.push({ put: operationKeys.spec, value: clusterSpec.stored(spec, old.kv) });
+    }
+    if (record !== undefined) {
+      const old = await etcd.get(keys.entitlement, signal);
+      compare.push({ key: keys.entitlement, modRevision: record.expected });
+      then.push({ put: keys.entitlement, value: entitlement.stored(record.next, old.kv) });
     }
     return (await etcd.repeatableTxn({ compare, then }, signal)).succeeded;
   }

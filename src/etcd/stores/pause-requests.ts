@@ -45,7 +45,11 @@ export const pauseRequest = new StoredRecord(
       close_sessions: flag(
         'True once all clients are paused. Each proxy then closes the sessions of its session endpoint.',
       ).optional(),
+      is_outage: flag(
+        "True for a major upgrade, in which all members stop. Readers wait too, and PgBouncer's own limits for a wait are lifted.",
+      ).optional(),
     }),
+    'isOutage',
     'attempt',
     'closeSessions',
   ).refine((request) => (request.phase === 'release') === (request.release !== undefined), {

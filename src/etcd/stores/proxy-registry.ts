@@ -99,6 +99,7 @@ export const proxyState = new StoredRecord(
       repeats_pauses: flag(
         'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
       ).optional(),
+      knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
       waits: object({
         request: id('The id of the switchover.'),
         attempt: count('Its last attempt to pause the clients.'),
@@ -165,6 +166,7 @@ export const proxyState = new StoredRecord(
       error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
     }),
     'repeatsPauses',
+    'knowsOutage',
     'waits',
     'endpoints',
     'backends',

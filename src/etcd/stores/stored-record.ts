@@ -2,9 +2,10 @@ import { hostname } from 'node:os';
 import { z } from 'zod';
 import { quote } from '../../domain/address.js';
 import type { PgcmError } from '../../domain/errors.js';
-import { FORMAT, newerFormatError } from '../../domain/formats.js';
+import { FORMAT, NEWEST_FORMAT, newerFormatError } from '../../domain/formats.js';
 import type { KeyValue } from '../client/kv.js';
 import { JsonRecord } from './json-record.js';
+import { keys } from './keys.js';
 
 type Fields = Readonly<Record<string, unknown>>;
 type Stored = Pick<KeyValue, 'key' | 'value'>;
@@ -12,7 +13,9 @@ type Stored = Pick<KeyValue, 'key' | 'value'>;
 /** A JSON document in etcd. Its field `format` holds the format version. docs/records.md explains the rules. */
 export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
   /** The fields that state the format version in a value that this build writes. */
-  protected readonly version: Fields = { format: FORMAT };
+  protected versionOf(_value: T): Fields {
+    return { format: FORMAT };
+  }
 
   /** @throws PgcmError `unsupported` if the value has a newer format, or `invalid-answer` if it is not valid */
   override parse(value: Buffer, where: string): T {
@@ -27,7 +30,7 @@ export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
    */
   stored(value: T, before?: Stored): string {
     refuseNewer(before);
-    const own = { ...(JSON.parse(this.serialise(value)) as Fields), ...this.version };
+    const own = { ...(JSON.parse(this.serialise(value)) as Fields), ...this.versionOf(value) };
     const text = JSON.stringify(withUnknown(this.schema, own, before && fieldsOf(before.value)));
     // No build reads a value above the size limit, so the unknown fields would make the whole record useless.
     return Buffer.byteLength(text) <= this.maxBytes ? text : JSON.stringify(own);
@@ -39,7 +42,7 @@ export function whyNewer(kv: Stored | undefined): PgcmError | undefined {
   if (kv === undefined) return undefined;
   const found = fieldsOf(kv.value)?.['format'];
   const format = typeof found === 'number' || typeof found === 'string' ? Number(found) : FORMAT;
-  return format > FORMAT
+  return format > (kv.key === keys.entitlement ? NEWEST_FORMAT : FORMAT)
     ? newerFormatError(`the etcd key ${quote(kv.key, 200)}`, format, hostname())
     : undefined;
 }

@@ -62,6 +62,9 @@ export const topology = new StoredRecord(
     object({
       system_identifier: decimal('The system identifier of PostgreSQL, from its control file.'),
       timeline: count('The timeline of the primary.'),
+      generation: count(
+        'How often a major upgrade, or the way back, has changed the system identifier. Omitted if never.',
+      ).optional(),
       members: list(member, 100, 'All members of the cluster.'),
       primary: object({
         state: choice(['up', 'lost'], '"lost" means that there is no working primary.'),
@@ -73,6 +76,7 @@ export const topology = new StoredRecord(
       ).optional(),
     }),
     'replacedWithin',
+    'generation',
   ),
 );
 

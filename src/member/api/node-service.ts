@@ -29,6 +29,7 @@ import type { MandateGate } from './mandate-gate.js';
 import { prepareTarget, type TargetParts } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
 import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
+import type { BundlePart } from '../../domain/upgrade.js';
 
 export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
   readonly cluster: Pick<ClusterWatch, 'recent' | 'addressOf' | 'known'>;
@@ -36,6 +37,7 @@ export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
   readonly promotion: PromotionWatch;
   readonly rejoin: Pick<Rejoin, 'run'>;
   readonly recordSeen: NodeService['recordSeen'];
+  readonly upgradeFile?: NodeService['upgradeFile'];
   /**
    * Called when a switchover is about to move the primary away from this node. There may be several calls for one
    * switchover.
@@ -93,6 +95,13 @@ export class SuperviseNode implements NodeService {
 
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined> {
     return this.#parts.recordSeen(signal);
+  }
+
+  async upgradeFile(part: BundlePart): Promise<Buffer | undefined> {
+    const { upgradeFile } = this.#parts;
+    if (upgradeFile === undefined)
+      throw new PgcmError('unsupported', 'only a native cluster has major upgrades');
+    return await upgradeFile(part);
   }
 
   async probe(wait: Milliseconds, signal: AbortSignal): Promise<Probe> {

@@ -1,10 +1,20 @@
 import type { LocalBackups } from '../../backup/local.js';
 import type { Job } from '../../domain/backup.js';
 import { describeError } from '../../domain/errors.js';
-import type { Operation, TaskKind } from '../../domain/operation.js';
+import {
+  upgradeTaskKinds,
+  type Answer,
+  type Operation,
+  type TaskKind,
+  type UpgradeTaskKind,
+} from '../../domain/operation.js';
+import type { Upgrading } from './upgrading.js';
+
+export type TaskResult = Pick<Answer, 'problem' | 'upgrade'>;
 
 export interface BackgroundTaskOptions {
   readonly backups: () => Promise<Pick<LocalBackups, 'tasks'>>;
+  readonly upgrading?: Pick<Upgrading, 'carryOut'>;
   readonly onJob: (job: Job | undefined) => void;
 }
 
@@ -23,19 +33,29 @@ export class BackgroundTask {
     return this.#running !== undefined;
   }
 
-  /** @param onEnd gets the problem, or ''. It is not called if the order is withdrawn. */
-  start(order: string, kind: TaskKind, operation: Operation, onEnd: (problem: string) => void): void {
+  /** @param onEnd is not called if the order is withdrawn. */
+  start(
+    order: string,
+    kind: TaskKind | UpgradeTaskKind,
+    operation: Operation,
+    onEnd: (result: TaskResult) => void,
+  ): void {
     if (this.#running !== undefined) return;
-    const { backups, onJob } = this.#options;
+    const { backups, upgrading, onJob } = this.#options;
     const abort = new AbortController();
     const onProgress = (step: string, percent: number): void => onJob({ kind: 'restore', step, percent });
-    const done = backups()
-      .then(({ tasks }) => tasks.carryOut(kind, operation, onProgress, abort.signal))
-      .then(() => '', describeError)
-      .then((problem) => {
+    const work = async (): Promise<TaskResult> => {
+      if (isOfUpgrade(kind))
+        return { problem: '', upgrade: await upgrading?.carryOut(kind, operation, abort.signal) };
+      await (await backups()).tasks.carryOut(kind, operation, onProgress, abort.signal);
+      return { problem: '' };
+    };
+    const done = work()
+      .catch((error: unknown) => ({ problem: describeError(error) }))
+      .then((result) => {
         this.#running = undefined;
         onJob(undefined);
-        if (!abort.signal.aborted) onEnd(problem);
+        if (!abort.signal.aborted) onEnd(result);
       });
     this.#running = { order, abort, done };
   }
@@ -47,3 +67,5 @@ export class BackgroundTask {
     return this.#running.done;
   }
 }
+
+const isOfUpgrade = (kind: string): kind is UpgradeTaskKind => upgradeTaskKinds.some((one) => one === kind);

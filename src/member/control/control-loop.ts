@@ -20,12 +20,14 @@ import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from './settings-keeper.js';
 import { MAX_REPAIR_DELAY } from './shared.js';
 import { SlotKeeper } from './slot-keeper.js';
+import type { Upgrading } from './upgrading.js';
 
 export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
   readonly promotion: PromotionOptions;
   readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
   readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
+  readonly upgrading?: Pick<Upgrading, 'keep' | 'settle'> | undefined;
 }
 
 /** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
@@ -171,6 +173,7 @@ export class ControlLoop implements Service {
     }
     if (action === 'wait') {
       settings.keep(view);
+      this.#options.upgrading?.keep();
       this.#options.orders?.keep(view);
     }
     const hasReaders = readers?.delaysStop(
@@ -198,7 +201,11 @@ export class ControlLoop implements Service {
     // If this member is the primary and its PostgreSQL has stopped, delay the restart so that another member is
     // promoted first. pgcm always starts PostgreSQL as a read-only standby. Without the delay, clients that are still
     // routed to this host would connect to this standby, and their writes would fail.
-    const isReplaced = action === 'start' && record?.primary === member && successors.length > 0;
+    const isReplaced =
+      action === 'start' &&
+      record?.primary === member &&
+      successors.length > 0 &&
+      shared.returning !== member;
     const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
     if (reason !== this.#postponed?.reason) {
       this.#postponed = reason === undefined ? undefined : { reason, since: monotonic() };
@@ -238,6 +245,9 @@ export class ControlLoop implements Service {
         return;
       case 'hand-over':
         await withHeartbeat(this.#options.onTurn, this.#options.handover?.shutDown(signal));
+        return;
+      case 'settle':
+        await withHeartbeat(this.#options.onTurn, this.#options.upgrading?.settle(signal));
         return;
       case 'follow': {
         const from = upstreamOf(shared, primary);

@@ -75,6 +75,13 @@ export interface View {
   readonly isLeftAlone?: boolean;
   /** An operation wants PostgreSQL to be stopped, and to stay so. */
   readonly isHalted?: boolean;
+  /**
+   * This member's part in a major upgrade.
+   * - `converting`: the new data is being built, and the upgrade can still be committed.
+   * - `ended`: the data may not be the one that the record names.
+   * - `reserve`: the member keeps the old version.
+   */
+  readonly upgrade?: 'converting' | 'ended' | 'reserve' | undefined;
   /** What an operation wants from this member. */
   readonly order?: Order['kind'] | undefined;
 }
@@ -89,6 +96,7 @@ export interface View {
  * - `repair`: remove this member from the record, stop PostgreSQL, and run pg_rewind. If pg_rewind fails, copy the data
  *   of the primary.
  * - `rebuild`: remove this member from the record, stop PostgreSQL, and copy the data of the primary.
+ * - `settle`: after a major upgrade, put the data in place that the record names, or set the data aside for a copy.
  * - `follow`: stream from the primary that the record names.
  * - `promote`: claim the next timeline in the record, promote PostgreSQL, and confirm the promotion in the record.
  */
@@ -101,6 +109,7 @@ export type Action =
   | 'copy'
   | 'repair'
   | 'rebuild'
+  | 'settle'
   | 'follow'
   | 'promote';
 
@@ -126,6 +135,25 @@ export const decisions = [
     when: { maintenance: true },
     action: 'wait',
     why: 'an administrator has stopped all automatic actions. To end this, run: pgcm maintenance off',
+  },
+  { name: 'upgrading', when: { upgrade: 'converting' }, action: 'wait', why: 'the data is being upgraded' },
+  {
+    name: 'reserve',
+    when: { upgrade: 'reserve' },
+    action: 'wait',
+    why: 'this member keeps the old version. To upgrade it, run: pgcm upgrade --finish',
+  },
+  {
+    name: 'upgrade-ended',
+    when: { upgrade: 'ended', record: 'good' },
+    action: 'settle',
+    why: 'the record says which version of PostgreSQL the cluster runs',
+  },
+  {
+    name: 'upgrade-unknown',
+    when: { upgrade: 'ended' },
+    action: 'wait',
+    why: 'only etcd can say whether the upgrade was committed',
   },
   {
     name: 'halting',

@@ -1,13 +1,13 @@
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import { running, taskKinds, type Answer, type Order } from '../../domain/operation.js';
+import { running, taskKinds, upgradeTaskKinds, type Answer, type Order } from '../../domain/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { withEither } from '../../util/deadline.js';
 import { LogOnce } from '../../util/log-once.js';
-import type { BackgroundTask } from './background-task.js';
+import type { BackgroundTask, TaskResult } from './background-task.js';
 import type { View } from './decide.js';
 import type { SharedState } from './shared.js';
 
@@ -126,7 +126,7 @@ export class Orders {
   keep(view: View): void {
     if (this.#work !== undefined || view.maintenance || view.record !== 'good') return;
     this.#startTask(view);
-    const hasData = WITH_DATA.includes(view.local) && !this.isHalted;
+    const hasData = WITH_DATA.includes(view.local) && !this.isHalted && view.upgrade === undefined;
     const isDue = hasData && this.#isDue();
     if (!isDue && !this.#isAsked()) return;
     const abort = new AbortController();
@@ -154,16 +154,19 @@ export class Orders {
   }
 
   /** The loop calls `keep` on a halted member only once PostgreSQL has stopped. */
-  #startTask({ isHalted }: View): void {
+  #startTask({ isHalted, upgrade }: View): void {
     const { shared, task, onAnswer } = this.#options;
     const [order, operation] = [this.open, running(shared.coordination?.operations)];
     if (order === undefined || operation === undefined || (this.isHalted && isHalted !== true)) return;
-    const answer = (problem: string): void => {
-      this.#answer = { ...PLAIN, order: order.id, problem };
+    const answer = (result: TaskResult): void => {
+      this.#answer = { ...PLAIN, order: order.id, ...result };
       onAnswer();
     };
-    const kind = taskKinds.find((one) => one === order.kind);
-    if (order.kind === 'halt') answer('');
+    const kind = [...taskKinds, ...upgradeTaskKinds].find((one) => one === order.kind);
+    const isConfirmed = order.kind === 'confirm' && upgrade === undefined && !task.isRunning;
+    if (order.kind === 'halt' || isConfirmed) answer({ problem: '' });
+    // The control loop must have let go of PostgreSQL.
+    if (kind === 'convert' && upgrade !== 'converting') return;
     if (kind === undefined || task.isRunning) return;
     this.#lastTask = kind;
     task.start(order.id, kind, operation, answer);
@@ -186,13 +189,14 @@ export class Orders {
     return spec && configurationOf((trying.includes(member) && proposal) || spec, member, spec.revision);
   }
 
-  async #run({ local }: View, signal: AbortSignal): Promise<void> {
+  async #run({ local, upgrade }: View, signal: AbortSignal): Promise<void> {
     const { log, onAnswer } = this.#options;
     // Both are read at the same moment, so that the answer is about the spec that came with the order.
     const [order, wanted] = [this.#isAsked() ? this.open : undefined, this.#wanted()];
     let answer: Omit<Answer, 'order'> = PLAIN;
     try {
-      if (WITH_DATA.includes(local)) answer = await this.#carryOut(order, wanted, local, signal);
+      if (WITH_DATA.includes(local) && upgrade === undefined)
+        answer = await this.#carryOut(order, wanted, local, signal);
       this.#problems.settle('spec');
     } catch (thrown) {
       if (signal.aborted) {

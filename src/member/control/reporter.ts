@@ -1,5 +1,6 @@
 import type { Job } from '../../domain/backup.js';
 import type { MemberReport } from '../../domain/coordination.js';
+import { NEWEST_FORMAT } from '../../domain/formats.js';
 import type { Registration } from '../../domain/stores.js';
 import { UNKNOWN, type LocalView } from '../observing/local-view.js';
 import type { Orders } from './orders.js';
@@ -55,7 +56,7 @@ export class Reporter {
       ...(isOldProgram === true && { isOldProgram }),
       ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
       // An answer goes out only together with the state that has followed the order.
-      ...(orders && { obeys: true, answer: orders.answer }),
+      ...(orders && { obeys: true, knowsFormat: NEWEST_FORMAT, answer: orders.answer }),
       ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
     };
     this.publish();

@@ -19,6 +19,7 @@ import { running } from '../../domain/operation.js';
 import type { Upstream } from '../../domain/server.js';
 import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { holdsClients, isStartingAnew } from '../../domain/upgrade.js';
 import { monotonic } from '../../util/clock.js';
 
 /**
@@ -77,6 +78,8 @@ export class SharedState {
   readonly #failedClaims = new Map<string, number>();
   /** The time at which this member first saw the current request to move the primary. */
   #moveSince: Milliseconds = 0;
+  /** The time at which this member first saw the current phase of the running operation. */
+  #phaseSince: Milliseconds = 0;
   #remembered: Promise<void> = Promise.resolve();
 
   constructor(options: SharedStateOptions) {
@@ -120,10 +123,21 @@ export class SharedState {
   get syncPolicy(): SyncPolicy {
     const { spec, operations } = this.#coordination ?? {};
     return {
-      strict: spec?.syncMode === undefined ? undefined : spec.syncMode === 'strict',
+      strict:
+        isStartingAnew(running(operations)) ||
+        (spec?.syncMode === undefined ? undefined : spec.syncMode === 'strict'),
       wanted: spec?.syncStandbys,
       rank: (name) => rankOf(spec, name, this.#options.member, running(operations)?.spared ?? ''),
     };
+  }
+
+  /** The primary that has stopped for an upgrade, as long as it has the first chance to be promoted again. */
+  get returning(): string | undefined {
+    const operation = running(this.#coordination?.operations);
+    const primary = this.trusted?.primary ?? '';
+    const isExpected =
+      holdsClients(operation) && operation?.phase !== 'pause' && this.report(primary) !== undefined;
+    return isExpected && monotonic() - this.#phaseSince < TARGET_PATIENCE ? primary : undefined;
   }
 
   /** The member from which PostgreSQL should stream when it starts. */
@@ -237,6 +251,8 @@ export class SharedState {
       record.follow((reading) => this.see(reading), signal),
       coordination.follow((found) => {
         if (found.moves[0]?.id !== this.#coordination?.moves[0]?.id) this.#moveSince = monotonic();
+        if (running(found.operations)?.phase !== running(this.#coordination?.operations)?.phase)
+          this.#phaseSince = monotonic();
         this.#coordination = found;
         onChange();
       }, signal),

@@ -39,11 +39,12 @@ export class SlotKeeper {
     const others = (shared.coordination?.members ?? [])
       .map(({ name }) => name)
       .filter((name) => name !== member);
-    // A new member cannot replicate without a slot, so a change of members triggers an update immediately.
-    const isDue = monotonic() >= this.#dueAt || others.join() !== this.#members;
+    // A new member cannot replicate without a slot, and an upgrade drops all slots. So both trigger an update at once.
+    const key = [record?.system, ...others].join();
+    const isDue = monotonic() >= this.#dueAt || key !== this.#members;
     if (record === undefined || !isDue || this.#work !== undefined) return;
     this.#dueAt = monotonic() + UPDATE_INTERVAL;
-    this.#members = others.join();
+    this.#members = key;
     const primary = record.primary === member ? undefined : shared.upstream(record.primary);
     const abort = new AbortController();
     this.#work = { abort, done: this.#update(others, primary, abort.signal) };

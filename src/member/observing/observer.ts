@@ -32,6 +32,8 @@ export interface ObserverOptions {
   /** The order that this member has yet to carry out. */
   readonly order?: () => View['order'];
   readonly isHalted?: () => boolean;
+  /** @param system that of the local data, if it is known */
+  readonly upgrade?: (system?: string) => View['upgrade'];
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
   /** The option isolation-timeout. */
@@ -68,6 +70,8 @@ export class Observer {
   /** The last time at which this standby was streaming. */
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
+  /** The system identifier of the local data, if that differs from the record's. */
+  #foreign: string | undefined;
   /**
    * Whether this member can be sure who the primary is. Always true while etcd answers. While etcd does not answer:
    * - On a primary, true as long as all promotable standbys stream from it.
@@ -108,7 +112,12 @@ export class Observer {
 
   async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {
     const { shared, member, isolation } = this.#options;
-    const found = await this.#lookLocally(signal);
+    // In an upgrade, the data directory has a server of pg_upgrade, or lacks its control file.
+    this.#foreign = undefined;
+    const before = this.#options.upgrade?.();
+    const looked = before === undefined ? await this.#lookLocally(signal) : undefined;
+    const upgrade = before ?? this.#options.upgrade?.(this.#foreign);
+    const found = upgrade === undefined && looked !== undefined ? looked : this.#withoutLook();
     const record = shared.trusted;
     const { local, role } = found;
     // `isClaimed` means that a standby has reserved the next promotion. Read the flag only once, because the
@@ -133,7 +142,8 @@ export class Observer {
       isClaimed,
       // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
       isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
-      isReserved: shared.isMoveYoung,
+      isReserved: shared.isMoveYoung || (shared.returning ?? member) !== member,
+      ...(upgrade && { upgrade }),
       isHandingOver: this.#options.isHandingOver?.() === true,
       isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
       order: this.#options.order?.(),
@@ -224,6 +234,12 @@ export class Observer {
     return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };
   }
 
+  #withoutLook(): typeof nothing & { readonly local: LocalView } {
+    [this.#answered, this.role, this.unansweredSince] = [undefined, undefined, undefined];
+    this.stream.forget();
+    return { ...nothing, local: only('stopped') };
+  }
+
   #withoutPostmaster(state: Exclude<ServerState, { kind: 'running' }>): LocalView {
     if (state.kind === 'stopped') {
       const advice = this.#whyForeign(state.systemIdentifier);
@@ -263,6 +279,7 @@ export class Observer {
   #whyForeign(system: string): string | undefined {
     const own = this.#system;
     if (own === undefined || own === system) return undefined;
+    this.#foreign = system;
     const { dataDirectory: data } = this.#options;
     return (
       `${data} belongs to another cluster: its system identifier is ${system} instead of ${own}. ` +
@@ -327,6 +344,7 @@ export class Observer {
   /** How many other standbys come before this member in the order of promotion. */
   #place(record: Entitlement): number {
     const { member, shared } = this.#options;
+    if (shared.returning === member) return 0;
     const standbys = [...record.entitled.keys()].filter(
       (name) => name === member || (name !== record.primary && shared.report(name)?.state === 'standby'),
     );

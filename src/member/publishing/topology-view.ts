@@ -25,6 +25,7 @@ export function viewOf(parts: ViewParts): PublishedTopology {
   return {
     systemIdentifier,
     timeline,
+    ...(topology.data?.generation === undefined ? {} : { generation: topology.data.generation }),
     members: topology.members.map((member) => viewOfMember(member, parts)),
     primary: { state, name, since: same ? previous.primary.since : now },
     ...(topology.replacedWithin === undefined ? {} : { replacedWithin: topology.replacedWithin }),

@@ -7,6 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { execOk } from '../../util/exec.js';
 import { parsePosition } from '../../domain/wal-position.js';
+import { VERSION_PLACEHOLDER } from './programs.js';
 
 export interface ControlFileOptions {
   /**
@@ -74,8 +75,9 @@ export async function readControlFile(
 }
 
 async function programOf(dataDirectory: string, binDir: string): Promise<string> {
-  if (binDir !== '') return join(binDir, 'pg_controldata');
+  if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, 'pg_controldata');
   const version = await versionOf(dataDirectory);
+  if (binDir !== '') return join(binDir.replaceAll(VERSION_PLACEHOLDER, version), 'pg_controldata');
   for (const folder of FOLDERS(version)) {
     const program = join(folder, 'pg_controldata');
     if (await access(program).then(() => true).catch(() => false)) return program; // oxfmt-ignore

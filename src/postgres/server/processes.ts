@@ -62,14 +62,32 @@ export async function findProcesses(dataDirectory: string): Promise<readonly Dat
  * Kills all processes that use this data directory, and waits until they have exited.
  * @throws PgcmError `timed-out` if a process does not exit, for example because it is stuck in disk I/O
  */
-export async function killProcesses(
+export function killProcesses(
+  dataDirectory: string,
+  timeout: Milliseconds,
+  signal: AbortSignal,
+): Promise<void> {
+  return killAll(() => findProcesses(dataDirectory), dataDirectory, timeout, signal);
+}
+
+/** Like `killProcesses`, but for programs of any name that have `folder` in DATA_DIRECTORY_VARIABLE. */
+export function killMarked(folder: string, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
+  const find = (): readonly DataProcess[] =>
+    readdirSync('/proc')
+      .map(Number)
+      .flatMap((pid) => (pid > 0 && isMarked(pid, folder) && readProcess(pid)) || []);
+  return killAll(find, folder, timeout, signal);
+}
+
+async function killAll(
+  find: () => Promise<readonly DataProcess[]> | readonly DataProcess[],
   dataDirectory: string,
   timeout: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
   let left: readonly DataProcess[] = [];
   const areGone = async (): Promise<boolean> => {
-    left = await findProcesses(dataDirectory);
+    left = await find();
     for (const { pid } of left) sendSignal(pid, 'SIGKILL');
     return left.length === 0;
   };

@@ -7,19 +7,25 @@ import type { ServerOptions } from './options.js';
 import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
 
 /** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
-const INSTALL_LOCATIONS = [
-  { folder: '/usr/lib/postgresql', version: /^(\d+)$/ },
-  { folder: '/usr', version: /^pgsql-(\d+)$/ },
-];
+const INSTALL_LOCATIONS = ['/usr/lib/postgresql/%v/bin', '/usr/pgsql-%v/bin'];
+
+/** In postgres-bin-dir, this stands for the major version. */
+export const VERSION_PLACEHOLDER = '%v';
 
 /**
  * Returns the path of a PostgreSQL program, such as pg_rewind, for the major version of the data directory. If there is
  * no data directory yet, uses the newest installed version.
  */
-export async function programOf(options: ServerOptions, name: string): Promise<string> {
-  if (options.binDir !== '') return join(options.binDir, name);
-  const version = await readFile(join(options.dataDirectory, 'PG_VERSION'), 'utf8').catch(() => '');
-  const installed = await installedVersions();
+export async function programOf(
+  options: Pick<ServerOptions, 'binDir' | 'dataDirectory'>,
+  name: string,
+  wanted?: number,
+): Promise<string> {
+  const { binDir, dataDirectory } = options;
+  if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, name);
+  const version =
+    wanted?.toString() ?? (await readFile(join(dataDirectory, 'PG_VERSION'), 'utf8').catch(() => ''));
+  const installed = await installedVersions(binDir === '' ? INSTALL_LOCATIONS : [binDir]);
   const found =
     version === '' ? installed[0] : installed.find((one) => one.version === Number.parseInt(version, 10));
   if (found !== undefined) return join(found.folder, name);
@@ -35,13 +41,13 @@ interface Installed {
 }
 
 /** The newest version comes first. */
-async function installedVersions(): Promise<readonly Installed[]> {
+async function installedVersions(places: readonly string[]): Promise<readonly Installed[]> {
   const found: Installed[] = [];
-  for (const place of INSTALL_LOCATIONS) {
-    for (const entry of await readdir(place.folder).catch(() => [])) {
-      const version = Number(place.version.exec(entry)?.[1]);
-      const folder = join(place.folder, entry, 'bin');
-      if (version > 0 && (await exists(join(folder, 'postgres')))) found.push({ version, folder });
+  for (const place of places) {
+    const above = place.slice(0, place.lastIndexOf('/', place.indexOf(VERSION_PLACEHOLDER)) + 1);
+    for (const number of new Set((await readdir(above).catch(() => [])).join('/').match(/\d+/g))) {
+      const folder = place.replaceAll(VERSION_PLACEHOLDER, number);
+      if (await exists(join(folder, 'postgres'))) found.push({ version: Number(number), folder });
     }
   }
   return found.sort((a, b) => b.version - a.version);

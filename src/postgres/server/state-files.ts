@@ -52,6 +52,18 @@ export const lastOrder = (options: Place): Promise<string | undefined> => read(o
 
 export const rememberOrder = (options: Place, id: string): Promise<void> => write(options, 'order', id);
 
+/** How far a major upgrade has got on this member. */
+export async function upgradeMark(options: Place): Promise<'preparing' | 'converting' | undefined> {
+  const mark = await read(options, 'upgrade');
+  return mark === undefined || mark === 'preparing' ? mark : 'converting';
+}
+
+export function markUpgrade(options: Place, mark: string | undefined): Promise<void> {
+  return mark === undefined
+    ? removeDurably(join(options.stateDirectory, 'upgrade'))
+    : write(options, 'upgrade', mark);
+}
+
 /** Remembers a postmaster that pgcm has started. */
 export async function rememberPostmaster(options: Place, postmaster: DataProcess): Promise<void> {
   await write(options, 'postmaster', await identityOf(postmaster));

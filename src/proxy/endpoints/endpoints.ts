@@ -15,6 +15,7 @@ export interface EndpointParts {
 export interface Surroundings
   extends Omit<EndpointApplierOptions, 'endpoint'>, Pick<SessionEndpointOptions, 'pausing' | 'ready'> {
   readonly topology: Latest<PublishedTopology | undefined>;
+  readonly outage?: Latest<boolean>;
 }
 
 export interface Endpoints {

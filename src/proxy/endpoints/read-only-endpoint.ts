@@ -17,6 +17,8 @@ export interface ReadOnlyEndpointOptions {
   readonly views: Pick<RouteViews, 'of'>;
   /** Whether the pooled clients are paused or held, or are about to be. */
   readonly pausing: Latest<boolean>;
+  /** Whether the standbys stop too. */
+  readonly outage?: Latest<boolean>;
   /** Resolves when the proxy knows whether a switchover needs a pause that an earlier process has left. */
   readonly ready: (signal: AbortSignal) => Promise<unknown>;
 }
@@ -47,7 +49,7 @@ export class ReadOnlyEndpoint implements Service {
    * @throws PgcmError `timed-out` if one of their transactions stays open
    */
   async pause(timeout: Milliseconds, signal: AbortSignal): Promise<void> {
-    if (!this.#usedPrimary && !this.#wantsPrimary) return;
+    if (!this.#usedPrimary && !this.#wantsPrimary && this.#options.outage?.value !== true) return;
     const { bouncer } = this.#options;
     this.#told = 'paused';
     const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
@@ -60,11 +62,11 @@ export class ReadOnlyEndpoint implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { applier, routes, topology, pausing, ready } = this.#options;
+    const { applier, routes, topology, pausing, outage = pausing, ready } = this.#options;
     if (topology.value === undefined) await topology.changed(FIRST_TOPOLOGY, signal);
     await ready(signal);
     while (!signal.aborted) {
-      const next = anyChanged([routes, topology, pausing], signal, LOOK_INTERVAL);
+      const next = anyChanged([routes, topology, pausing, outage], signal, LOOK_INTERVAL);
       await applier.reporting(() => this.#follow(signal), signal);
       await next;
     }
@@ -75,6 +77,9 @@ export class ReadOnlyEndpoint implements Service {
   async #follow(signal: AbortSignal): Promise<void> {
     const { applier, bouncer, pausing } = this.#options;
     await this.#pause;
+    // Without a standby, the configuration would turn the waiting readers away.
+    if (this.#options.outage?.value === true)
+      return this.#told === 'paused' ? bouncer.hold('all', signal) : undefined;
     const wantsPrimary = this.#wantsPrimary;
     this.#usedPrimary ||= wantsPrimary;
     if (pausing.value && wantsPrimary && this.#told !== 'paused') {

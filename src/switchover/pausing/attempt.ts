@@ -116,7 +116,8 @@ export async function requestPause(
   if (held === undefined) throw new PgcmError('internal', 'a pause needs the lock');
   const { pauseExpiry: duration } = options;
   const isProven = context.facts !== undefined && topologyOf(context.facts)?.provenRoutes === true;
-  const next = isProven ? context.pausing && context.pausing.from.revision + 1n : undefined;
+  const next =
+    isProven && options.isOutage !== true ? context.pausing && context.pausing.from.revision + 1n : undefined;
   const request = {
     id: holder.id,
     phase: 'pause',
@@ -124,6 +125,7 @@ export async function requestPause(
     next,
     duration,
     attempt: attemptOf(context),
+    ...(options.isOutage === true && { isOutage: true }),
     ...parts,
   } as const;
   await retryRequest(signal, () => requests.write(request, held, signal));

@@ -64,7 +64,7 @@ async function routeForClients(
   if (move.kind === 'done') return move.route;
   // The move failed half-way, so the address of the primary in etcd may be wrong. Before clients continue, pgcm has to
   // find the node that accepts writes.
-  const writable = await settledNode(context, signal);
+  const writable = move.kind === 'upgrade' ? move.primary : await settledNode(context, signal);
   context.writable = writable;
   const address = addressFor(context, writable, from.address);
   const route = await context.watched?.route.until(
@@ -100,7 +100,7 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
  * Probes the nodes, and returns the one that accepts writes.
  * @throws PgcmError with the code `no-primary` or `two-primaries`. The message includes every node's answer.
  */
-async function writableNode({ facts }: SwitchoverContext, signal: AbortSignal): Promise<string> {
+export async function writableNode({ facts }: SwitchoverContext, signal: AbortSignal): Promise<string> {
   const answers = await Promise.all(
     (facts?.nodes ?? [])
       .filter(({ isSpare }) => isSpare !== true)

@@ -1,0 +1,129 @@
+import { NEWEST_FORMAT } from '../../domain/formats.js';
+import { isPromotable, memberIn } from '../../domain/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { UpgradePlan } from '../../domain/upgrade.js';
+import {
+  answerOf,
+  answers,
+  end,
+  has,
+  named,
+  orders,
+  present,
+  reportOf,
+  step,
+  streams,
+  wait,
+} from '../planning.js';
+import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
+
+const SURVEY_LIMIT: Milliseconds = 10 * 60_000;
+
+export const planOf = ({ operation }: World): UpgradePlan =>
+  operation.upgrade ?? { version: 0, limit: 0, predicted: 0 };
+
+export const seconds = (span: Milliseconds): string => `${(span / 1_000).toFixed(1)} s`;
+
+const OBSTACLE = 'Obstacle: ';
+
+/** The phases of `pgcm upgrade` that change nothing. They go on after an obstacle, so that all are listed at once. */
+export const checks: Planner = {
+  begin(world) {
+    const { primary, spec, members } = world;
+    if (spec.upgraded !== undefined)
+      return end('refused', 'the last upgrade is not finished. Run: pgcm upgrade --finish');
+    if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
+    const old = present(world).filter((name) => (reportOf(world, name)?.knowsFormat ?? 1) < NEWEST_FORMAT);
+    if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
+    const change = {
+      from: primary,
+      spared: reserveOf(world),
+      orders: orders(world, 'survey', present(world)),
+    };
+    return withObstacles(step('survey', `checking ${named(members)}`, change), clusterObstacles(world));
+  },
+
+  survey(world) {
+    const { operation, trial } = world;
+    if (trial.kind === 'none') return { kind: 'pause', isTrial: true };
+    if (trial.kind !== 'ended' || answers(world).length < operation.orders.length)
+      return waitAtMost(world, SURVEY_LIMIT, 'all members are checked');
+    const obstacles = [...trial.problems, ...foundByMembers(world)];
+    const next =
+      answerOf(world, operation.from)?.upgrade?.canRehearse === true
+        ? step('rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
+            orders: orders(world, 'rehearse', [operation.from]),
+          })
+        : step('decide', '');
+    return withObstacles({ ...next, lines: trial.notices.map((text) => `Note: ${text}`) }, obstacles);
+  },
+
+  rehearse(world) {
+    const { from } = world.operation;
+    if (world.primary !== from) return end('refused', 'the primary has changed. Try again');
+    const answer = answerOf(world, from);
+    if (answer === undefined) return wait('the rehearsal has ended');
+    const { predicted = 0 } = answer.upgrade ?? {};
+    const { limit } = planOf(world);
+    const advice = `--max-pause ${Math.ceil((1.5 * predicted) / 1_000)}s`;
+    const tooLong = `clients would wait about ${seconds(predicted)}, and the limit is ${seconds(limit)}. If they can wait longer, add ${advice}`;
+    const next = step('decide', '', { upgrade: { ...planOf(world), predicted } });
+    return withObstacles(next, [...foundByMembers(world), ...(predicted > limit ? [tooLong] : [])]);
+  },
+
+  decide(world) {
+    const { operation, members } = world;
+    const { predicted, version } = planOf(world);
+    const count = operation.steps.filter((line) => line.startsWith(OBSTACLE)).length;
+    if (count > 0)
+      return end('refused', count === 1 ? 'there is one obstacle' : `there are ${count} obstacles`);
+    const reserve =
+      operation.spared === ''
+        ? 'No member can keep the old version, so afterwards only a backup leads back'
+        : `${operation.spared} keeps the old version as a reserve`;
+    const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${seconds(predicted)}. ${reserve}`;
+    return has(world, 'dry-run')
+      ? end('done', text)
+      : step('stage', text, { orders: orders(world, 'stage', members) });
+  },
+};
+
+function withObstacles(next: Next, obstacles: readonly string[]): Next {
+  return { ...next, lines: [...(next.lines ?? []), ...obstacles.map((text) => OBSTACLE + text)] };
+}
+
+/** Members often have the same obstacle, and it is listed once. */
+function foundByMembers(world: World): readonly string[] {
+  const found = answers(world).flatMap(({ member, problem, upgrade }) =>
+    [problem, ...(upgrade?.lines ?? [])].filter(Boolean).map((text) => ({ member, text })),
+  );
+  return [...new Set(found.map(({ text }) => text))].map(
+    (text) => `${named(found.filter((one) => one.text === text).map(({ member }) => member))}: ${text}`,
+  );
+}
+
+function clusterObstacles(world: World): readonly string[] {
+  const { members, primary, spec } = world;
+  const standbys = members.filter((name) => name !== primary);
+  const ofMember = (name: string): string | false => {
+    const report = reportOf(world, name);
+    if (memberIn(spec, name).maintenance) return `it is in maintenance. Run: pgcm maintenance off ${name}`;
+    if (report === undefined) return `pgcm supervise is down there. Start it, or run: pgcm remove ${name}`;
+    if (!streams(world, name)) return 'it does not stream. See: pgcm status';
+    return report.unfit !== undefined && `${report.unfit}. See: pgcm status`;
+  };
+  return [
+    !standbys.some((name) => isPromotable(spec, name)) &&
+      'no standby may be promoted, so the commits would be on one host only. Add a member: pgcm token',
+    spec.restored !== undefined && 'data from before a restore is still kept. Run: pgcm restore --discard',
+    ...standbys.map((name) => ofMember(name) && `${name}: ${ofMember(name)}`),
+  ].filter((text) => text !== false);
+}
+
+/** The standby that is needed least. The primary and at least one standby must be upgraded. */
+function reserveOf({ members, primary, entitled, spec }: World): string {
+  const worth = (name: string): number =>
+    2 * memberIn(spec, name).priority + (entitled.includes(name) ? 1 : 0);
+  const standbys = members.filter((name) => name !== primary).sort((a, b) => worth(b) - worth(a));
+  return standbys.length < 2 ? '' : (standbys.at(-1) ?? '');
+}

@@ -14,6 +14,7 @@ import { benchRestart } from './restart.js';
 import { benchRoutes } from './routes.js';
 import { oneOf, runProgram, UsageError, wholeNumber } from './program.js';
 import { benchStart } from './start.js';
+import { benchUpgrade, upgradeCases, type UpgradeCase } from './upgrade.js';
 import { stopwatch } from './with-playground.js';
 
 const benchNames = [
@@ -27,6 +28,7 @@ const benchNames = [
   'pooler',
   'restart',
   'backup',
+  'upgrade',
 ] as const;
 
 const status = await runProgram('bench', async (signal) => {
@@ -58,6 +60,14 @@ const status = await runProgram('bench', async (signal) => {
     console.log(
       JSON.stringify(await benchPooler({ runs, seconds, clients, release: values.release, print, signal })),
     );
+    return 0;
+  }
+  if (bench === 'upgrade') {
+    const all = Object.keys(upgradeCases) as UpgradeCase[];
+    const only = values.only?.split(',').map((name) => oneOf('only', name, all)) ?? all;
+    // The number of tables only grows, so the order is fixed.
+    const cases = all.filter((name) => only.includes(name));
+    console.log(JSON.stringify(await benchUpgrade({ runs, cases, print, signal })));
     return 0;
   }
   if (bench === 'routes') {

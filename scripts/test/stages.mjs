@@ -77,7 +77,8 @@ const parts = {
           environment: { PGCM_RELEASE: release },
         }),
     })),
-    { name: 'major upgrade', plan: majorUpgrade },
+    { name: 'upgrade from 15', plan: majorUpgrade('15', /^native-upgrade/) },
+    { name: 'upgrade to 18', plan: majorUpgrade('18', /^native-upgrade-data\./) },
     { name: `PostgreSQL ${newestPostgresql}`, plan: testsOnNewestPostgresql },
   ],
 };
@@ -142,7 +143,7 @@ async function sayNode() {
 async function contractTests(options) {
   const version = process.env.PGCM_POSTGRESQL;
   // A major upgrade needs a second version.
-  if (!version) return planTestFiles('contract', { ...options, except: /^native-upgrade$/ });
+  if (!version) return planTestFiles('contract', { ...options, except: /^native-upgrade/ });
   return withProgram('postgresql', version, () => planTestFiles('contract', options));
 }
 
@@ -161,13 +162,15 @@ async function testsOnNewestPostgresql({ pattern, ...options }) {
   );
 }
 
-/** From PostgreSQL 15 to the version of Debian 13. The new version must not be an older release than the old one. */
-function majorUpgrade({ pattern, ...options }) {
-  if (pattern !== undefined) return [];
-  const environment = { PGCM_RELEASE: 'trixie', PGCM_POSTGRESQL: '15' };
-  return withProgram('postgresql', '15', () =>
-    planTestFiles('contract', { ...options, pattern: /^native-upgrade\./, environment }),
-  );
+/** Upgrades between this version of PostgreSQL and that of Debian 13. */
+function majorUpgrade(version, files) {
+  const environment = { PGCM_RELEASE: 'trixie', PGCM_POSTGRESQL: version };
+  return ({ pattern, ...options }) =>
+    pattern === undefined
+      ? withProgram('postgresql', version, () =>
+          planTestFiles('contract', { ...options, pattern: files, environment }),
+        )
+      : [];
 }
 
 function unitTestsOnOldestNode(options) {

@@ -6,7 +6,7 @@ import { oneLine } from '../domain/one-line.js';
 import { unfinished } from '../domain/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../domain/spec.js';
 import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
-import { readSecrets } from '../setup/cluster-secrets.js';
+import { currentSecrets } from '../setup/follow-version.js';
 import { System } from '../setup/system.js';
 import { ask } from './backup/ask.js';
 import { kitText } from './backup/kit.js';
@@ -169,7 +169,7 @@ function list({ context: { config, stdout }, known, spec }: Given): Promise<numb
 async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<number> {
   const policy = policyOf(spec);
   const repository = await new EtcdBackupStore(etcd).repository(policy.repository, signal);
-  const secrets = getuid?.() === 0 ? await readSecrets(new System(signal)) : undefined;
+  const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
   stdout.write(kitText({ repository, policy, secrets }));
   return 0;
 }

@@ -1,5 +1,6 @@
 import { getuid } from 'node:process';
 import { PgcmError } from '../domain/errors.js';
+import { followVersion } from '../setup/follow-version.js';
 import { readAuthority } from '../setup/identity.js';
 import { places } from '../setup/places.js';
 import { System } from '../setup/system.js';
@@ -17,6 +18,7 @@ export const run: Command<'token'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   if (getuid?.() === 0) {
     const { address } = await thisHost(config);
+    await followVersion(system);
     const token = await newToken(system, ['--hosts', String(hosts), ...(app ? ['--app'] : [])]);
     stdout.write(`pgcm join ${address} --token ${token}${app ? ' --app' : ''}\n`);
     return 0;

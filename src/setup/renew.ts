@@ -13,6 +13,7 @@ import { editConfig } from './config-edit.js';
 import { withEndpoints } from './configuration.js';
 import { configuredEndpoints } from './endpoints.js';
 import { reading } from './etcd.js';
+import { followVersion } from './follow-version.js';
 import type { Host } from './host.js';
 import { ownKey, readAuthority, signLocalCertificate, signOwnCertificate } from './identity.js';
 import { ask } from './join-client.js';
@@ -46,6 +47,7 @@ export async function renew(given: Renewal): Promise<void> {
   if (removal.status === 'fulfilled' && removal.value) return retire(given);
   const [update] = await Promise.allSettled([isExternalEtcd || updateEtcdEndpoints(given)]);
   await renewCertificate(given);
+  await followVersion(system);
   if (update.status === 'rejected') throw update.reason;
 }
 

@@ -99,9 +99,12 @@ export async function convertFromBundle(tools: Tools, bundle: string, stopped: S
 async function complete(tools: Tools): Promise<void> {
   const {
     options,
-    folders: { staged },
+    folders: { data, staged },
   } = tools;
   await carryOver(tools, staged, 'link');
+  // With group access, a tool of the site may read the files. PostgreSQL takes the mode for new files from this folder.
+  const isShared = ((await stat(data)).mode & 0o040) !== 0;
+  if (isShared) await tools.check('chmod', ['--recursive', 'g+rX', staged]);
   await makeStandby(options, undefined, staged);
   await moveWalOut(options, staged, await outerFoldersBeside(options, staged));
   await tools.check('sync', ['--file-system', staged]);

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { programFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
-import { operatedCluster, type OperatedCluster } from './native-operated.js';
+import { operatedCluster, type OperatedCluster, type Shape } from './native-operated.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { ServerProcess } from './server-process.js';
 
@@ -14,8 +14,8 @@ export interface MonitoredCluster extends OperatedCluster {
 }
 
 /** Three members and an application host, whose daemons all serve HTTP. */
-export async function monitoredCluster(version?: string): Promise<MonitoredCluster> {
-  const operated = await operatedCluster('', (address) => ({ 'http-address': address }), version);
+export async function monitoredCluster(shape?: Shape): Promise<MonitoredCluster> {
+  const operated = await operatedCluster('', (address) => ({ 'http-address': address }), shape);
   const { cluster } = operated;
   await (await cluster.primary()).ask("CREATE ROLE app LOGIN PASSWORD 'app'");
   const bouncer = await startPgBouncer({ databases: '' });

@@ -10,6 +10,11 @@ export interface OperatedCluster {
   remove(): Promise<void>;
 }
 
+export interface Shape {
+  readonly version?: string;
+  readonly members?: number;
+}
+
 /**
  * Three members with all that a switchover needs: each has a PgBouncer to pause, and knows the others.
  * @param lines are added to postgresql.conf
@@ -18,14 +23,15 @@ export interface OperatedCluster {
 export async function operatedCluster(
   lines = '',
   more: (address: string) => object = () => ({}),
-  version?: string,
+  { version, members = 3 }: Shape = {},
 ): Promise<OperatedCluster> {
   const cluster = await NativeCluster.prepare();
-  const bouncers = await Promise.all([0, 1, 2].map(() => startPgBouncer({ databases: '' })));
+  const numbers = [...Array(members).keys()];
+  const bouncers = await Promise.all(numbers.map(() => startPgBouncer({ databases: '' })));
   for (const [number, { folder, port }] of bouncers.entries()) {
     const settings = {
       ...{ 'pgbouncer-socket-dir': [folder], 'pgbouncer-port': port, 'pgbouncer-password': 'secret' },
-      'failover-api-endpoints': [0, 1, 2].map((one) => `${cluster.addressOf(one)}:8080`),
+      'failover-api-endpoints': numbers.map((one) => `${cluster.addressOf(one)}:8080`),
       // Other test files share the processors.
       'health-check-timeout': '20s',
       ...more(cluster.addressOf(number)),

@@ -98,7 +98,7 @@ function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runne
 
 /** A name at the beginning keeps its case. */
 const sentence = (text: string): string =>
-  `${text.replace(/^(?:[a-z]+ing|the|a|no|revision)\b/, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`;
+  `${text.replace(/^(?:[a-z]+ing|the|a|no|revision|clients)\b/, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`;
 
 const STATUSES: Readonly<Record<Outcome['result'], number>> = {
   ...{ done: 0, unknown: 1, refused: 3, undone: 4, stopped: 5, cancelled: 5 },

@@ -106,7 +106,9 @@ export const upgrade: Planner = {
     const next = [
       `the cluster runs PostgreSQL ${to}`,
       ...(answer.problem === '' ? [] : [`But ANALYZE has failed, so run it yourself: ${answer.problem}`]),
-      ...(spec.backup?.isOn === true ? ['A new full backup begins'] : []),
+      ...(spec.backup?.isOn === true
+        ? ['A new full backup begins. Save the recovery kit again: pgcm backup kit']
+        : []),
       ...(reserve === '' ? [] : [`${reserve} is stopped, and keeps version ${from} for pgcm upgrade --back`]),
       'When all is well, run: pgcm upgrade --finish',
     ];

@@ -1,8 +1,8 @@
 /** `bench upgrade`: the pause of `pgcm upgrade`, compared with pg_upgrade alone, on the cluster that the README installs. */
 import { z } from 'zod';
 import type { Hosts } from '../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster } from '../playground/hosts/installed.js';
-import { addPostgresql } from '../playground/hosts/postgresql.js';
+import { bootReadmeHosts } from '../playground/hosts/installed.js';
+import { createOlderCluster } from '../playground/hosts/postgresql.js';
 import { runNumbers } from './benchmark.js';
 import { spread, type Spread } from './measure.js';
 
@@ -37,7 +37,7 @@ interface Figures {
   readonly predicted_percent: Spread;
 }
 
-const [OLD, NEW] = ['17', '18'];
+const [OLD, NEW] = ['15', '17'];
 const APP =
   "psql -XAtq -v ON_ERROR_STOP=1 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass'";
 const TABLES_AT_ONCE = 100;
@@ -67,12 +67,8 @@ export async function benchUpgrade(
     signal,
   });
   try {
-    await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
-    await addPostgresql(hosts, ['pg01', 'pg02', 'pg03'], NEW, {
-      environment: process.env,
-      log: print,
-      signal,
-    });
+    const log = (line: string): void => print(line.replace(/ --token \S+/, ''));
+    await createOlderCluster(hosts, OLD, { environment: process.env, log, signal });
     const results: Figures[] = [];
     for (const size of cases.map((name) => upgradeCases[name])) {
       await hosts.check('app1', APP, { input: statements(size), timeoutMs: 900_000, signal });

@@ -104,12 +104,10 @@ export async function runInLayer(argv: readonly string[], use: LayerUse): Promis
   });
 }
 
-/**
- * Returns the folder of the extra PostgreSQL version that PGCM_POSTGRESQL selects, or '' if this variable is not set.
- */
+/** One line for each version of PostgreSQL in PGCM_POSTGRESQL, with its folder. */
 function addedPostgresql(environment: NodeJS.ProcessEnv): string {
-  const version = environment['PGCM_POSTGRESQL'] ?? '';
-  return version === '' ? '' : condaFolder('postgresql', version, environment);
+  const versions = (environment['PGCM_POSTGRESQL'] ?? '').split(',').filter(Boolean);
+  return versions.map((version) => `${condaFolder('postgresql', version, environment)}\n`).join('');
 }
 
 async function withLayer<T>(

@@ -2,6 +2,7 @@
 import { PlaygroundError } from '../errors.js';
 import type { Hosts } from '../hosts/hosts.js';
 import { bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
+import { createOlderCluster } from '../hosts/postgresql.js';
 import type { Arguments } from './args.js';
 import { enter } from './enter.js';
 
@@ -12,7 +13,9 @@ export async function bootHosts(
 ): Promise<void> {
   const isInstalled = args.hosts === 'installed';
   const hosts = await bootReadmeHosts({ ...args, isInstalled, log, signal });
-  if (isInstalled) await createCluster(hosts, log);
+  const older = process.env['PGCM_POSTGRESQL'] ?? '';
+  if (isInstalled && older === '') await createCluster(hosts, log);
+  else if (isInstalled) await createOlderCluster(hosts, older, { environment: process.env, log, signal });
   log(`playground '${args.name}' is up`);
   const command = (rest: string): string =>
     `  npm run playground -- ${args.name === 'main' ? '' : `--name ${args.name} `}${rest}`;

@@ -41,6 +41,7 @@ Options of \`up\`
                        (default: $PGCM_RELEASE if it is set, otherwise the release of this machine)
   --installed          boot real Debian hosts with systemd, and install pgcm there as described in README.md. This
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
+                       With PGCM_POSTGRESQL=15, the cluster gets that older version, so you can try pgcm upgrade.
   --empty              like --installed, but do not install pgcm. The packages are in /root.
   --timeout SECONDS    how long to wait until the cluster works (180)
   --keep-on-failure    if the cluster does not start, do not remove the playground, so that you can look for the cause

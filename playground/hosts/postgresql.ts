@@ -5,14 +5,26 @@ import { installFromCondaForge, type CondaRequest } from '../conda-forge.js';
 import { PlaygroundError } from '../errors.js';
 import { runChecked } from '../exec.js';
 import type { Hosts } from './hosts.js';
+import { createCluster } from './installed.js';
 
-/** Gives hosts a second major version of PostgreSQL, in the place where Debian's package would be. */
-export async function addPostgresql(
+const DATABASE_HOSTS = ['pg01', 'pg02', 'pg03'];
+
+/** Creates the README's cluster with an older PostgreSQL than Debian's, so that it can be upgraded. */
+export async function createOlderCluster(
   hosts: Hosts,
-  names: readonly string[],
   version: string,
   request: CondaRequest,
 ): Promise<void> {
+  const onAll = (command: string): Promise<unknown> =>
+    Promise.all(DATABASE_HOSTS.map((name) => hosts.check(name, command)));
+  // `pgcm init` takes the newest version that it finds.
+  await onAll('mkdir /usr/lib/hidden && mv /usr/lib/postgresql/* /usr/lib/hidden');
+  await addPostgresql(hosts, version, request);
+  await createCluster(hosts, request.log);
+  await onAll('mv /usr/lib/hidden/* /usr/lib/postgresql && rmdir /usr/lib/hidden');
+}
+
+async function addPostgresql(hosts: Hosts, version: string, request: CondaRequest): Promise<void> {
   const prefix = await installFromCondaForge('postgresql', version, request);
   if (prefix === undefined) throw new PlaygroundError(`PostgreSQL ${version} needs micromamba in PATH`);
   const patient = { timeoutMs: 300_000, signal: request.signal };
@@ -27,7 +39,7 @@ export async function addPostgresql(
       ['--create', '--file', file, '--directory', prefix, 'bin', 'lib', 'share'],
       patient,
     );
-    for (const name of names) {
+    for (const name of DATABASE_HOSTS) {
       await hosts.copy(file, name, '/root/files.tar');
       await hosts.check(name, `mkdir ${target} && tar -xf files.tar -C ${target} && rm files.tar`, patient);
     }

@@ -5,8 +5,8 @@
 #   MARKER               a tag. Other playground commands look for it in the process list, to see if the layer is in use
 #   LAYER_WORK, SCRATCH  see mount_scratch in chroot.sh
 #   NODE                 the folder of Node.js, which contains bin/node
-#   POSTGRESQL           the folder of an additional PostgreSQL, or "" for none. The folder's name must be the major
-#                        version, because the folder is mounted at /usr/lib/postgresql/<name>.
+#   POSTGRESQL           the folders of additional PostgreSQLs, each with a line break. A folder's name must be the
+#                        major version, because the folder is mounted at /usr/lib/postgresql/<name>.
 #
 # This script runs as PID 1, in its own mount, pid, net, uts and ipc namespaces. When the script ends, the kernel ends
 # every process that the command has left running.
@@ -18,11 +18,11 @@ shift 7
 ip link set lo up
 mount_scratch "$layer" "$layer_work" "$scratch" "$repository"
 bind_read_only "$node" "$root/opt/node"
-if [ -n "$postgresql" ]; then
-    target=$root/usr/lib/postgresql/${postgresql##*/}
+printf '%s' "$postgresql" | while IFS= read -r folder; do
+    target=$root/usr/lib/postgresql/${folder##*/}
     mkdir -p "$target"
-    bind_read_only "$postgresql" "$target"
-fi
+    bind_read_only "$folder" "$target"
+done
 
 # Use pivot_root, not chroot. Tests enter this mount namespace later with nsenter. With chroot, they would not see the
 # new root.

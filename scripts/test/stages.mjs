@@ -77,8 +77,8 @@ const parts = {
           environment: { PGCM_RELEASE: release },
         }),
     })),
-    { name: 'upgrade from 15', plan: majorUpgrade('15', /^native-upgrade/) },
-    { name: 'upgrade to 18', plan: majorUpgrade('18', /^native-upgrade-data\./) },
+    { name: 'upgrade from 15', plan: majorUpgrade(['15'], /^native-upgrade/) },
+    { name: 'upgrade to 18', plan: majorUpgrade(['17', '18'], /^native-upgrade-data\./) },
     { name: `PostgreSQL ${newestPostgresql}`, plan: testsOnNewestPostgresql },
   ],
 };
@@ -144,7 +144,7 @@ async function contractTests(options) {
   const version = process.env.PGCM_POSTGRESQL;
   // A major upgrade needs a second version.
   if (!version) return planTestFiles('contract', { ...options, except: /^native-upgrade/ });
-  return withProgram('postgresql', version, () => planTestFiles('contract', options));
+  return withPostgresql(version.split(','), () => planTestFiles('contract', options));
 }
 
 /**
@@ -162,15 +162,22 @@ async function testsOnNewestPostgresql({ pattern, ...options }) {
   );
 }
 
-/** Upgrades between this version of PostgreSQL and that of Debian 13. */
-function majorUpgrade(version, files) {
-  const environment = { PGCM_RELEASE: 'trixie', PGCM_POSTGRESQL: version };
+/**
+ * With one version, the new one is Debian 13's. The old one always comes from conda-forge: Debian's minor releases are
+ * newer, and store column options that an earlier release of the next version rejects.
+ */
+function majorUpgrade(versions, files) {
+  const environment = { PGCM_RELEASE: 'trixie', PGCM_POSTGRESQL: versions.join() };
   return ({ pattern, ...options }) =>
     pattern === undefined
-      ? withProgram('postgresql', version, () =>
-          planTestFiles('contract', { ...options, pattern: files, environment }),
-        )
+      ? withPostgresql(versions, () => planTestFiles('contract', { ...options, pattern: files, environment }))
       : [];
+}
+
+function withPostgresql([version, ...others], plan) {
+  return version === undefined
+    ? plan()
+    : withProgram('postgresql', version, () => withPostgresql(others, plan));
 }
 
 function unitTestsOnOldestNode(options) {

@@ -163,8 +163,9 @@ export class LocalUpgrade {
           this.#parts.readPart(api, { upgrade: id, name, offset }, tools.signal),
         );
       try {
-        if ((await fetch('linked.json')) && (await fetch('files.tar')))
-          return await convertFromBundle(tools, bundle, former);
+        if (!(await fetch('linked.json')) || !(await fetch('files.tar'))) continue;
+        await convertFromBundle(tools, bundle, former);
+        return;
       } catch (thrown) {
         tools.signal.throwIfAborted();
         error = describeError(thrown);

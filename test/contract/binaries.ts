@@ -3,7 +3,10 @@ import { join } from 'node:path';
 import { repository } from '../../playground/paths.js';
 import { chooseRelease, postgresPlaces } from '../../playground/release.js';
 
-const chosen = process.env['PGCM_POSTGRESQL'] ?? '';
+/** Only a major upgrade uses a second version. */
+export const addedVersions = (process.env['PGCM_POSTGRESQL'] ?? '').split(',');
+
+const [chosen = ''] = addedVersions;
 
 /**
  * The folder of PostgreSQL's programs in the test environment. On Debian, this folder is not in PATH. The environment

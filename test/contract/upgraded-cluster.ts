@@ -4,17 +4,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { chooseRelease, postgresPlaces } from '../../playground/release.js';
 import { eventually } from '../support/eventually.js';
-import { BINARIES } from './binaries.js';
+import { addedVersions } from './binaries.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
 import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 
-const versionOf = (programs: string): string => /\d+/.exec(programs)?.[0] ?? '';
+const [debians = ''] = /\d+/.exec(postgresPlaces(chooseRelease(undefined, {})).programs) ?? [];
 
-/** The version of the Debian release, and the one that PGCM_POSTGRESQL adds. */
-export const [OLD = '', NEW = ''] = [postgresPlaces(chooseRelease(undefined, {})).programs, BINARIES]
-  .map(versionOf)
-  .sort();
+/** PGCM_POSTGRESQL names both versions, or only the old one. */
+export const [OLD = '', NEW = debians] = addedVersions;
 
 export const VERSION = `SELECT (current_setting('server_version_num')::int / 10000)::text`;
 export const CONTENT = `SELECT md5(string_agg(t::text, '' ORDER BY id)) || encode(lo_get(4711), 'hex') FROM bulk t`;
@@ -40,7 +38,7 @@ export class UpgradedCluster {
 
   /** @param lacking this member does not get the new version */
   static async start({ members = 3, lacking = '' } = {}): Promise<UpgradedCluster> {
-    assert.notEqual(OLD, NEW, 'set PGCM_POSTGRESQL to a second version');
+    assert.ok(OLD !== '' && OLD < NEW, 'set PGCM_POSTGRESQL to an older version');
     const made = new UpgradedCluster(await monitoredCluster({ version: OLD, members }));
     for (const member of made.cluster.members) if (member.name !== lacking) member.addPrograms(NEW);
     await made.sql(SCHEMA);
@@ -54,7 +52,8 @@ export class UpgradedCluster {
 
   async #write(): Promise<void> {
     let client: Client | undefined;
-    for (let n = 1; !this.#stop.signal.aborted; n += 1, await delay(50)) {
+    for (let n = 1; !this.#stop.signal.aborted; n += 1) {
+      await delay(50);
       try {
         client ??= await this.site.bouncer.connect('app');
         await client.query(`INSERT INTO written VALUES (${n})`);

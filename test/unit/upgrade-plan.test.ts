@@ -1,0 +1,138 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import type { Entitlement } from '../../src/domain/entitlement.js';
+import { newOperation, type Operation, type OrderKind } from '../../src/domain/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/spec.js';
+import type { Upgraded } from '../../src/domain/upgrade.js';
+import { plan } from '../../src/operations/plan.js';
+import type { Next, World } from '../../src/operations/planning.js';
+
+const members = ['a', 'b', 'c'];
+const record: Entitlement = {
+  ...{ system: '15', primary: 'a', timeline: 4, highest: 4, counter: 9, claim: undefined },
+  entitled: new Map([['a', 1n], ['b', 1n]]), // oxfmt-ignore
+};
+const converted = {
+  version: 15,
+  system: '17',
+  checkpoint: '0/50',
+  finalTimeline: 4,
+  finalCheckpoint: '0/28',
+};
+
+/** A healthy cluster whose members have all answered their orders of this kind. */
+function world(
+  phase: string,
+  kind: OrderKind,
+  change: Partial<World> = {},
+  progress: Partial<Operation> = {},
+): World {
+  const request = { id: 'x', kind: 'upgrade', summary: '', by: '', requestedAt: '', members: [], flags: [] };
+  const operation: Operation = {
+    ...newOperation({ ...request, at: undefined, proposal: undefined }),
+    ...{ phase, from: 'a', spared: 'c', upgrade: { version: 17, limit: 25_000, predicted: 5_000 } },
+    ...{ orders: members.map((member) => ({ id: '1', member, kind })), ...progress },
+  };
+  return {
+    ...{ operation, spec: EMPTY_SPEC, members, record, reports: reports() },
+    ...{ primary: 'a', lastPrimary: 'a', timeline: 4, highest: 4, entitled: ['b'], isStrict: false },
+    ...{ maintenance: false, waited: 0, late: 0, now: 'now' },
+    ...{ pause: { kind: 'paused', elapsed: 1_000 }, trial: { kind: 'none' }, ...change },
+  };
+}
+
+function reports(changes: Record<string, Partial<MemberReport> | undefined> = {}): MemberReport[] {
+  return members
+    .filter((name) => !(name in changes) || changes[name] !== undefined)
+    .map((name) => {
+      const answer = { order: '1', problem: '', upgrade: name === 'a' ? converted : {} };
+      const state = name === 'a' ? 'primary' : 'standby';
+      return { name, state, streams: name !== 'a', knowsFormat: 2, answer, ...changes[name] } as MemberReport;
+    });
+}
+
+const phaseOf = (next: Next): string | undefined => (next.kind === 'step' ? next.change.phase : next.kind);
+const said = (next: Next): string => JSON.stringify([next.lines, next.kind === 'end' ? next.message : next]);
+
+describe('the planner of a major upgrade', () => {
+  it('refuses while a member does not know the new format', () => {
+    const next = plan(world('begin', 'look', { reports: reports({ b: { knowsFormat: undefined } }) }));
+    assert.deepEqual([next.kind, said(next).includes('pgcm on b is too old')], ['end', true]);
+  });
+
+  it('keeps the standby as the reserve that commits do not wait for', () => {
+    for (const [entitled, reserve] of [
+      ['b', 'c'],
+      ['c', 'b'],
+    ] as const) {
+      // oxfmt-ignore
+      const next = plan(world('begin', 'look', { entitled: [entitled] }));
+      assert.equal(next.kind === 'step' && next.change.spared, reserve);
+    }
+  });
+
+  it('lists a member that is down and one that does not stream', () => {
+    const changed = { reports: reports({ b: undefined, c: { streams: false } }) };
+    const { lines = [] } = plan(world('begin', 'look', changed, { orders: [] }));
+    assert.match(lines.join('\n'), /^Obstacle: b: pgcm supervise is down.*\nObstacle: c: it does not stream/);
+  });
+
+  it('commits with a record that entitles only the upgraded members', () => {
+    const next = plan(world('convert', 'convert', { primary: '' }));
+    assert.equal(phaseOf(next), 'start');
+    assert.deepEqual(next.record, {
+      ...{ system: '17', primary: 'a', timeline: 1, highest: 1, counter: 10, claim: undefined },
+      ...{ entitled: new Map([['a', 0x50n], ['b', 0x50n]]), formerSystems: ['15'] }, // oxfmt-ignore
+    });
+  });
+
+  it('does not commit before every member has answered', () => {
+    for (const name of members)
+      assert.equal(
+        plan(world('convert', 'convert', { reports: reports({ [name]: { answer: undefined } }) })).kind,
+        'wait',
+      );
+  });
+
+  const failed = { answer: { order: '1', problem: 'no space' } } as Partial<MemberReport>;
+  const reasons: Record<string, [Partial<World>, Partial<Operation>?]> = {
+    'b: no space': [{ reports: reports({ b: failed }) }],
+    'supervise on c is gone': [{ reports: reports({ c: undefined }) }],
+    'about to exceed its limit': [{ pause: { kind: 'paused', elapsed: 23_000 } }],
+    'was interrupted': [{ pause: { kind: 'none' } }],
+    'ended too early': [{ pause: { kind: 'ended', problems: [], notices: [], elapsed: 0 } }],
+    'there was a failover': [{ record: { ...record, timeline: 5 } }],
+    'has cancelled': [{}, { isCancelled: true }],
+  };
+  for (const [reason, [change, progress]] of Object.entries(reasons)) {
+    it(`undoes instead of committing, and says: ${reason}`, () => {
+      const next = plan(world('convert', 'convert', change, progress));
+      assert.deepEqual([phaseOf(next), next.record], ['undo', undefined]);
+      assert.ok(next.kind === 'step' && next.change.failure?.includes(reason), JSON.stringify(next));
+    });
+  }
+
+  describe('if the new version does not start', () => {
+    const upgraded: Upgraded = {
+      ...{ id: 'x', at: '', from: 15, to: 17, system: '17', reserve: 'c', isBack: false },
+      former: { system: '15', timeline: 4, highest: 4, checkpoint: '0/28' },
+    };
+    const stuck = (timeline: number): Next =>
+      plan(
+        world('start', 'convert', {
+          ...{ primary: '', waited: 60_000, spec: { ...EMPTY_SPEC, upgraded } },
+          record: { ...record, system: '17', timeline, formerSystems: ['15'] },
+        }),
+      );
+
+    it('returns to the reserve', () => {
+      const { system, primary, timeline, entitled } = stuck(1).record ?? assert.fail();
+      assert.deepEqual([system, primary, timeline, entitled], ['15', 'c', 4, new Map([['c', 0x28n]])]);
+    });
+
+    it('never returns by itself after a promotion, because a commit may have been acknowledged', () => {
+      assert.deepEqual([stuck(2).kind, stuck(2).record], ['wait', undefined]);
+    });
+  });
+});

@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import { fchmodSync, fstatSync } from 'node:fs';
 import type { Output } from './cli/context.js';
 import { run } from './cli/run.js';
 import { terminalOf } from './cli/terminal/device.js';
@@ -8,11 +9,15 @@ import { abortOnSignals } from './util/interrupt.js';
  * Wraps stdout or stderr so that a write error does not crash pgcm. For example, a switchover must continue if the
  * output is piped to a program and that program exits.
  */
-function output(stream: NodeJS.WriteStream): Output & { failure?: Error } {
+function output(stream: NodeJS.WriteStream & { readonly fd: number }): Output & { failure?: Error } {
   const out: Output & { failure?: Error } = {
     write: (text) => void stream.write(text),
     isTerminal: stream.isTTY,
     terminal: terminalOf(stream, () => process.stdin, process.env),
+    makePrivate() {
+      const file = fstatSync(stream.fd);
+      if (file.isFile() && [0, file.uid].includes(process.getuid?.() ?? 0)) fchmodSync(stream.fd, 0o600);
+    },
   };
   stream.on('error', (error: NodeJS.ErrnoException) => {
     // Two errors are harmless. EPIPE: the reader has exited, as in `pgcm show-config | head`. EIO: the terminal was

@@ -1,6 +1,6 @@
 import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { PgcmError } from '../domain/errors.js';
+import { describeError, PgcmError } from '../domain/errors.js';
 import type { Target } from '../domain/restore-target.js';
 import { makeFolder } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
@@ -27,26 +27,37 @@ export interface Copy {
 /** While this file exists, nobody has used the data in the folder. So another attempt may delete it. */
 const UNFINISHED = 'pgcm-restore-unfinished';
 
+/** @throws PgcmError `refused` unless a copy can be restored into this folder */
+export async function requireUsable(folder: string, member: string): Promise<void> {
+  const refusal = (why: string): PgcmError => new PgcmError('refused', `${folder} on ${member} ${why}`);
+  const entries = await ifExists(readdir(folder)).catch((error: unknown) => {
+    throw refusal(
+      `cannot be used: ${describeError(error)}. Choose a folder that PostgreSQL's user can reach, such as one in /var/tmp`,
+    );
+  });
+  if ((entries ?? []).every((name) => name === 'lost+found') || entries?.includes(UNFINISHED) === true)
+    return;
+  const postmaster = await findPostmaster(join(folder, 'data')).catch(() => undefined);
+  throw refusal(
+    `${postmaster === undefined ? 'is not empty' : 'has a running server'}. Choose a new or empty folder`,
+  );
+}
+
 /** @returns the running server */
 export async function startCopy(
   { folder, target, ...more }: Copy,
   signal: AbortSignal,
 ): Promise<{ readonly server: SeparateServer; readonly backup: Stored }> {
   const server = new SeparateServer(more.options, join(folder, 'data'), folder);
-  const entries = (await ifExists(readdir(folder))) ?? [];
-  if (entries.some((name) => name !== 'lost+found') && !entries.includes(UNFINISHED)) {
-    const state =
-      (await findPostmaster(server.data).catch(() => undefined)) === undefined
-        ? 'is not empty'
-        : 'has a running server';
-    throw new PgcmError(
-      'refused',
-      `${folder} on ${more.options.member} ${state}. Choose a new or empty folder`,
-    );
-  }
+  await requireUsable(folder, more.options.member);
   const route = await findRoute(more.tool, target, signal);
-  await makeFolder(folder);
-  await writeFile(join(folder, UNFINISHED), '');
+  try {
+    await makeFolder(folder);
+    await writeFile(join(folder, UNFINISHED), '');
+  } catch (error) {
+    const why = `${describeError(error)}. Choose a folder in which PostgreSQL's user may write`;
+    throw new PgcmError('refused', `cannot restore into ${folder} on ${more.options.member}: ${why}`);
+  }
   const tablespaces = join(folder, 'tablespaces');
   const places = async (): Promise<readonly string[]> => {
     await rm(tablespaces, { recursive: true, force: true });

@@ -49,6 +49,12 @@ export interface KeeperOptions {
 const INTERVAL: Milliseconds = 60_000;
 const SURVEY_INTERVAL: Milliseconds = 10 * 60_000;
 
+/** WAL that waits this long makes the primary look at the repository, and then counts as a problem by itself. */
+const SUSPICIOUS_BACKLOG: Milliseconds = 20_000;
+const LONGEST_BACKLOG: Milliseconds = 5 * 60_000;
+const BACKLOG_PROBLEM =
+  "it takes the WAL too slowly, or not at all. See the errors of pgBackRest in PostgreSQL's log";
+
 const RETRY: Milliseconds = 5_000;
 
 /** A new primary first lets its clients catch up, and its predecessor archive what it has. */
@@ -202,14 +208,18 @@ export class BackupKeeper implements Service {
       hasJustFailed(policy, update({}).last, Date.now())
         ? undefined
         : dueBackup(policy, update({}).backups, Date.now());
+    const backlog = await local.backlogAge(signal);
     const isStale =
-      monotonic() - (term.surveyedAt ?? -Infinity) >= SURVEY_INTERVAL || update({}).problem !== '';
+      monotonic() - (term.surveyedAt ?? -Infinity) >= SURVEY_INTERVAL ||
+      update({}).problem !== '' ||
+      backlog > SUSPICIOUS_BACKLOG;
     let isKnown = true;
     if (isStale || (this.#job === undefined && due() !== undefined)) {
       try {
         const { trusted } = this.#options.shared;
         if (trusted !== undefined) await local.followUpgrade(trusted, signal);
         update(await local.survey(policy, signal));
+        if (backlog > LONGEST_BACKLOG) update({ problem: update({}).problem || BACKLOG_PROBLEM });
         term.surveyedAt = monotonic();
         if (term.hasNoGaps !== true) await local.fillGaps(timeline, signal);
         term.hasNoGaps = true;

@@ -65,6 +65,16 @@ export class LocalBackups {
     return textOf(row?.['archive_command']).includes('pgbackrest');
   }
 
+  /** How long the oldest file has been waiting for the archiver. */
+  async backlogAge(signal: AbortSignal): Promise<Milliseconds> {
+    const age = '1000 * extract(epoch FROM now() - min(modification))::float8';
+    const [row] = await this.#ask(
+      `SELECT ${age} AS age FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`,
+      signal,
+    );
+    return typeof row?.['age'] === 'number' ? row['age'] : 0;
+  }
+
   /** When this primary has last archived a file. */
   async archivedAt(signal: AbortSignal): Promise<string | undefined> {
     const [row] = await this.#ask(

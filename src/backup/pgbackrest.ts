@@ -248,16 +248,22 @@ export class PgBackRest {
   }
 }
 
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
+  [/unable to verify certificate/, '. For a private CA, add --s3-ca-file to pgcm backup setup'],
+];
+
 /** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
 export function reasonIn(output: string): string {
   if (/found outside of section|cipher header invalid|unable to flush/.test(output))
     return 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
   const [first = ''] = output.trim().split('\n');
+  const [, advice = ''] = ADVICE.find(([pattern]) => pattern.test(first)) ?? [];
   const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];
   return `${first
     .replace(/^ERROR: \[\d+\]: /, '')
     .replace(/:$/, '')
-    .slice(0, 400)}${code === undefined ? '' : ` (${code})`}`;
+    .slice(0, 400)}${code === undefined ? '' : ` (${code})`}${advice}`;
 }
 
 const database = z.object({ id: z.number() });

@@ -56,7 +56,7 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
     const hint =
       route.target.kind === 'time'
         ? 'It has no commit after that time. Choose an earlier one'
-        : 'See: pgcm backup list';
+        : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {
     await discard(server.data, keep);

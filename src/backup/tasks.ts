@@ -104,7 +104,7 @@ export class Tasks {
     if (unseen.length === 0) return;
     throw new PgcmError(
       'refused',
-      `the file that ${unseen.join(' and ')} has written is not there. The repository must be shared by all members`,
+      `the test file of ${unseen.join(' and of ')} is not there. The repository must be shared by all members`,
     );
   }
 

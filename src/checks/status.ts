@@ -132,6 +132,7 @@ export async function clusterStatus(
   const certificates = certificatesOf(sources, facts);
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
+  const timeline = entitlement?.kind === 'record' ? entitlement.record.timeline : 0;
   const backups = backupStanding(valueOf(facts.coordination) ?? { reports: [] }, now().getTime());
   const problems = [
     ...findings.filter(({ weight }) => weight !== 'notice'),
@@ -162,9 +163,13 @@ export async function clusterStatus(
     request: request.kind === 'answer' ? (request.value ?? 'none') : undefined,
     moves: movesOf(facts),
     entitled: entitlement?.kind === 'record' ? [...entitlement.record.entitled.keys()].sort() : undefined,
-    doing: (valueOf(facts.coordination)?.reports ?? []).map(({ name, doing }) => ({
+    doing: (valueOf(facts.coordination)?.reports ?? []).map(({ name, doing, primaryOf }) => ({
       member: name,
-      text: doing,
+      // The report of a lost primary stays for some seconds, and would read like a second primary.
+      text:
+        primaryOf > 0 && primaryOf < timeline
+          ? 'this member was the primary, and has not reported since'
+          : doing,
     })),
     obstacles: obstaclesOf(facts),
     certificates,

@@ -170,6 +170,8 @@ async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<
   const policy = policyOf(spec);
   const repository = await new EtcdBackupStore(etcd).repository(policy.repository, signal);
   const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
+  // The shell has created the file with the usual permissions, which let everybody read it.
+  stdout.makePrivate?.();
   stdout.write(kitText({ repository, policy, secrets }));
   return 0;
 }

@@ -14,7 +14,7 @@ export async function requestConfirmed(
   (config.json ? stderr : context.stdout).write(`${loss}\n`);
   // In a configuration file, this option would confirm every future loss.
   if (config['dry-run'] || (config.yes && flags?.has('yes') === true)) return request(context, opened, wish);
-  const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish);
+  const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish, 'Plan');
   if (status !== 0) return status;
   if (!stdin.isTTY)
     throw new PgcmError(

@@ -10,6 +10,8 @@ export interface Output {
   readonly isTerminal: boolean;
   /** Set if that terminal can show more than plain lines. */
   readonly terminal?: Terminal | undefined;
+  /** If the output goes to a file of this user, lets nobody else read it. */
+  readonly makePrivate?: (() => void) | undefined;
 }
 
 /** The values that every pgcm command receives when it starts. */

@@ -11,6 +11,7 @@ export function printable(output: Output): Output {
     write: (text) => output.write(escapeControls(text)),
     isTerminal: output.isTerminal,
     terminal: output.terminal,
+    makePrivate: output.makePrivate,
   };
 }
 

@@ -107,6 +107,9 @@ describe('backups of installed hosts in S3', () => {
       assert.equal(await asPostgres(other, ROWS, `/var/tmp/old${i}`), expected, time);
       await hosts.check(other, `cd / && ${/^Afterwards: +(.*)$/m.exec(said)?.[1] ?? 'false'}`);
     }
+    const hidden = await hosts.run(other, 'pgcm restore --to latest --into /root/old; ls /root', patient);
+    assert.match(hidden.stderr, /refused: \/root\/old on \w+ cannot be used/);
+    assert.doesNotMatch(hidden.stdout, /^old$/m);
     await hosts.start(lost);
   });
 
@@ -118,6 +121,9 @@ describe('backups of installed hosts in S3', () => {
     const warns = async (): Promise<boolean> =>
       (await hosts.run('pg01', `${patiently} pgcm status`)).stdout.includes('the WAL archive');
     await eventually(warns, { limit: 90_000, every: 2_000 });
+    const names = async (): Promise<boolean> =>
+      /Problem: .*pgBackRest/.test((await hosts.run('pg01', 'pgcm backup list')).stdout);
+    await eventually(names, { limit: 180_000, every: 2_000 });
     await hosts.check('app1', 'systemctl kill --signal CONT s3');
     await pgcm('backup verify');
   });
@@ -133,6 +139,7 @@ describe('backups of installed hosts in S3', () => {
 
   it('when all hosts are gone, the kit gets the data back', async () => {
     const [kit, expected] = [await pgcm('backup kit'), await sql(hosts, 'app1', ROWS)];
+    assert.equal(await pgcm('backup kit >kit; stat --format %a kit'), '600\n');
     for (const host of databaseHosts) await hosts.kill(host);
     for (const host of ['new1', 'new2']) await hosts.start(host);
     await hosts.check('new1', 'cat >pgcm-kit.json', { input: kit });

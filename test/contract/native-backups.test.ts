@@ -13,7 +13,7 @@ import { after, before, beforeEach, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { BackedUp, ROWS, type Mark } from './native-backed-up.js';
 import { Writer } from './native-writer.js';
-import { becomeServerUser } from './server-process.js';
+import { becomeServerUser, freePort } from './server-process.js';
 
 becomeServerUser();
 
@@ -43,6 +43,10 @@ describe('backups of a native cluster', () => {
       /could not write to the repository: .*Permission denied/,
     );
     chmodSync(site.repository, 0o700);
+    const keys = join(site.folder, 'keys');
+    writeFileSync(keys, 'aws_access_key_id = a\naws_secret_access_key = b\n');
+    const closed = ['--s3-endpoint', `127.0.0.1:${await freePort()}`, '--s3-credentials-file', keys];
+    assert.match(await site.pgcm(3, 'backup', 'setup', 's3://backups', ...closed), /Connection refused/);
     assert.match(await site.pgcm(2, 'backup', 'setup', 'backups'), /absolute path/);
     assert.match(await site.pgcm(0, 'backup', 'setup', site.repository, '--dry-run'), /Dry run/);
     assert.deepEqual(readdirSync(site.repository), []);
@@ -127,6 +131,10 @@ describe('backups of a native cluster', () => {
     );
     assert.match(await site.pgcm(3, 'restore', '--to', 'latest', '--into', site.repository), /is not empty/);
     assert.ok(!existsSync(into[1] ?? ''));
+    const latest = ['restore', '--to', 'latest', '--into'];
+    assert.match(await site.pgcm(3, ...latest, '/etc', '--dry-run'), /is not empty/);
+    assert.match(await site.pgcm(3, ...latest, '/etc/passwd'), /cannot be used/);
+    assert.match(await site.pgcm(3, ...latest, '/etc/old'), /cannot restore into \/etc\/old/);
   });
 
   it('a member can be rebuilt from the backup', async () => {

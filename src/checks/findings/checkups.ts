@@ -185,14 +185,15 @@ function* archive(queue: ArchiveQueue | undefined): Generator<Found> {
     yield { kind: 'archive-failing', endangers: 'never', text, wayOut };
   } else if (queue.age >= SLOW_ARCHIVE || queue.files >= LONG_QUEUE) {
     const text = `the WAL archive is slow: ${describeQueue(queue)}`;
-    const wayOut = 'check archive_command, and run there: SELECT * FROM pg_stat_archiver';
+    const wayOut =
+      'check that the archive or the backup repository answers, and run there: SELECT * FROM pg_stat_archiver';
     yield { kind: 'archive-slow', endangers: 'never', text, wayOut };
   }
 }
 
 function* spool(queue: ArchiveQueue | undefined): Generator<Found> {
   if (queue === undefined || queue.files === 0) return;
-  const text = `pgcm still has to archive WAL from this member's time as the primary: ${describeQueue(queue)}`;
+  const text = `pgcm still has to archive WAL that this member wrote on an earlier timeline: ${describeQueue(queue)}`;
   const kind = queue.error === undefined ? 'archive-slow' : 'archive-failing';
   const wayOut =
     'keep this host until they are archived; to follow it, run there: journalctl --unit pgcm-supervise';

@@ -1,13 +1,14 @@
-import { chown, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { chown, mkdir, mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
-import { startCopy } from '../../backup/copies.js';
+import { requireUsable, startCopy } from '../../backup/copies.js';
 import { PgBackRest } from '../../backup/pgbackrest.js';
 import { findRoute } from '../../backup/route.js';
 import type { Repository } from '../../domain/backup.js';
 import { describeTarget, type Target } from '../../domain/restore-target.js';
-import { execOk } from '../../util/exec.js';
+import { exec, execOk } from '../../util/exec.js';
 import { shellWord } from '../../util/shell-word.js';
 import type { CommandContext } from '../context.js';
 import { serverOptions } from '../native.js';
@@ -35,6 +36,7 @@ export async function restoreInto(
     const tool = new PgBackRest(options, secrets);
     await tool.configure(repository, '1');
     if (config['dry-run']) {
+      await requireUsable(folder, options.member);
       const { backups } = await findRoute(tool, target, signal);
       const message = `pgcm would restore the backup ${backups[0].label} into ${folder}, and replay to ${describeTarget(target)}`;
       stdout.write(
@@ -76,12 +78,21 @@ async function becomeOwner(folder: string | undefined, signal: AbortSignal): Pro
       Number((await execOk('id', [flag, OWNER], { signal, timeout: 10_000 })).stdout),
     ),
   );
-  if (folder !== undefined) {
-    await mkdir(folder, { recursive: true });
-    if ((await readdir(folder)).every((name) => name === 'lost+found')) await chown(folder, uid, gid);
-  }
+  if (folder !== undefined) await prepareFolder(folder, uid, gid, signal);
   process.chdir('/');
   (process as NodeJS.Process & { initgroups(user: string, group: number): void }).initgroups(OWNER, gid);
   process.setgid?.(gid);
   process.setuid?.(uid);
+}
+
+/** Creates nothing where the owner could not get to, such as in /root. `requireUsable` then says why. */
+async function prepareFolder(folder: string, uid: number, gid: number, signal: AbortSignal): Promise<void> {
+  let existing = folder;
+  while (!existsSync(existing)) existing = dirname(existing);
+  const above = existing === folder ? dirname(folder) : existing;
+  const canEnter = ['-u', OWNER, '--', 'test', '-d', above, '-a', '-x', above];
+  if ((await exec('runuser', canEnter, { signal, timeout: 10_000 })).status !== 0) return;
+  if (!(await stat(existing)).isDirectory()) return;
+  await mkdir(folder, { recursive: true });
+  if ((await readdir(folder)).every((name) => name === 'lost+found')) await chown(folder, uid, gid);
 }

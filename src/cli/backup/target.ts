@@ -24,7 +24,7 @@ export function parseTarget(given: string, now: Date): Target {
     );
   if (zone === undefined)
     throw wrong(
-      `${quote(text)} has no time zone, and a wrong guess would cost hours of data. Add it, as in ${example}`,
+      `${quote(text)} has no time zone, and a wrong guess would cost hours of data. Add it. This host's zone is ${localTime(now).split(' ').at(-1) ?? ''}`,
     );
   const offset = /^[a-z]/i.test(zone)
     ? 'Z'

@@ -44,8 +44,17 @@ export async function withCluster(
 export type Wish = Pick<Request, 'kind' | 'summary'> &
   Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at' | 'target' | 'upgrade'>>;
 
-/** Stores a request, and shows its progress until it ends. @returns the exit status */
-export async function request(context: Context, { etcd, known }: Opened, wish: Wish): Promise<number> {
+/**
+ * Stores a request, and shows its progress until it ends.
+ * @param planLead stands before the result of a dry run
+ * @returns the exit status
+ */
+export async function request(
+  context: Context,
+  { etcd, known }: Opened,
+  wish: Wish,
+  planLead?: string,
+): Promise<number> {
   const { config, log, signal, stdout } = context;
   const { members = [], flags = [], proposal } = wish;
   requireMembers(known, members);
@@ -66,7 +75,7 @@ export async function request(context: Context, { etcd, known }: Opened, wish: W
   await store.request(operation, signal);
   if (operation.at !== undefined) return showOutcome(operation, config.json, stdout);
   const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
-  return showOutcome(ended, config.json, stdout);
+  return showOutcome(ended, config.json, stdout, planLead);
 }
 
 const APP_HOST =

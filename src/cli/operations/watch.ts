@@ -110,14 +110,19 @@ const LEADS: Readonly<Record<Outcome['result'], string>> = {
 };
 
 /** Prints the end of an operation, or the time for which it is scheduled. @returns the exit status */
-export function showOutcome(operation: Operation, isJson: boolean, stdout: Output): number {
+export function showOutcome(
+  operation: Operation,
+  isJson: boolean,
+  stdout: Output,
+  planLead = 'Dry run',
+): number {
   const { id, at = '', summary, outcome, flags } = operation;
   if (isJson) stdout.write(`${operationRecord.serialise(operation)}\n`);
   else if (outcome === undefined) {
     stdout.write(`Scheduled for ${localTime(new Date(at))}: ${summary}\nTo cancel it: pgcm cancel ${id}\n`);
   } else {
     const isPlan = flags.includes('dry-run') && outcome.result === 'done';
-    stdout.write(`${isPlan ? 'Dry run' : LEADS[outcome.result]}: ${outcome.message}\n`);
+    stdout.write(`${isPlan ? planLead : LEADS[outcome.result]}: ${outcome.message}\n`);
   }
   return outcome === undefined ? 0 : STATUSES[outcome.result];
 }

@@ -101,9 +101,10 @@ export const restore: Planner = {
         name !== primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
     );
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
-    if (behind.length > 0) return wait(`${named(behind)} streams`);
-    const kept = `${spec.restored?.keeper ?? ''} keeps the data from before. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
-    return end('done', `all members have the restored data, and a new backup begins. ${kept}`);
+    if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`);
+    const kept = `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
+    const data = has(world, 'undo') ? 'the data from before the restore' : 'the restored data';
+    return end('done', `all members have ${data}, and a new backup begins. ${kept}`);
   },
 
   discard(world) {

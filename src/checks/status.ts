@@ -17,6 +17,7 @@ import {
   movesOf,
   observe,
   silentInEtcd,
+  reportOf,
   silentNodes,
   valueOf,
   type Facts,
@@ -101,10 +102,8 @@ async function observeUntilSettled(
   const [began, date] = [monotonic(), now().getTime()];
   for (;;) {
     const facts = await observe(sources, timeouts, signal);
-    // The reserve of an upgrade is stopped on purpose.
-    const reserve = valueOf(facts.coordination)?.spec?.upgraded?.reserve || undefined;
     const findings = statusFindings(facts, (run) => hasEnded(run, facts)).filter(
-      ({ subject }) => subject !== reserve,
+      ({ subject }) => !isReserve(subject, facts),
     );
     const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;
     const isOver = monotonic() - began >= settle * (isRecent ? PROMOTION_PATIENCE : 1);
@@ -113,11 +112,27 @@ async function observeUntilSettled(
   }
 }
 
+/** The PostgreSQL of an upgrade's reserve is stopped on purpose. If its pgcm is gone too, that is a problem. */
+function isReserve(member: string, facts: Facts): boolean {
+  return (
+    valueOf(facts.coordination)?.spec?.upgraded?.reserve === member && reportOf(facts, member) !== undefined
+  );
+}
+
+/** What the nodes could not find out. */
+function unknownOnNodes(facts: Facts): readonly string[] {
+  return facts.nodes
+    .filter(({ name }) => !isReserve(name, facts))
+    .flatMap(({ api, inspection }) =>
+      (valueOf(inspection)?.problems ?? []).map((problem) => `${api.endpoint}: ${problem}`),
+    );
+}
+
 /** Whether something is amiss, and all of it often ends by itself. A PostgreSQL that does not answer may be restarting. */
 function mayPass(facts: Facts, findings: readonly Finding[]): boolean {
   if (silentNodes(facts).length + silentInEtcd(facts).length > 0) return false;
   const problems = findings.filter(({ weight }) => weight !== 'notice');
-  const isUnknown = facts.nodes.some(({ inspection }) => (valueOf(inspection)?.problems ?? []).length > 0);
+  const isUnknown = unknownOnNodes(facts).length > 0;
   return (isUnknown || problems.length > 0) && problems.every(({ kind }) => PASSING.has(kind));
 }
 
@@ -235,9 +250,6 @@ function gapsIn(facts: Facts): readonly Problem[] {
   // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
   // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
-  const ofNodes = facts.nodes.flatMap(({ api, inspection }) =>
-    (valueOf(inspection)?.problems ?? []).map((problem) => `${api.endpoint}: ${problem}`),
-  );
   const unreadable = [
     ...(valueOf(facts.proxies)?.problems ?? []),
     ...(valueOf(facts.history)?.problems ?? []),
@@ -246,7 +258,7 @@ function gapsIn(facts: Facts): readonly Problem[] {
   return [
     ...advised(silentInEtcd(facts), 'run on the hosts of etcd: systemctl status pgcm-etcd etcd'),
     ...advised(silent, 'run on that host: systemctl status pgcm-supervise'),
-    ...advised(ofNodes, 'run on that host: journalctl --unit pgcm-supervise'),
+    ...advised(unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
     ...advised(unreadable, ''),
     ...advised(
       missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),

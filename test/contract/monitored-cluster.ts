@@ -22,7 +22,10 @@ export async function monitoredCluster(shape?: Shape): Promise<MonitoredCluster>
   const template = join(bouncer.folder, 'template');
   const database = 'app = host={{.Host}} port=5432 dbname=postgres user=app password=app';
   writeFileSync(template, `[databases]\n${database}\n${bouncer.settings}`);
+  const password = join(bouncer.folder, 'password');
+  writeFileSync(password, 'app', { mode: 0o600 });
   const options = {
+    ...{ 'probe-user': 'app', 'probe-database': 'postgres', 'probe-password-file': password },
     ...{ 'proxy-id': 'app01', 'proxy-socket': join(bouncer.folder, 'proxy.sock'), 'destroy-sockets': false },
     ...{ 'etcd-endpoints': cluster.etcd.endpoints.join(), 'http-address': cluster.addressOf(3) },
     ...{

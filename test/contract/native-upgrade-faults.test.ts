@@ -32,6 +32,8 @@ const PHASES = [
   'forget',
 ];
 
+const LIMIT = 120_000;
+
 /** These phases last long enough for the watch to see them in every upgrade. */
 const LONG_PHASES = ['survey', 'rehearse', 'stage', 'convert', 'start', 'rejoin'];
 
@@ -83,7 +85,7 @@ describe('an upgrade in which something is killed', () => {
       by: 'test',
       requestedAt: new Date().toISOString(),
     };
-    const upgrade = { version: Number(NEW), limit: 120_000, predicted: 0 };
+    const upgrade = { version: Number(NEW), limit: LIMIT, predicted: 0 };
     const operation = newOperation({
       ...request,
       at: undefined,
@@ -124,6 +126,9 @@ describe('an upgrade in which something is killed', () => {
         `it has failed without a cause:\n${told}`,
       );
       await site.lostNothing();
+      assert.ok(site.longestWait < LIMIT, `the client has waited until the pause expired:\n${told}`);
+      // Unlike an installed host, these members have no proxy that resumes their own PgBouncer.
+      await site.cluster.member('pg02').pgcm('cleanup');
       return outcome?.result === 'done';
     };
     const isCommitted = async (): Promise<boolean> => (await site.sql(VERSION)) === NEW;
@@ -138,7 +143,7 @@ describe('an upgrade in which something is killed', () => {
       LONG_PHASES.filter((phase) => phases.includes(phase) && !struck.has(phase)),
       [],
     );
-    return story;
+    return [...story, `the longest wait took ${Math.round(site.longestWait)} ms`];
   }
 
   const roles: Readonly<Record<string, (operation: Operation) => NativeMember>> = {

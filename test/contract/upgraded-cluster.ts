@@ -30,6 +30,7 @@ export const besideData = ({ folder }: NativeMember): string[] =>
 /** A cluster with the old version, and a pooled client that writes all the time. */
 export class UpgradedCluster {
   readonly errors: string[] = [];
+  longestWait = 0;
   readonly #acknowledged: number[] = [];
   readonly #stop = new AbortController();
   #writing: Promise<void> | undefined;
@@ -56,7 +57,9 @@ export class UpgradedCluster {
       await delay(50);
       try {
         client ??= await this.site.bouncer.connect('app');
+        const sent = performance.now();
         await client.query(`INSERT INTO written VALUES (${n})`);
+        this.longestWait = Math.max(this.longestWait, performance.now() - sent);
         this.#acknowledged.push(n);
       } catch (error) {
         this.errors.push(String(error));

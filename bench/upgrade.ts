@@ -47,7 +47,7 @@ const outcome = z.object({ steps: z.array(z.string()), upgrade: z.object({ predi
 /** Upgrades a copy of pg01's data. Prints the milliseconds that pg_upgrade took. */
 const PLAIN = `cd /var/lib/postgresql; rm -rf plain; mkdir plain; cd plain
   old=/usr/lib/postgresql/${OLD}/bin new=/usr/lib/postgresql/${NEW}/bin
-  $old/pg_basebackup --pgdata old --checkpoint fast --no-sync
+  $old/pg_basebackup --pgdata old --host /var/run/postgresql --checkpoint fast --no-sync
   rm -f old/standby.signal; : >old/postgresql.auto.conf; : >old/postgresql.conf; echo 'local all all trust' >old/pg_hba.conf
   $old/pg_ctl start --pgdata old --log log -o '-p 5499' >/dev/null; $old/pg_ctl stop --pgdata old >/dev/null
   $new/initdb --pgdata new --no-sync --encoding UTF8 --locale C.UTF-8 >/dev/null; sync --file-system .

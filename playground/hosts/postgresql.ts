@@ -20,6 +20,10 @@ export async function createOlderCluster(
   // `pgcm init` takes the newest version that it finds.
   await onAll('mkdir /usr/lib/hidden && mv /usr/lib/postgresql/* /usr/lib/hidden');
   await addPostgresql(hosts, version, request);
+  // Unlike Debian's build, this one has its socket in /tmp by default.
+  const added = `/usr/lib/postgresql/${version}`;
+  await onAll(`echo "unix_socket_directories = '/var/run/postgresql'" >>${added}/share/postgresql.conf.sample &&
+    cp --remove-destination /usr/lib/hidden/*/bin/psql ${added}/bin`);
   await createCluster(hosts, request.log);
   await onAll('mv /usr/lib/hidden/* /usr/lib/postgresql && rmdir /usr/lib/hidden');
 }

@@ -67,7 +67,7 @@ const status = await runProgram('bench', async (signal) => {
     const only = values.only?.split(',').map((name) => oneOf('only', name, all)) ?? all;
     // The number of tables only grows, so the order is fixed.
     const cases = all.filter((name) => only.includes(name));
-    console.log(JSON.stringify(await benchUpgrade({ runs, cases, print, signal })));
+    console.log(JSON.stringify(await benchUpgrade({ runs, cases, playground: values.name, print, signal })));
     return 0;
   }
   if (bench === 'routes') {

@@ -1,6 +1,6 @@
 /** `bench upgrade`: the pause of `pgcm upgrade`, compared with pg_upgrade alone, on the cluster that the README installs. */
 import { z } from 'zod';
-import type { Hosts } from '../playground/hosts/hosts.js';
+import { Hosts } from '../playground/hosts/hosts.js';
 import { bootReadmeHosts } from '../playground/hosts/installed.js';
 import { createOlderCluster } from '../playground/hosts/postgresql.js';
 import { runNumbers } from './benchmark.js';
@@ -18,6 +18,8 @@ export type UpgradeCase = keyof typeof upgradeCases;
 export interface UpgradeOptions {
   readonly runs: number;
   readonly cases: readonly UpgradeCase[];
+  /** Installed hosts with the old version, to use instead of new ones. */
+  readonly playground: string | undefined;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -42,7 +44,7 @@ const APP =
   "psql -XAtq -v ON_ERROR_STOP=1 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass'";
 const TABLES_AT_ONCE = 100;
 
-const outcome = z.object({ steps: z.array(z.string()), upgrade: z.object({ predicted: z.number() }) });
+const outcome = z.object({ upgrade: z.object({ predicted_ms: z.number() }) });
 
 /** Upgrades a copy of pg01's data. Prints the milliseconds that pg_upgrade took. */
 const PLAIN = `cd /var/lib/postgresql; rm -rf plain; mkdir plain; cd plain
@@ -50,7 +52,7 @@ const PLAIN = `cd /var/lib/postgresql; rm -rf plain; mkdir plain; cd plain
   $old/pg_basebackup --pgdata old --host /var/run/postgresql --checkpoint fast --no-sync
   rm -f old/standby.signal; : >old/postgresql.auto.conf; : >old/postgresql.conf; echo 'local all all trust' >old/pg_hba.conf
   $old/pg_ctl start --pgdata old --log log -o '-p 5499' >/dev/null; $old/pg_ctl stop --pgdata old >/dev/null
-  $new/initdb --pgdata new --no-sync --encoding UTF8 --locale C.UTF-8 >/dev/null; sync --file-system .
+  $new/initdb --pgdata new --no-sync --data-checksums --encoding UTF8 --locale C.UTF-8 >/dev/null; sync --file-system .
   began=$(date +%s%3N)
   $new/pg_upgrade --link --jobs $(nproc) -b $old -B $new -d old -D new >&2
   echo $(($(date +%s%3N) - began)); cd ..; rm -rf plain; sync --file-system .`;
@@ -58,17 +60,13 @@ const PLAIN = `cd /var/lib/postgresql; rm -rf plain; mkdir plain; cd plain
 export async function benchUpgrade(
   options: UpgradeOptions,
 ): Promise<{ readonly bench: 'upgrade'; readonly results: readonly Figures[] }> {
-  const { runs, cases, print, signal } = options;
-  const hosts = await bootReadmeHosts({
-    name: 'bench-upgrade',
-    isInstalled: true,
-    release: 'trixie',
-    log: print,
-    signal,
-  });
+  const { runs, cases, playground, print, signal } = options;
+  const boot = { name: 'bench-upgrade', isInstalled: true, release: 'trixie', log: print, signal };
+  const hosts = playground === undefined ? await bootReadmeHosts(boot) : Hosts.attach(playground);
   try {
     const log = (line: string): void => print(line.replace(/ --token \S+/, ''));
-    await createOlderCluster(hosts, OLD, { environment: process.env, log, signal });
+    if (playground === undefined)
+      await createOlderCluster(hosts, OLD, { environment: process.env, log, signal });
     const results: Figures[] = [];
     for (const size of cases.map((name) => upgradeCases[name])) {
       await hosts.check('app1', APP, { input: statements(size), timeoutMs: 900_000, signal });
@@ -86,7 +84,7 @@ export async function benchUpgrade(
     }
     return { bench: 'upgrade', results };
   } finally {
-    await hosts.end();
+    if (playground === undefined) await hosts.end();
   }
 }
 
@@ -123,7 +121,7 @@ async function measure(hosts: Hosts, { print, signal }: UpgradeOptions): Promise
   if (/FATAL|ERROR: +(?!canceling statement due to user)/.test(written))
     throw new Error(`the client has seen an error: ${written.slice(-500)}`);
   const pause = Math.max(...[...written.matchAll(/^Time: ([\d.]+)/gm)].map(([, ms]) => Number(ms)));
-  const { predicted } = outcome.parse(JSON.parse(said)).upgrade;
+  const { predicted_ms: predicted } = outcome.parse(JSON.parse(said)).upgrade;
   print(`the pause took ${Math.round(pause)} ms (predicted: ${predicted}), and pg_upgrade alone ${plain} ms`);
   await run('pg01', 'pgcm upgrade --back --yes && pgcm upgrade --finish');
   return { pause, predicted, plain };

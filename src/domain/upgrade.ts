@@ -91,6 +91,6 @@ export function withSystem(
 /** A piece of a file that the primary has made for the standbys. */
 export interface BundlePart {
   readonly upgrade: string;
-  readonly name: 'stopped.json' | 'linked.json' | 'files.tar';
+  readonly name: 'stopped.json' | 'linked.json' | 'files.tar.gz';
   readonly offset: number;
 }

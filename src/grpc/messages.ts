@@ -91,7 +91,7 @@ export const migrateResponse = z.object({ migrating_to: name.min(1), address: z.
 
 export const upgradeFileRequest = z.object({
   upgrade: z.string().regex(/^\w{1,64}$/),
-  name: z.enum(['stopped.json', 'linked.json', 'files.tar']),
+  name: z.enum(['stopped.json', 'linked.json', 'files.tar.gz']),
   offset: z.coerce.number().int().min(0),
 });
 

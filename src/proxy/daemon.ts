@@ -130,8 +130,10 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const topologies = new TopologyFeed(parts.topologies, log);
   const views = new RouteViews(topologies.latest, parts.replicas, log);
   const outage: Outage = new Outage(() => all, log);
-  const afterReload = (bouncer: Bouncer, on: AbortSignal): Promise<void> =>
-    outage.isOn.value ? outage.lift() : pauses.afterReload(bouncer, on);
+  const afterReload = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
+    await outage.afterReload(bouncer, on);
+    await pauses.afterReload(bouncer, on);
+  };
   const proxy = new RouteApplier({
     routes,
     bouncers,

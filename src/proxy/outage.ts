@@ -3,8 +3,7 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { runWithDeadline } from '../util/deadline.js';
+import { runWithDeadline, sleep } from '../util/deadline.js';
 import { Latest } from '../util/latest.js';
 import { LogOnce } from '../util/log-once.js';
 import type { Service } from '../util/service-group.js';
@@ -12,13 +11,15 @@ import type { Service } from '../util/service-group.js';
 /** With these settings, PgBouncer disconnects a client that waits. 0 means never. */
 const LIMITS = ['query_wait_timeout', 'client_login_timeout'] as const;
 
-/** A RELOAD or a restart of PgBouncer brings the old values back. */
-const INTERVAL: Milliseconds = 250;
+/** Somebody else's RELOAD brings the old values back. */
+const INTERVAL: Milliseconds = 2_000;
+
+const FIRST_DELAY: Milliseconds = 500;
 
 /** The clients that have waited must be served before the limits apply again. */
 const AFTERWARDS: Milliseconds = 5_000;
 
-const TIMEOUT: Milliseconds = 500;
+const TIMEOUT: Milliseconds = 2_000;
 
 /** A pause in which all members stop, and may return with another version. PgBouncer's own limits must not end it. */
 export class Outage implements Service {
@@ -42,26 +43,34 @@ export class Outage implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let lastOn = -Infinity; !signal.aborted;) {
-      if (this.isOn.value) lastOn = monotonic();
-      const isLifted = monotonic() - lastOn < AFTERWARDS;
-      await (isLifted ? this.lift() : this.#restore());
-      if (isLifted || !this.isOn.value) await this.isOn.changed(isLifted ? INTERVAL : undefined, signal);
+    while (!signal.aborted) {
+      if (!this.isOn.value) await this.isOn.changed(undefined, signal);
+      // Beside the PAUSE, each command would need a login of its own, and that would delay the pause.
+      await sleep(FIRST_DELAY, signal);
+      while (this.isOn.value && !(signal as { aborted: boolean }).aborted) {
+        await this.#onAll((bouncer, on) => this.#lift(bouncer, on));
+        await this.isOn.changed(INTERVAL, signal);
+      }
+      if (this.#usual.size > 0 && !this.isOn.value) await this.isOn.changed(AFTERWARDS, signal);
+      if (!this.isOn.value) await this.#restore();
     }
     await this.#restore();
   }
 
-  lift(): Promise<void> {
-    return this.#onAll(async (bouncer, signal) => {
-      const usual = this.#usual.get(bouncer) ?? new Map<string, string>();
-      this.#usual.set(bouncer, usual);
-      for (const name of LIMITS) {
-        const value = await bouncer.setting(name, signal);
-        if (Number(value) === 0) continue;
-        usual.set(name, value);
-        await bouncer.set(name, '0', signal);
-      }
-    });
+  /** PgBouncer checks its limits three times a second, so they are lifted before anything is read. */
+  async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    for (const name of this.#usual.get(bouncer)?.keys() ?? []) await bouncer.set(name, '0', signal);
+  }
+
+  async #lift(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    const usual = this.#usual.get(bouncer) ?? new Map<string, string>();
+    this.#usual.set(bouncer, usual);
+    for (const name of LIMITS) {
+      const value = await bouncer.setting(name, signal);
+      if (Number(value) === 0) continue;
+      usual.set(name, value);
+      await bouncer.set(name, '0', signal);
+    }
   }
 
   async #restore(): Promise<void> {

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { link, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -7,6 +8,7 @@ import { formatPosition } from '../domain/wal-position.js';
 import { readControlFile } from '../postgres/server/control-file.js';
 import { makeFolder } from '../postgres/server/files.js';
 import { ifExists } from '../util/if-exists.js';
+import { until } from '../util/until.js';
 import type { Tools } from './tools.js';
 
 /**
@@ -18,6 +20,8 @@ import type { Tools } from './tools.js';
 const RELATION_FILE = /^(base\/\d+\/\d+)(?:_fsm|_vm)?(?:\.\d+)?$/;
 
 const PART_BYTES = 2 * 1_024 * 1_024;
+
+const WAITING = { what: 'waiting for a file of the upgrade', every: 20, limit: 1_000 };
 
 const AT_ONCE = 64;
 
@@ -82,6 +86,8 @@ export async function pack(
   await publish(bundle, 'linked.json', [...new Set(linked.map(([, relation]) => relation))]);
   const args = [
     '--create',
+    // The catalogs shrink to a seventh, and sending them takes much longer than this.
+    '--use-compress-program=gzip -1',
     '--file',
     join(bundle, 'incoming'),
     '--directory',
@@ -91,7 +97,7 @@ export async function pack(
     '--files-from=-',
   ];
   await tools.check('tar', args, paths.join('\0'));
-  await rename(join(bundle, 'incoming'), join(bundle, 'files.tar'));
+  await rename(join(bundle, 'incoming'), join(bundle, 'files.tar.gz'));
 }
 
 /** Without this check, a standby that was behind would stream and pass all checksums, but have wrong rows. */
@@ -125,17 +131,22 @@ export async function relink(tools: Tools, bundle: string, stopped: Stopped): Pr
     z.array(z.string()).parse(JSON.parse(await readFile(join(bundle, 'linked.json'), 'utf8'))),
   );
   await makeFolder(staged);
-  await tools.check('tar', ['--extract', '--file', join(bundle, 'files.tar'), '--directory', staged]);
+  await tools.check('tar', ['--extract', '--file', join(bundle, 'files.tar.gz'), '--directory', staged]);
   const own = (await relationFiles(data)).filter(([, relation]) => linked.has(relation));
   await inBatches(own, ([path]) => link(join(data, path), join(staged, path)), tools.signal);
 }
 
-/** @returns undefined if the file does not exist yet, and no bytes at its end */
+/**
+ * Waits a moment for the file, because each request costs processor time that pg_upgrade needs.
+ * @returns undefined if the file does not exist yet, and no bytes at its end
+ */
 export async function readPart(
   bundles: string,
   { upgrade, name, offset }: BundlePart,
 ): Promise<Buffer | undefined> {
-  const file = await ifExists(open(join(bundles, upgrade, name)));
+  const path = join(bundles, upgrade, name);
+  await until(() => existsSync(path), WAITING, new AbortController().signal);
+  const file = await ifExists(open(path));
   if (file === undefined) return undefined;
   const { buffer, bytesRead } = await file
     .read(Buffer.allocUnsafe(PART_BYTES), 0, PART_BYTES, offset)

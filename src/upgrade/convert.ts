@@ -86,7 +86,7 @@ export async function convertStandby(
   await requireFinalCheckpoint(tools, stopped);
   if (isReserve) return;
   await fetch('linked.json');
-  await fetch('files.tar');
+  await fetch('files.tar.gz');
   await convertFromBundle(tools, bundle, stopped);
 }
 

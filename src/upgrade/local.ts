@@ -8,7 +8,6 @@ import type { Log } from '../domain/log.js';
 import type { Operation, UpgradeTaskKind } from '../domain/operation.js';
 import type { OldPrimary, Server } from '../domain/server.js';
 import type { BundlePart, Upgraded, UpgradeFindings } from '../domain/upgrade.js';
-import { prepareRunning } from '../postgres/server/create.js';
 import { syncFolder } from '../postgres/server/files.js';
 import { formerVersions, outerFoldersBeside, UPGRADE_FOLDERS } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
@@ -16,11 +15,12 @@ import { deleteData } from '../postgres/server/outer-folders.js';
 import { saveConfiguration } from '../postgres/server/own-configuration.js';
 import { markFinished, markUnfinished } from '../postgres/server/state-files.js';
 import { ifExists } from '../util/if-exists.js';
+import { afterwards, analyseRoughly } from './afterwards.js';
 import { fetchFile, readPart, requireFinalCheckpoint } from './bundle.js';
 import { convertFromBundle, convertPrimary, convertStandby, READY } from './convert.js';
 import { CONTROL, DISABLED_CONTROL, foldersOf, systemIn, versionIn } from './folders.js';
 import { rehearse } from './rehearsal.js';
-import { namesEverywhere, some, survey } from './survey.js';
+import { survey } from './survey.js';
 import { Tools } from './tools.js';
 
 export interface UpgradeParts {
@@ -32,9 +32,6 @@ export interface UpgradeParts {
 
 /** From this version on, pg_upgrade keeps the planner's statistics. */
 const KEEPS_STATISTICS = 18;
-
-const OUTDATED_EXTENSIONS =
-  'SELECT name FROM pg_available_extensions WHERE installed_version <> default_version';
 
 const exists = async (path: string): Promise<boolean> => (await ifExists(stat(path))) !== undefined;
 
@@ -75,7 +72,7 @@ export class LocalUpgrade {
       case 'convert':
         return this.#parts.server.replacing(() => this.#convert(tools, operation, known), signal);
       case 'warm':
-        if (version < KEEPS_STATISTICS) await analyse(tools, 'SET default_statistics_target = 1');
+        if (version < KEEPS_STATISTICS) await analyseRoughly(tools);
         return {};
       case 'analyse':
         return afterwards(tools);
@@ -163,7 +160,7 @@ export class LocalUpgrade {
           this.#parts.readPart(api, { upgrade: id, name, offset }, tools.signal),
         );
       try {
-        if (!(await fetch('linked.json')) || !(await fetch('files.tar'))) continue;
+        if (!(await fetch('linked.json')) || !(await fetch('files.tar.gz'))) continue;
         await convertFromBundle(tools, bundle, former);
         return;
       } catch (thrown) {
@@ -186,26 +183,4 @@ export class LocalUpgrade {
   async #tools(signal: AbortSignal): Promise<Tools> {
     return new Tools(this.#options, await foldersOf(this.#options), signal);
   }
-}
-
-/** Unlike vacuumdb, ANALYZE includes partitioned tables. Outside a transaction, it commits after each table. */
-async function analyse(tools: Tools, setting: string): Promise<void> {
-  const quiet = 'SET statement_timeout = 0; SET synchronous_commit = local; SET vacuum_cost_delay = 0';
-  for (const database of await tools.databases())
-    await tools.ask([`${quiet}; ${setting}`, 'ANALYZE'], database);
-}
-
-async function afterwards(tools: Tools): Promise<UpgradeFindings> {
-  // A new version can have new roles that pgcm needs.
-  await prepareRunning(tools.options, tools.signal);
-  await analyse(tools, '');
-  const outdated = await namesEverywhere(tools, OUTDATED_EXTENSIONS);
-  const names = [...new Set(outdated.map(([, name]) => name))];
-  const where = (name: string): string =>
-    some(outdated.filter(([, one]) => one === name).map(([database]) => database));
-  return {
-    lines: names.map(
-      (name) => `The extension ${name} has an update. In ${where(name)}, run: ALTER EXTENSION ${name} UPDATE`,
-    ),
-  };
 }

@@ -10,10 +10,10 @@ import { namesEverywhere } from './survey.js';
 import type { Tools } from './tools.js';
 
 /** The shutdown, the start, the promotion and the work in etcd. */
-const FIXED_COST: Milliseconds = 2_500;
+const FIXED_COST: Milliseconds = 3_500;
 
-/** A standby fetches the bundle, unpacks it and links its files. Each takes about as long as packing it. */
-const BUNDLE_FACTOR = 4;
+/** A standby fetches the bundle, unpacks it and links its files. With that, the bundle costs this much more than packing it. */
+const BUNDLE_FACTOR = 2.5;
 
 /** More large objects than this are not created, and each adds the following time. */
 const MOST_LARGE_OBJECTS = 100_000;

@@ -6,13 +6,13 @@ import { textOf, withConnection, WRITTEN_TIMELINE, type Row } from '../postgres/
 import { resolved } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { quoteText } from '../postgres/server/settings.js';
+import { roundedSize } from '../util/sizes.js';
 import { until } from '../util/until.js';
 import { removeCopy, verify } from './copies.js';
 import { fillGaps } from './gaps.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest, type OnPercent } from './pgbackrest.js';
 import type { OnProgress } from './recover.js';
-import { gigabytes } from './room.js';
 import { Tasks, type TaskParts } from './tasks.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
@@ -55,7 +55,7 @@ export class LocalBackups {
     if (!location.startsWith('/')) return { backups, problem: '' };
     const { bavail, bsize } = await statfs(location);
     const needed = 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0);
-    const problem = `${location} has only ${gigabytes(bavail * bsize)} free, which is less than two full backups`;
+    const problem = `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups`;
     return { backups, problem: bavail * bsize < needed ? problem : '' };
   }
 

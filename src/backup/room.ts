@@ -1,9 +1,8 @@
 import { statfs } from 'node:fs/promises';
 import { PgcmError } from '../domain/errors.js';
+import { roundedSize } from '../util/sizes.js';
 
 const GIGABYTE = 1_024 ** 3;
-
-export const gigabytes = (bytes: number): string => `${(bytes / GIGABYTE).toFixed(1)} GB`;
 
 /**
  * A restore often shares its disk with a running member. So it leaves a tenth of the disk free, but at most 10 GB.
@@ -13,9 +12,9 @@ export async function requireRoom(folder: string, bytes: number, member: string)
   const { bavail, blocks, bsize } = await statfs(folder);
   const [free, reserve] = [bavail * bsize, Math.min((blocks * bsize) / 10, 10 * GIGABYTE)];
   if (free >= bytes + reserve) return;
-  const needed = `${bytes === 0 ? '' : `needs ${gigabytes(bytes)}, and `}must leave ${gigabytes(reserve)} free`;
+  const needed = `${bytes === 0 ? '' : `needs ${roundedSize(bytes)}, and `}must leave ${roundedSize(reserve)} free`;
   throw new PgcmError(
     'refused',
-    `${folder} on ${member} has only ${gigabytes(free)} free. The restore ${needed}`,
+    `${folder} on ${member} has only ${roundedSize(free)} free. The restore ${needed}`,
   );
 }

@@ -5,12 +5,10 @@ import { backupStanding } from '../../domain/backup-standing.js';
 import type { Coordination } from '../../domain/coordination.js';
 import { backupState, verifyState } from '../../etcd/stores/backup-records.js';
 import { localTime } from '../operations/time.js';
+import { roundedSize } from '../../util/sizes.js';
 import { columns } from '../text/format.js';
 
 const time = (iso: string): string => localTime(new Date(iso));
-
-export const sizeText = (bytes: number): string =>
-  bytes < 1_024 ** 3 ? `${Math.ceil(bytes / 1_024 ** 2)} MB` : `${(bytes / 1_024 ** 3).toFixed(1)} GB`;
 
 export function listJson(known: Coordination): string {
   const { state, verified } = newsOf(known);
@@ -22,7 +20,7 @@ export function listText(known: Coordination, policy: BackupPolicy, now: number)
   const backups = state?.backups ?? [];
   const [first, last] = [backups[0], backups.at(-1)];
   const rows = backups.map(({ label, isFull, endedAt, size, storedSize }) => [
-    ...[label, isFull ? 'full' : 'differential', time(endedAt), sizeText(size), sizeText(storedSize)],
+    ...[label, isFull ? 'full' : 'differential', time(endedAt), roundedSize(size), roundedSize(storedSize)],
   ]);
   const end = [last?.endedAt ?? '', state?.archivedAt ?? ''].sort().at(-1) ?? '';
   const good = verified?.lastGood;

@@ -86,6 +86,12 @@ function start(world: World): Next {
   if (unknown.length > 0) {
     return end('refused', `the cluster has no member ${named(unknown)}. Its members are ${named(members)}`);
   }
+  const reserve = world.spec.upgraded?.reserve ?? '';
+  if (['restart', 'rebuild'].includes(operation.kind) && operation.members.includes(reserve))
+    return end(
+      'refused',
+      `${reserve} is stopped, and keeps the old version. To end that, run: pgcm upgrade --finish`,
+    );
   const old = members.filter((name) => reportOf(world, name)?.obeys === undefined && reportOf(world, name));
   if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
   return step('begin', '', { orders: orders(world, 'look', present(world)) });

@@ -2,12 +2,14 @@ import { rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Coordination } from '../domain/coordination.js';
 import type { Entitlement } from '../domain/entitlement.js';
-import { describeError } from '../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Operation, UpgradeTaskKind } from '../domain/operation.js';
 import type { OldPrimary, Server } from '../domain/server.js';
+import { configurationOf, EMPTY_SPEC } from '../domain/spec.js';
 import type { BundlePart, Upgraded, UpgradeFindings } from '../domain/upgrade.js';
+import { checkSettings } from '../postgres/server/check-settings.js';
 import { syncFolder } from '../postgres/server/files.js';
 import { formerVersions, outerFoldersBeside, UPGRADE_FOLDERS } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
@@ -78,11 +80,27 @@ export class LocalUpgrade {
         return afterwards(tools);
       case 'vouch':
         await requireFinalCheckpoint(tools, known.spec?.upgraded?.former ?? { system: '', checkpoint: '' });
+        await this.#requireKnownSettings(known, signal);
         return {};
       case 'forget':
         for (const folder of await formerVersions(this.#options)) await this.#drop(folder);
         await rm(tools.folders.bundle, { recursive: true, force: true });
         return {};
+    }
+  }
+
+  /** Settings can change after the upgrade, and the reserve gets them all before it starts. */
+  async #requireKnownSettings({ spec = EMPTY_SPEC }: Coordination, signal: AbortSignal): Promise<void> {
+    const options = this.#options;
+    try {
+      await checkSettings(options, configurationOf(spec, options.member).settings, signal);
+    } catch (error) {
+      if (!hasCode(error, 'refused')) throw error;
+      const advice = 'Change that first, with pgcm config set or pgcm config unset';
+      throw new PgcmError(
+        'refused',
+        `the old version rejects the present settings: ${error.message}. ${advice}`,
+      );
     }
   }
 

@@ -40,7 +40,9 @@ export async function survey(tools: Tools, wanted: Survey): Promise<UpgradeFindi
     await tools.initdb(wanted.version, rehearsal);
     const ofBackups = wanted.hasBackups ? await backupObstacles(tools, wanted.version) : [];
     const lines = [...ofData, ...ofBackups, ...(await startObstacles(tools, wanted.version))];
-    return { version, lines, canRehearse: true };
+    // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
+    const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
+    return { version, lines, canRehearse: !isPrepared };
   } finally {
     await tools.killAll(rehearsal);
     await rm(rehearsal, { recursive: true, force: true });
@@ -78,7 +80,7 @@ const OF_CLUSTER: readonly (readonly [string, (names: string) => string])[] = [
       `there are tablespaces: ${names}. Move their content with ALTER ... SET TABLESPACE pg_default, and drop them`,
   ],
   [
-    `SELECT gid FROM pg_prepared_xacts`,
+    `SELECT gid || ' in the database ' || database FROM pg_prepared_xacts`,
     (names) => `there are prepared transactions: ${names}. Commit them, or roll them back`,
   ],
   [
@@ -168,11 +170,13 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
     ...(unknown.length === 0
       ? []
       : [
-          `PostgreSQL ${version} has no setting ${some(unknown)}. Remove it with pgcm config unset, or from the member's files`,
+          `PostgreSQL ${version} has no setting ${some(unknown)}. If pgcm config list shows it, run pgcm config unset. Otherwise remove it from this member's postgresql.conf, or with ALTER SYSTEM RESET`,
         ]),
     ...(missing.length === 0
       ? []
-      : [`PostgreSQL ${version} cannot load ${some(missing)}. Install that extension for the new version`]),
+      : [
+          `PostgreSQL ${version} cannot load ${some(missing)}. Install that extension for the new version. If there is none, run DROP EXTENSION`,
+        ]),
   ];
   if (lines.length > 0 || status === 0) return lines;
   return [

@@ -180,12 +180,14 @@ async function whyFailed({ stdout, stderr }: ExecResult, data: string): Promise<
   const error = /^pg_restore: error: .*?ERROR: +(.*)$/m.exec(logs)?.[1];
   if (failed !== undefined && error !== undefined)
     return `the new version rejects ${failed.replace(/ \S*$/, '')}: ${error}. Change or drop that object, or install the latest minor release of the new version`;
-  const said = tidy(`${stdout.split(/ ok\n|\bfatal\n/).at(-1) ?? ''} ${stderr}`)
-    .replace(
-      /If you want to start the old.*?has been started\.|A list of .*|Consult the last few lines.*|Failure, exiting/g,
-      '',
-    )
-    .slice(0, 260);
-  const details = (await read(/\.txt$/)).join(' ') || (/(?:FATAL|error): .*/.exec(logs)?.[0] ?? '');
-  return tidy(`${said} ${details.slice(0, 400)}`);
+  const said = tidy(`${stdout.split(/ ok\n|\bfatal\n/).at(-1) ?? ''} ${stderr}`).replace(
+    /If you want to start the old.*?has been started\.|A list of .*|Consult the last few lines.*|Failure, exiting/g,
+    '',
+  );
+  const objects = tidy((await read(/\.txt$/)).join(' '));
+  // The sentences between the first and the last one explain the reason at length.
+  const sentences = said.trim().split(/(?<=\.) (?=[A-Z])/);
+  const gist = [sentences[0], ...sentences.slice(1).slice(-1)].join(' ');
+  const logged = /(?:FATAL|error): (?!.*postmaster\.pid).*/.exec(logs)?.[0] ?? '';
+  return tidy(objects === '' ? `${said.slice(0, 400)} ${logged}` : `${gist} ${objects.slice(0, 400)}`);
 }

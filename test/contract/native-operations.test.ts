@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
+import { keys } from '../../src/etcd/stores/keys.js';
 import { eventually, stays } from '../support/eventually.js';
 import type { NativeCluster } from './native-cluster.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -170,6 +171,19 @@ describe('operations on a native cluster', () => {
     await cluster.isComplete();
     assert.deepEqual([primary.postmaster, sync.postmaster], before);
     assert.deepEqual(await everywhere('huge_pages'), ['try', 'try', 'try']);
+  });
+
+  it('a stored setting that keeps all members from starting can be taken back', async () => {
+    await pgcm(0, 'config', 'set', 'work_mem=5MB');
+    // As if another version of PostgreSQL had accepted it.
+    const key = `${keys.coordination}spec`;
+    const stored = await cluster.etcd.etcdctl(['get', key, '--print-value-only']);
+    await Promise.all(cluster.members.map((member) => member.crash()));
+    await cluster.etcd.etcdctl(['put', key, stored.trim().replaceAll('"work_mem"', '"no_such_setting"')]);
+    for (const member of cluster.members) member.start();
+    await Promise.all(cluster.members.map((member) => member.logs(/no_such_setting/)));
+    await pgcm(0, 'config', 'unset', 'no_such_setting');
+    await cluster.isComplete();
   });
 
   it('priorities and zones choose the synchronous standby', async () => {

@@ -32,7 +32,7 @@ describe(`an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
     await site.sql('DROP VIEW gone');
   });
 
-  it('names tablespaces, and a pause that would be too long', async () => {
+  it('names tablespaces, columns that pg_upgrade rejects, and a pause that would be too long', async () => {
     const client = (await site.cluster.primary()).client();
     await client.connect();
     await client.query('SET allow_in_place_tablespaces = on');
@@ -40,6 +40,10 @@ describe(`an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
     await client.end();
     assert.match(await site.upgrade(3, '--dry-run'), /pg01: there are tablespaces: fast\. Move/);
     await site.sql('DROP TABLESPACE fast');
+    await site.sql('CREATE TABLE legacy (handler regproc)');
+    const found = await site.upgrade(3, '--dry-run');
+    await site.sql('DROP TABLE legacy');
+    assert.match(found, /reg\* data types in user tables\. You can drop .*public\.legacy\.handler/);
     const said = await site.pgcm(3, 'upgrade', '--to', NEW, '--max-pause', '1s');
     assert.match(said, /the limit is 1\.0 s\. If they can wait longer, add --max-pause \d+s/);
   });
@@ -64,9 +68,17 @@ describe(`an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
     await site.noticedNothing();
     assert.equal(await site.sql(VERSION), NEW);
     assert.match(await site.pgcm(0, 'status'), new RegExp(`keeps PostgreSQL ${OLD} as a reserve`));
+    const [reserve = ''] = /pg0\d(?= keeps)/.exec(await site.pgcm(0, 'status')) ?? [];
+    assert.match(await site.pgcm(3, 'rebuild', reserve), /keeps the old version/);
     await site.stopWriting();
     await site.sql('DELETE FROM bulk');
     assert.match(await site.pgcm(3, 'upgrade', '--back'), /lose every commit since the upgrade/);
+    await site.pgcm(0, 'config', 'set', 'transaction_timeout=1h');
+    assert.match(
+      await site.pgcm(3, 'upgrade', '--back', '--yes'),
+      /old version rejects .*transaction_timeout/,
+    );
+    await site.pgcm(0, 'config', 'unset', 'transaction_timeout');
     await site.pgcm(0, 'upgrade', '--back', '--yes');
     await site.allRun(OLD, content);
     await site.pgcm(0, 'upgrade', '--finish');

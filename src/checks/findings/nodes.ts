@@ -33,6 +33,11 @@ function isDispensableStandby({ api, name, health: found }: NodeFacts, facts: Fa
 }
 
 function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly Finding[] {
+  if (valueOf(facts.coordination)?.spec?.upgraded?.reserve === name) {
+    const text =
+      'this member keeps the old version. If only one other standby runs, readers get errors in a switchover';
+    return [notice('standby-down', name, text, 'to avoid that, first run: pgcm upgrade --finish')];
+  }
   const primary = primaryNode(facts);
   const senders = (primary && valueOf(primary.inspection))?.postgres?.senders ?? [];
   const why = valueOf(found)?.parts.find(({ healthy }) => !healthy)?.message ?? '';

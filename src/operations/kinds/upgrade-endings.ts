@@ -78,8 +78,13 @@ export const endings: Omit<Planner, 'begin'> = {
 
   return(world) {
     const { primary, record, spec } = world;
+    const problem = reportOf(world, world.lastPrimary)?.problem;
     if (primary === '' || record?.system !== spec.upgraded?.former.system)
-      return waitAtMost(world, LIMIT, 'the reserve is the primary');
+      return waitAtMost(
+        world,
+        LIMIT,
+        `the reserve is the primary${problem === undefined ? '' : ` (${problem})`}`,
+      );
     return step(
       'copy',
       `${primary} is the primary, and clients can work again. The other members copy its data`,

@@ -1,3 +1,4 @@
+import { dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import { changedNames } from '../../domain/spec-changes.js';
 import type { Checked, Configuration, Configurator, RestartFacts } from '../../domain/spec.js';
@@ -12,7 +13,15 @@ import { brokenLines, describeLine } from './ignored-reloads.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster, runsOldProgram, sendSignal } from './processes.js';
 import { quoteText, readSettings } from './settings.js';
-import { aroundRules, edit, read, storedSettings, withRules, writeSettingsFile } from './spec-files.js';
+import {
+  aroundRules,
+  edit,
+  mainFileOf,
+  read,
+  storedSettings,
+  withRules,
+  writeSettingsFile,
+} from './spec-files.js';
 import { configuredValue } from './start-settings.js';
 
 /** The role of `pgcm proxy` in a cluster from `pgcm init`. */
@@ -91,9 +100,12 @@ export class PostgresConfigurator implements Configurator {
     addresses: readonly string[],
     signal: AbortSignal,
   ): Promise<readonly ParsedRule[]> {
-    const hbaFile = await this.#findHbaFile(signal);
+    if (rules.length === 0) return [];
+    // PostgreSQL may reject the very setting that this change takes back. It then names no file.
+    const usual = join(dirname(mainFileOf(this.#options)), 'pg_hba.conf');
+    const hbaFile = await this.#findHbaFile(signal).catch(() => usual);
     const { text, newline } = editable(await read(hbaFile));
-    if (rules.length === 0 || withRules(text, rules, newline) === text) return [];
+    if (withRules(text, rules, newline) === text) return [];
     const parsed = await parseRules(this.#options, hbaFile, rules, signal);
     const logins = await this.#ownLogins(addresses, signal);
     // After a takeover, the rules for pgcm's logins from other hosts come first anyway.

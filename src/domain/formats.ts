@@ -15,10 +15,10 @@ export const NEWEST_FORMAT = 2;
  * @param what the key or folder that holds the data
  * @param host the host on which this build runs
  */
-export function newerFormatError(what: string, format: number, host: string): PgcmError {
+export function newerFormatError(what: string, format: number, host: string, known = FORMAT): PgcmError {
   return new PgcmError(
     'unsupported',
-    `a newer pgcm has stored ${what} in format ${format}. pgcm on ${host} knows only format ${FORMAT}, and leaves ` +
+    `a newer pgcm has stored ${what} in format ${format}. pgcm on ${host} knows only format ${known}, and leaves ` +
       `this data unchanged. Upgrade pgcm on ${host}`,
   );
 }

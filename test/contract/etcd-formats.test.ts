@@ -4,6 +4,7 @@ import { after, before, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { requireRecord } from '../../src/domain/entitlement.js';
 import { describeError, hasCode } from '../../src/domain/errors.js';
+import { NEWEST_FORMAT } from '../../src/domain/formats.js';
 import type { Etcd } from '../../src/etcd/client/client.js';
 import { EtcdCoordinationStore, memberRegistration } from '../../src/etcd/stores/coordination-store.js';
 import { EtcdEntitlementStore } from '../../src/etcd/stores/entitlement-store.js';
@@ -161,7 +162,7 @@ describe('records that another release has stored in etcd', () => {
   });
 
   it('an entitlement record of a newer format is neither used nor replaced, however large it is', async () => {
-    const value = JSON.stringify({ format: 2, more: 'x'.repeat(100_000) });
+    const value = JSON.stringify({ format: NEWEST_FORMAT + 1, more: 'x'.repeat(100_000) });
     const revision = await put(keys.entitlement, value);
     const reading = await entitlements().read(forever);
     assert.ok(reading.kind === 'bad' && reading.isNewer === true && reading.why.includes('Upgrade pgcm'));

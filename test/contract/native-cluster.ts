@@ -6,6 +6,7 @@ import type { Entitlement } from '../../src/domain/entitlement.js';
 import { EtcdCoordinationStore, memberReport } from '../../src/etcd/stores/coordination-store.js';
 import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
 import { keys } from '../../src/etcd/stores/keys.js';
+import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
@@ -126,14 +127,24 @@ export class NativeCluster {
     return text === '' ? undefined : memberReport.parse(Buffer.from(text.trim()), key);
   }
 
-  /** Writes a switchover request directly to etcd, without running `pgcm failover`. */
+  /**
+   * Writes a switchover request directly to etcd, without running `pgcm failover`, and waits for the new primary. It
+   * holds the failover lock meanwhile, because `supervise` withdraws a request without one.
+   */
   async move(to: NativeMember): Promise<void> {
     const { primary: from, timeline } = (await this.record()) ?? assert.fail('there is no record');
     const etcd = connect(this.etcd);
     const options = { pollInterval: 60_000, getTimeout: 5_000 };
     const move = { id: randomUUID(), from, timeline, to: to.name };
-    await new EtcdCoordinationStore(etcd, options, new FakeLog()).requestMove(move, forever);
-    etcd.close();
+    const holder = { id: move.id, host: 'test', pid: process.pid, since: new Date().toISOString() };
+    const held = await new EtcdFailoverLock(etcd, '/master', new FakeLog()).acquire(holder, forever);
+    try {
+      await new EtcdCoordinationStore(etcd, options, new FakeLog()).requestMove(move, forever);
+      await this.primary(this.member(from));
+    } finally {
+      await held.release(forever);
+      etcd.close();
+    }
   }
 
   /** Waits until `check` returns true. After a timeout, the error contains the latest log lines of all hosts. */

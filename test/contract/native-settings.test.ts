@@ -92,22 +92,27 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     assert.equal(await rows(await cluster.primary(raised)), 1);
   });
 
-  it('with an archive, a standby streams again after it has missed two promotions in one WAL segment', async () => {
-    const { primary, standby } = await begin(2);
-    await edit(primary, "archive_mode = on\narchive_command = 'true'");
-    await standby.crash();
-    await primary.ask('INSERT INTO t VALUES (1)');
-    for (let promotions = 0; promotions < 2; promotions += 1) {
-      await primary.crash();
-      primary.start();
-      await cluster.primary();
-    }
-    standby.start();
-    await until(cluster, 'the standby has the row', async () => (await rows(standby)) === 1);
-    const position = String(await primary.ask('SELECT pg_current_wal_flush_lsn()'));
-    const replayed = `SELECT pg_last_wal_replay_lsn() >= '${position}'`;
-    await until(cluster, 'the standby catches up', async () => (await standby.ask(replayed)) === true);
-  });
+  for (const [kind, settings] of [
+    ['with an archive', "archive_mode = on\narchive_command = 'true'"],
+    ['with the settings of a new cluster', ''],
+  ] as const) {
+    it(`${kind}, a standby streams again after it has missed two promotions in one WAL segment`, async () => {
+      const { primary, standby } = await begin(2);
+      await edit(primary, settings);
+      await standby.crash();
+      await primary.ask('INSERT INTO t VALUES (1)');
+      for (let promotions = 0; promotions < 2; promotions += 1) {
+        await primary.crash();
+        primary.start();
+        await cluster.primary();
+      }
+      standby.start();
+      await until(cluster, 'the standby has the row', async () => (await rows(standby)) === 1);
+      const position = String(await primary.ask('SELECT pg_current_wal_flush_lsn()'));
+      const replayed = `SELECT pg_last_wal_replay_lsn() >= '${position}'`;
+      await until(cluster, 'the standby catches up', async () => (await standby.ask(replayed)) === true);
+    });
+  }
 
   it('pgcm puts its settings back after ALTER SYSTEM RESET ALL', async () => {
     const { primary, standby } = await begin(2);

@@ -9,6 +9,7 @@ import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay, type Backoff } from '../../util/retry.js';
 import { PauseEnder } from './archive-resume.js';
 import { checkHistories, relieveArchiver, type Stuck } from './archive-upkeep.js';
+import { keepForks } from './forks.js';
 import type { ServerOptions } from './options.js';
 import { SpoolArchiver } from './spool-archiver.js';
 import { discardAbandoned } from './spool-histories.js';
@@ -33,6 +34,8 @@ export class ArchiveKeeper implements ArchiveKeeping {
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
   #operations = 0;
+  /** The timeline for which this primary has kept the forks. */
+  #forksOf: number | undefined;
   #histories = { timeline: 0, attempts: 0, dueAt: 0 };
 
   constructor(options: ServerOptions, log: Log) {
@@ -49,6 +52,10 @@ export class ArchiveKeeper implements ArchiveKeeping {
       // This comes first, because the number of an abandoned timeline may need a placeholder.
       await discardAbandoned(this.#options, spool, now);
       await ender.check(spool, now, on);
+      if (now?.isPrimary !== true || now.timeline === undefined || now.timeline === this.#forksOf) return;
+      if (now.managedSystem !== spool.systemIdentifier) return;
+      await keepForks(this.#options, now.timeline, on);
+      this.#forksOf = now.timeline;
     };
     await Promise.all([
       this.#repeat('end its pause of archive_command or restore_command', INTERVAL, signal, () =>

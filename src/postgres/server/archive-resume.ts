@@ -1,4 +1,4 @@
-import { copyFile, open, rename, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ArchiveStanding } from '../../domain/archive.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -7,12 +7,11 @@ import { ifExists } from '../../util/if-exists.js';
 import { isStarting, withConnection, WRITTEN_TIMELINE, type Connection } from '../client/connection.js';
 import { ARCHIVING, PAUSABLE, Pauses } from './archive-pauses.js';
 import { ArchiveStatus } from './archive-status.js';
-import { readControlFile } from './control-file.js';
+import { dismissForks } from './forks.js';
 import type { ServerOptions } from './options.js';
 import { findPostmaster } from './processes.js';
 import { writeAndReload } from './restore-command.js';
 import { spoolSkipped } from './spool-histories.js';
-import { readLocalHistory, walFileName } from './timeline-history.js';
 import type { WalSpool } from './wal-spool.js';
 
 /** A standby that has not streamed for this long may need WAL that only the archive still has. */
@@ -76,7 +75,7 @@ export class PauseEnder {
       if (standing?.isPrimary !== true || standing.timeline !== timeline) return;
       if (pauses.has(...ARCHIVING)) {
         await spoolSkipped(this.#options, spool, timeline);
-        await this.#dismissForks(timeline, signal);
+        await dismissForks(this.#options, timeline, signal);
       }
       pauses.resume(...PAUSABLE);
     } else if (!isRequested) {
@@ -87,38 +86,4 @@ export class PauseEnder {
     }
     await pauses.alter(connection);
   }
-
-  /**
-   * A member can have the last, unfinished segment of an earlier timeline without a status. A primary would archive it
-   * one day, and clash with the old primary's file of that name. No restore needs it: the next timeline has a copy.
-   */
-  async #dismissForks(timeline: number, signal: AbortSignal): Promise<void> {
-    const { dataDirectory, binDir, local } = this.#options;
-    const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-    const forks = (await readLocalHistory(dataDirectory, timeline, local.timeout, signal)) ?? [];
-    const names = new Set(
-      forks.map((fork) => walFileName(fork.timeline, fork.position, BigInt(segmentSize))),
-    );
-    const status = new ArchiveStatus(dataDirectory);
-    await status.mark(
-      (await status.unmarked()).filter((name) => names.has(name)),
-      'done',
-    );
-    for (const name of names) await ifExists(keepForStandbys(status, name));
-  }
-}
-
-/**
- * With an archive, a promotion renames the last segment of the old timeline to NAME.partial. After two promotions in
- * one segment, a standby that has missed both needs that segment under its own name, or it can never stream again.
- * This is a copy and not a link, because PostgreSQL recycles both files.
- */
-async function keepForStandbys(status: ArchiveStatus, name: string): Promise<void> {
-  const [path, temporary] = [join(status.wal, name), join(status.wal, 'pgcm_fork')];
-  if ((await ifExists(stat(path))) !== undefined) return;
-  await copyFile(`${path}.partial`, temporary);
-  const file = await open(temporary, 'r+');
-  await file.sync().finally(() => file.close());
-  await status.mark([name], 'done');
-  await rename(temporary, path);
 }

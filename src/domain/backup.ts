@@ -131,9 +131,14 @@ export function withArchiveSettings(
   site: Readonly<Record<string, string>>,
   policy: BackupPolicy | undefined,
 ): Readonly<Record<string, string>> {
-  if (policy === undefined) return site;
-  if (!policy.isOn) return { archive_mode: 'on', archive_command: NO_ARCHIVE, ...site };
-  return { archive_timeout: '60s', ...site, archive_mode: 'on', archive_command: ARCHIVE_COMMAND };
+  if (policy?.isOn === true)
+    return { archive_timeout: '60s', ...site, archive_mode: 'on', archive_command: ARCHIVE_COMMAND };
+  return {
+    ...(policy === undefined ? {} : { archive_mode: 'on', archive_command: NO_ARCHIVE }),
+    // PostgreSQL 16 and later archive nothing if both are set, and a new cluster has NO_ARCHIVE.
+    ...((site['archive_library'] ?? '') === '' ? {} : { archive_command: '' }),
+    ...site,
+  };
 }
 
 /** Such as `7d`, `90m` or `10s`. */

@@ -144,7 +144,7 @@ describe('the WAL files that a primary has not archived', () => {
       return;
     }
     const library = `archive_library = 'basic_archive'\nbasic_archive.archive_directory = '${archive.files}'`;
-    const one = await cluster.first(`archive_mode = on\n${library}`);
+    const one = await cluster.first(`archive_mode = on\narchive_command = ''\n${library}`);
     const archiver = `SELECT pid FROM pg_stat_activity WHERE backend_type = 'archiver'`;
     process.kill(Number(await one.member.ask(archiver)), 'SIGSTOP');
     const file = await fillSegment(one.member);

@@ -3,7 +3,13 @@ import { describe, it } from 'node:test';
 import type { Inventory } from '../../src/backup/pgbackrest.js';
 import { findRoute } from '../../src/backup/route.js';
 import { parseTarget } from '../../src/cli/backup/target.js';
-import { DAY, type Backup, type BackupPolicy } from '../../src/domain/backup.js';
+import {
+  DAY,
+  NO_ARCHIVE,
+  withArchiveSettings,
+  type Backup,
+  type BackupPolicy,
+} from '../../src/domain/backup.js';
 import { dueBackup } from '../../src/domain/backup-schedule.js';
 import { backupStanding } from '../../src/domain/backup-standing.js';
 import { targetFrom, targetText } from '../../src/domain/restore-target.js';
@@ -162,4 +168,17 @@ it("a stored repository keeps the lines of its CA's certificate", () => {
     authority: '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n',
   };
   assert.deepEqual(repositoryRecord.parse(Buffer.from(repositoryRecord.stored(given)), 'the key'), given);
+});
+
+it("an archive_library replaces the new cluster's archive_command, but not the site's own", () => {
+  const library = { archive_library: 'basic_archive' };
+  for (const without of [undefined, { ...policy, isOn: false }]) {
+    assert.equal(withArchiveSettings(library, without)['archive_command'], '');
+    assert.equal(
+      withArchiveSettings({ ...library, archive_command: 'cp' }, without)['archive_command'],
+      'cp',
+    );
+  }
+  assert.deepEqual(withArchiveSettings({ archive_library: '' }, undefined), { archive_library: '' });
+  assert.equal(withArchiveSettings({}, { ...policy, isOn: false })['archive_command'], NO_ARCHIVE);
 });

@@ -35,7 +35,7 @@ Commands (add -- --help for their options)
                  the real PostgreSQL, PgBouncer, etcd, Pacemaker and Patroni, and the installation on Debian hosts
 
 Arguments of npm test
-  all            every test; takes about 40 minutes, and needs micromamba
+  all            every test; takes two to three hours, and needs micromamba
   PART           one or more of: lint, unit, model, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
                  releases (runs contract tests and a switchover on the other Debian release: 13 if you use 12, and

@@ -48,6 +48,9 @@ export function linesOf(block: string): readonly string[] {
     .filter((line) => line !== '');
 }
 
+/** A block that is marked as text shows what a command prints. */
+const sampleOutput = /^ *```text\n[^]*?^ *```$/gm;
+
 /**
  * The commands in the code blocks of a section.
  * @param values what the reader has to fill in, such as `{ NODE: 'pg02' }`
@@ -57,7 +60,7 @@ export function commandsOf(
   heading: string,
   values: Readonly<Record<string, string>> = {},
 ): readonly string[] {
-  const commands = blocksIn(sectionOf(page, heading)).flatMap(linesOf);
+  const commands = blocksIn(sectionOf(page, heading).replace(sampleOutput, '')).flatMap(linesOf);
   assert.notEqual(commands.length, 0, `the section "${heading}" of ${page} has no commands`);
   return commands.map((command) =>
     command.replace(/\w+/g, (word) => (Object.hasOwn(values, word) ? (values[word] ?? word) : word)),

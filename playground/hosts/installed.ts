@@ -86,12 +86,16 @@ export function tokensIn(output: string): Readonly<Record<'database' | 'app', st
 }
 
 /** Creates a cluster on hosts where pgcm is installed, with the same commands as in the README. */
-export async function createCluster(hosts: Hosts, log: (line: string) => void): Promise<void> {
+export async function createCluster(
+  hosts: Hosts,
+  log: (line: string) => void,
+  init = 'pgcm init',
+): Promise<void> {
   const run = (host: ReadmeHost, command: string): Promise<string> => {
     log(`${host}: ${command}`);
     return hosts.check(host, command, patient);
   };
-  const { database, app } = tokensIn(await run('pg01', 'pgcm init'));
+  const { database, app } = tokensIn(await run('pg01', init));
   const join = 'pgcm join pg01 --token';
   await Promise.all([
     run('pg02', `${join} ${database}`),

@@ -28,7 +28,8 @@ export async function createOlderCluster(
   await onAll('mv /usr/lib/hidden/* /usr/lib/postgresql && rmdir /usr/lib/hidden');
 }
 
-async function addPostgresql(hosts: Hosts, version: string, request: CondaRequest): Promise<void> {
+/** Puts conda-forge's build of that version beside Debian's, on the database hosts. */
+export async function addPostgresql(hosts: Hosts, version: string, request: CondaRequest): Promise<void> {
   const prefix = await installFromCondaForge('postgresql', version, request);
   if (prefix === undefined) throw new PlaygroundError(`PostgreSQL ${version} needs micromamba in PATH`);
   const patient = { timeoutMs: 300_000, signal: request.signal };

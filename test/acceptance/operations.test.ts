@@ -4,27 +4,20 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
+import { Readers } from './readers.js';
 
 export const onlyInFullRun = 'it restarts and reboots a cluster of installed hosts many times';
 
 describe('operations on installed hosts, while pooled clients work', () => {
   let hosts: Hosts;
   let writers: Writers;
-  let readers: ReturnType<Hosts['run']>[];
+  let readers: Readers;
   before(async () => {
     hosts = await bootReadmeHosts({ name: 't-operations', isInstalled: true });
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
     writers = await Writers.start(hosts, ['app1']);
-    // \watch ends at the first error.
-    readers = ['6432', '6434'].map((port) =>
-      hosts.run(
-        'app1',
-        `echo 'select max(id) from written_on_app1 \\watch 0.1' >/run/read.sql && echo $$ >/run/reader-${port}.pid && ` +
-          `exec env PGPASSFILE=/etc/pgcm/app.pgpass psql -XAtq -h localhost -p ${port} -U app app -f /run/read.sql`,
-        { timeoutMs: 1_800_000 },
-      ),
-    );
+    readers = new Readers(hosts);
   });
   after(() => hosts.end());
 
@@ -118,12 +111,7 @@ describe('operations on installed hosts, while pooled clients work', () => {
 
   it('no client has seen an error, and no row is lost', async () => {
     await writers.stopAndCheck();
-    const { status } = await hosts.run('app1', 'kill $(cat /run/reader-*.pid)');
-    for (const { stdout, stderr } of await Promise.all(readers)) {
-      assert.doesNotMatch(stdout + stderr, /psql|error|fatal/i, stderr + stdout.slice(-500));
-      assert.ok(new Set(stdout.split('\n')).size > 100, 'the reader has seen few new rows');
-    }
-    assert.equal(status, 0, 'a reader has ended early');
+    await readers.stopAndCheck();
   });
 
   it('with a witness, two database hosts survive the loss of one', async () => {

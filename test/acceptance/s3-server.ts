@@ -33,5 +33,8 @@ export async function startS3(hosts: Hosts): Promise<string> {
   const hasBucket = async (): Promise<boolean> =>
     /backups\s+size/.test((await hosts.run('app1', create)).stdout);
   await eventually(hasBucket, { limit: 120_000, every: 1_000 });
+  // The bucket exists many seconds before the server can store anything. An upload waits for that.
+  const upload = `/root/weed upload -master ${readmeHosts.app1}:9333 -collection backups /root/s3.crt`;
+  assert.match(await hosts.check('app1', upload, { timeoutMs: 120_000 }), /"fid":/);
   return hosts.check('app1', 'cat /root/s3.crt');
 }

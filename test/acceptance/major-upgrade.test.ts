@@ -1,0 +1,116 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { addPostgresql } from '../../playground/hosts/postgresql.js';
+import { eventually } from '../support/eventually.js';
+import { commandsOf } from '../support/manual.js';
+import {
+  databaseHosts,
+  patiently,
+  sql,
+  switchOver,
+  targetOf,
+  untilWell,
+  Writers,
+} from './installed-cluster.js';
+import { Readers } from './readers.js';
+import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
+
+export const onlyInFullRun = 'it upgrades a cluster of installed hosts, and needs micromamba';
+
+const [OLD, NEW] = ['15', '17'];
+const DATA = `/var/lib/postgresql/${OLD}/main`;
+const UPGRADE = `pgcm upgrade --to ${NEW} --max-pause 2m`;
+const patient = { timeoutMs: 600_000 };
+
+describe("a major upgrade of Debian 12's own server, while clients work", () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  let readers: Readers;
+  before(async () => {
+    // The pgBackRest of this release is too old for the new version.
+    hosts = await bootReadmeHosts({ name: 't-major-upgrade', isInstalled: true, release: 'bookworm' });
+    await hosts.check('pg01', `pg_createcluster ${OLD} main --start -o listen_addresses='*'`, patient);
+    await createCluster(hosts, () => undefined, `pgcm init --existing ${DATA}`);
+    const { signal } = new AbortController();
+    await addPostgresql(hosts, NEW, { environment: process.env, log: () => undefined, signal });
+    await untilWell(hosts, 'app1');
+    writers = await Writers.start(hosts, ['app1']);
+    readers = new Readers(hosts);
+  });
+  after(() => hosts.end());
+
+  const run = (host: ReadmeHost, ...commands: readonly string[]): Promise<string> =>
+    hosts.check(host, ['set -e', 'cd /', `export ${patiently}`, ...commands].join('\n'), patient);
+
+  async function obstacles(): Promise<string> {
+    await untilWell(hosts, 'pg01');
+    const { status, stdout, stderr } = await hosts.run('pg01', `${patiently} ${UPGRADE} --dry-run`, patient);
+    assert.equal(status, 3, stdout + stderr);
+    return stdout.replace(/\s+/g, ' ');
+  }
+
+  it('a server that was taken over is refused, until the commands of the manual have run', async () => {
+    assert.match(await obstacles(), /its configuration is outside the data directory/);
+    for (const MEMBER of databaseHosts.toReversed()) {
+      const values = { MEMBER, VERSION: OLD, NAME: 'main', DATA };
+      await run(MEMBER, ...commandsOf('docs/upgrade.md', 'A server that was taken over', values));
+      await untilWell(hosts, MEMBER);
+    }
+    await run('pg01', `${UPGRADE} --dry-run`);
+  });
+
+  it('a data directory that is a mount point is refused', async () => {
+    const host = await targetOf(hosts, 'pg01');
+    await run(host, `mount --bind ${DATA} ${DATA}`);
+    assert.match(await obstacles(), new RegExp(`${host}: its data directory is a mount point`));
+    await run(host, `umount --lazy ${DATA}`);
+  });
+
+  it('a pgBackRest that is too old for the new version is refused', async () => {
+    await hosts.check('pg01', 'cat >/root/s3.crt', { input: await startS3(hosts) });
+    await run(
+      'pg01',
+      `export AWS_ACCESS_KEY_ID=${S3_KEYS.id} AWS_SECRET_ACCESS_KEY=${S3_KEYS.secret}`,
+      `pgcm backup setup s3://backups/shop --s3-endpoint ${S3_ENDPOINT} --s3-ca-file /root/s3.crt`,
+    );
+    const isVerified = async (): Promise<boolean> =>
+      (await run('pg01', 'pgcm backup list')).includes('The last verified restore');
+    await eventually(isVerified, { limit: 240_000, every: 2_000 });
+    assert.match(
+      await obstacles(),
+      new RegExp(`pgBackRest cannot back up PostgreSQL ${NEW} .* Install a newer`),
+    );
+    await run('pg01', 'pgcm backup off');
+  });
+
+  it('the upgrade goes on if the command is killed while clients wait', async () => {
+    await untilWell(hosts, 'pg01');
+    const command = hosts.run(
+      'pg01',
+      `echo $$ >/run/upgrade.pid; ${patiently} exec ${UPGRADE} >/run/upgrade.log`,
+      patient,
+    );
+    const log = (): Promise<string> => hosts.check('pg01', 'cat /run/upgrade.log 2>/dev/null; true');
+    await eventually(async () => /^Pausing/m.test(await log()), { limit: 300_000, every: 100 });
+    await hosts.check('pg01', 'kill -KILL $(cat /run/upgrade.pid)');
+    await command;
+    assert.doesNotMatch(await log(), /^Done/m);
+    const isDone = async (): Promise<boolean> =>
+      (await run('pg01', 'pgcm history')).includes(`upgrade to ${NEW}: done`);
+    await eventually(isDone, { limit: 300_000, every: 2_000 });
+    assert.equal(await sql(hosts, 'app1', `select current_setting('server_version_num')::int / 10000`), NEW);
+  });
+
+  it('after --finish, all members run the new version, and the primary can move', async () => {
+    await run('pg01', ...commandsOf('docs/upgrade.md', 'Finish, or go back').slice(0, 1));
+    for (const host of databaseHosts) assert.equal(await run(host, `cat ${DATA}/PG_VERSION`), `${NEW}\n`);
+    await switchOver(hosts, 'pg01');
+  });
+
+  it('no client has seen an error, and no row is lost', async () => {
+    await writers.stopAndCheck();
+    await readers.stopAndCheck();
+  });
+});

@@ -80,6 +80,12 @@ describe('the web page in Chromium, with a real cluster', () => {
     await slow.query('BEGIN');
     const moving = host.pgcm('failover', '--quiet-timeout=5m');
     await tab.shows(tab.section('Switchover'), /from pg01: running .* prepare/);
+    await tab.photograph('real-switching');
+    const wide = tab.page.viewportSize() ?? assert.fail();
+    await tab.page.setViewportSize(NARROW.viewport);
+    await eventually(async () => (await tab.overflow()) === 0);
+    await tab.photograph('real-switching-narrow');
+    await tab.page.setViewportSize(wide);
     await slow.query('COMMIT');
     const { status, stdout } = await moving;
     assert.equal(status, 0, stdout);

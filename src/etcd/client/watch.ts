@@ -76,6 +76,8 @@ class Follower {
   readonly #onState: (state: Followed) => void;
   readonly #view = new View();
   readonly #logged = new Map<EventName, { readonly text: string; readonly at: Milliseconds }>();
+  /** Whether the view has changes from the watch that `onState` has not seen. A poll may report them first. */
+  #isDue = false;
   /** The error that `onState` threw, if any. */
   #thrown: { readonly error: unknown } | undefined;
 
@@ -120,16 +122,14 @@ class Follower {
   async #watch(from: Revision, stop: AbortController, signal: AbortSignal): Promise<void> {
     const { range } = this.#options;
     const stopped = (): boolean => stop.signal.aborted;
-    let due = false;
     const onChanges = (changes: readonly Change[]): void => {
-      if (stopped() || !this.#view.apply(changes) || due) return;
-      due = true;
+      if (stopped() || !this.#view.apply(changes) || this.#isDue) return;
+      this.#isDue = true;
       // Hundreds of proxies may write at the same time, so changes that arrive together cause only one call to
       // `onState`. Make that call even if the watch has just ended. Otherwise `onState` would miss these changes: the
       // next read reports only what differs from the cache (`#view`), and the cache already contains them.
       setImmediate(() => {
-        due = false;
-        if (!signal.aborted) this.#report({ stop });
+        if (this.#isDue && !signal.aborted) this.#report({ stop });
       });
     };
     if (stopped()) return;
@@ -215,6 +215,7 @@ class Follower {
   }
 
   #report({ stop, restored = false }: { stop?: AbortController; restored?: boolean } = {}): void {
+    this.#isDue = false;
     try {
       this.#onState({ kvs: this.#view.keys, revision: this.#view.asOf, restored });
     } catch (error) {

@@ -49,7 +49,7 @@ export async function restoreFirstMember(
         `${dataDirectory} is not empty, so nothing was restored. Move its content away`,
       );
     const tool = new PgBackRest(options);
-    await tool.configure(source.repository, source.policy.keep);
+    await tool.configure(source.repository, source.policy);
     const route = await findRoute(tool, source.target, signal);
     if (Date.now() - route.lastAt.getTime() < SIGN_OF_LIFE && !source.isForced) {
       const why = `the old cluster has archived WAL at ${route.lastAt.toISOString()}, so it may still run, and two clusters would ruin the repository`;

@@ -34,8 +34,8 @@ export class LocalBackups {
     this.tasks = new Tasks(options, this.data, parts);
   }
 
-  async configure({ repository, keep }: BackupPolicy, signal: AbortSignal): Promise<void> {
-    await this.#tool.configure(await this.#store.repository(repository, signal), keep);
+  async configure(policy: BackupPolicy, signal: AbortSignal): Promise<void> {
+    await this.#tool.configure(await this.#store.repository(policy.repository, signal), policy);
   }
 
   /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */

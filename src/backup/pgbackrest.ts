@@ -5,12 +5,12 @@ import type { Backup, Repository } from '../domain/backup.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { parsePosition } from '../domain/wal-position.js';
-import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { DATA_DIRECTORY_VARIABLE } from '../postgres/server/processes.js';
 import { timelineOf } from '../postgres/server/wal-segment.js';
 import { exec, type ExecOptions, type ExecResult } from '../util/exec.js';
 import { shellWord } from '../util/shell-word.js';
+import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
 
 const STANZA = '--stanza=pgcm';
 
@@ -49,38 +49,8 @@ export class PgBackRest {
     this.#file = join(folder, 'pgbackrest.conf');
   }
 
-  /** @param keep see `BackupPolicy` */
-  async configure({ options, authority }: Repository, keep: string): Promise<void> {
-    const { dataDirectory, local } = this.#options;
-    const folder = join(this.#file, '..');
-    const caFile = join(folder, 'pgbackrest-ca.crt');
-    await makeFolder(folder);
-    if (authority !== '') await replaceDurably(caFile, authority);
-    const repository = {
-      ...options,
-      ...(authority !== '' && { 'storage-ca-file': caFile }),
-      bundle: 'y',
-      'retention-full': String(Number.parseInt(keep, 10)),
-      'retention-full-type': keep.endsWith('d') ? 'time' : 'count',
-    };
-    const lines = [
-      '# Written by pgcm. To change it, run: pgcm backup setup',
-      '[global]',
-      ...Object.entries(repository).map(([name, value]) => `repo1-${name}=${value}`),
-      // Without archive-push-queue-max, pgBackRest never drops WAL.
-      ...[
-        'compress-type=zst',
-        'process-max=2',
-        'start-fast=y',
-        'log-level-file=off',
-        'log-level-console=off',
-      ],
-      ...['log-level-stderr=warn', `lock-path=${join(folder, 'pgbackrest-lock')}`],
-      '[pgcm]',
-      ...[`pg1-path=${dataDirectory}`, `pg1-socket-path=${local.socketDir}`, `pg1-port=${local.port}`],
-      `pg1-user=${local.user}`,
-    ];
-    await replaceDurably(this.#file, `${lines.join('\n')}\n`, 0o600);
+  configure(repository: Repository, policy: ToolPolicy): Promise<void> {
+    return writeConfig(this.#file, this.#options, repository, policy);
   }
 
   /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */

@@ -62,7 +62,7 @@ export class Tasks {
     const folder = join(this.#options.stateDirectory, 'proposed-repository');
     const tool = new PgBackRest(this.#options, folder);
     try {
-      await tool.configure(await this.#parts.store.repository(repository, signal), keep);
+      await tool.configure(await this.#parts.store.repository(repository, signal), { keep });
       await use(tool);
     } finally {
       await rm(folder, { recursive: true, force: true });

@@ -34,7 +34,7 @@ export async function restoreInto(
   const secrets = await mkdtemp(join(tmpdir(), 'pgcm-'));
   try {
     const tool = new PgBackRest(options, secrets);
-    await tool.configure(repository, '1');
+    await tool.configure(repository, { keep: '1' });
     if (config['dry-run']) {
       await requireUsable(folder, options.member);
       const { backups } = await findRoute(tool, target, signal);

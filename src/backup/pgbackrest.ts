@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env } from 'node:process';
 import { z } from 'zod';
@@ -108,6 +109,25 @@ export class PgBackRest {
     await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input: 'pgcm\n' });
   }
 
+  /** Stores a file of pgcm's own. It is encrypted if the repository is. */
+  async writeText(name: string, text: string, signal: AbortSignal): Promise<void> {
+    await this.#run('write to the repository', ['repo-put', name], { signal, input: text });
+  }
+
+  /** @returns undefined if the repository has no such file */
+  async readText(name: string, signal: AbortSignal): Promise<string | undefined> {
+    // pgBackRest finds the passphrase by itself only for its own files.
+    const passphrase = /^repo1-cipher-pass=(.*)$/m.exec(await readFile(this.#file, 'utf8'))?.[1]?.trim();
+    const how = { signal, environment: { PGBACKREST_CIPHER_PASS: passphrase } };
+    const { status, stdout } = await this.#run(
+      'read the repository',
+      ['repo-get', '--ignore-missing', name],
+      how,
+      [1],
+    );
+    return status === 0 ? stdout : undefined;
+  }
+
   async remove(name: string, signal: AbortSignal): Promise<void> {
     await this.#run('delete in the repository', ['repo-rm', name], { signal });
   }
@@ -188,21 +208,22 @@ export class PgBackRest {
     accepted: readonly number[] = [],
   ): Promise<ExecResult> {
     // Variables such as PGBACKREST_REPO1_PATH would override the file.
-    const environment = [
-      '-i',
-      'LC_ALL=C',
-      `PATH=${env['PATH'] ?? '/usr/bin'}`,
-      `${DATA_DIRECTORY_VARIABLE}=${data}`,
-    ];
+    const environment = {
+      LC_ALL: 'C',
+      PATH: env['PATH'] ?? '/usr/bin',
+      [DATA_DIRECTORY_VARIABLE]: data,
+      ...how.environment,
+    };
     const program = [
       'pgbackrest',
       `--config=${this.#file}`,
       ...(how.timeout === undefined ? [GIVE_UP_SOON] : []),
     ];
-    const result = await exec('env', [...environment, ...program, ...args], {
+    const result = await exec('env', [...program, ...args], {
       timeout: SHORT,
       what: `pgBackRest on ${this.#options.member} tried to ${what}`,
       ...how,
+      environment,
     });
     if (result.status === 0 || accepted.includes(result.status)) return result;
     if (result.status === 127)

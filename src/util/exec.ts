@@ -21,6 +21,8 @@ export interface ExecOptions {
   readonly input?: string | Buffer;
   /** The encoding of stdout. With `latin1`, Buffer.from(stdout, 'latin1') gives the exact bytes. Default: `utf8`. */
   readonly encoding?: 'utf8' | 'latin1';
+  /** Replaces the environment of this process. Unlike arguments, it is hidden from other users. */
+  readonly environment?: Readonly<Record<string, string | undefined>>;
   /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
   /** Called with each chunk that the program writes to stderr, also if the program is then killed. */
@@ -49,7 +51,11 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
   return new Promise((resolve, reject) => {
     // `detached` creates a process group, which can be killed as a whole.
     const stdin = options.input === undefined ? 'ignore' : 'pipe';
-    const child = spawn(file, args, { stdio: [stdin, 'pipe', 'pipe'], detached: true });
+    const child = spawn(file, args, {
+      stdio: [stdin, 'pipe', 'pipe'],
+      detached: true,
+      env: options.environment,
+    });
     // Ignore write errors: the program may exit before it has read all its input.
     child.stdin?.on('error', () => undefined).end(options.input);
     // If this process has run out of file descriptors, the pipes are undefined. Node's type declarations omit this

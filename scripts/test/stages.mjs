@@ -337,6 +337,7 @@ function lint({ signal }) {
     ['oxlint', inRepository('node_modules/oxlint/bin/oxlint')],
     ['oxfmt', inRepository('node_modules/oxfmt/bin/oxfmt'), '--check'],
     ['imports', inRepository('scripts/test/imports.mjs')],
+    ['deletions', inRepository('scripts/test/deletions.mjs')],
     ['manager names', inRepository('scripts/test/manager-names.mjs')],
   ];
   return programs.map(([name, ...command]) => ({

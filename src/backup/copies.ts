@@ -1,16 +1,20 @@
-import { readdir, rm, writeFile } from 'node:fs/promises';
+import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../domain/errors.js';
-import type { Target } from '../domain/restore-target.js';
+import { exists, resolved } from '../postgres/server/disk/layout.js';
+import { FOR_RUNNING_MEMBER, Room } from '../postgres/server/disk/room.js';
+import { requireSandbox } from '../postgres/server/disk/sandbox.js';
+import { preciousFolders } from '../postgres/server/disk/side-folders.js';
 import { makeFolder } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { findPostmaster, KILL_LIMIT, killProcesses } from '../postgres/server/processes.js';
-import type { Settings } from '../postgres/server/settings.js';
-import { exec } from '../util/exec.js';
+import { findPostmaster } from '../postgres/server/processes.js';
+import { isWithin, removeFile } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
+import { closedDatabases } from './databases.js';
+import { folderGround } from './ground.js';
 import type { PgBackRest, Stored } from './pgbackrest.js';
 import { recover, type OnProgress } from './recover.js';
-import { findRoute } from './route.js';
+import type { Route } from './route.js';
 import { SeparateServer } from './separate-server.js';
 
 /** Restores into a folder of their own, which leave the cluster and the archive alone. */
@@ -19,8 +23,7 @@ export interface Copy {
   readonly options: ServerOptions;
   readonly tool: PgBackRest;
   readonly folder: string;
-  readonly target: Target;
-  readonly settings?: Settings;
+  readonly route: Route;
   readonly onProgress: OnProgress;
 }
 
@@ -43,75 +46,52 @@ export async function requireUsable(folder: string, member: string): Promise<voi
   );
 }
 
-/** @returns the running server */
-export async function startCopy(
-  { folder, target, ...more }: Copy,
-  signal: AbortSignal,
-): Promise<{ readonly server: SeparateServer; readonly backup: Stored }> {
-  const server = new SeparateServer(more.options, join(folder, 'data'), folder);
-  await requireUsable(folder, more.options.member);
-  const route = await findRoute(more.tool, target, signal);
+/** @throws PgcmError `refused` if a backup, a rewind or a rebuild of this member would take the copy for its own files */
+export async function requireApart(options: ServerOptions, folder: string): Promise<void> {
+  const real = await resolved(folder);
+  const isSideFolder = real.startsWith(`${await resolved(options.dataDirectory)}.pgcm-`);
+  const taken = isSideFolder
+    ? real
+    : (await preciousFolders(options)).find((one) => isWithin(real, one) || isWithin(one, real));
+  if (taken !== undefined)
+    throw new PgcmError(
+      'refused',
+      `cannot restore into ${folder}, because ${options.member} uses ${taken} for its data. Choose a folder elsewhere`,
+    );
+}
+
+/** Checks the room and the sandbox, and changes nothing. @throws PgcmError `refused` */
+export async function examineCopy({ options, folder, route }: Copy, signal: AbortSignal): Promise<Room> {
+  const room = new Room('the restore', options.member, FOR_RUNNING_MEMBER);
+  await requireSandbox(options, signal);
+  // The rest of an earlier attempt is deleted first.
+  if (!(await exists(join(folder, UNFINISHED)))) await room.require([[folder, route.backups[0].size]]);
+  return room;
+}
+
+export interface Started {
+  readonly server: SeparateServer;
+  readonly backup: Stored;
+  readonly warnings: readonly string[];
+}
+
+export async function startCopy(copy: Copy, signal: AbortSignal): Promise<Started> {
+  const { options, folder } = copy;
+  const ground = folderGround(await resolved(folder));
+  const server = new SeparateServer(options, ground.data, folder);
+  const room = await examineCopy(copy, signal);
   try {
     await makeFolder(folder);
     await writeFile(join(folder, UNFINISHED), '');
   } catch (error) {
     const why = `${describeError(error)}. Choose a folder in which PostgreSQL's user may write`;
-    throw new PgcmError('refused', `cannot restore into ${folder} on ${more.options.member}: ${why}`);
+    throw new PgcmError('refused', `cannot restore into ${folder} on ${options.member}: ${why}`);
   }
-  const tablespaces = join(folder, 'tablespaces');
-  const places = async (): Promise<readonly string[]> => {
-    await rm(tablespaces, { recursive: true, force: true });
-    return [`--tablespace-map-all=${tablespaces}`];
-  };
-  const keep = { tablespaces: [], wal: undefined };
-  const backup = await recover({ ...more, route, server, places, keep, as: 'copy' }, signal);
-  await rm(join(folder, UNFINISHED));
-  return { server, backup };
-}
-
-export async function removeCopy(folder: string): Promise<void> {
-  if ((await ifExists(readdir(folder))) === undefined) return;
-  await killProcesses(join(folder, 'data'), KILL_LIMIT, new AbortController().signal);
-  await rm(folder, { recursive: true, force: true });
-}
-
-/**
- * Restores the newest backup with all WAL, and reads every table and B-tree index.
- * @returns the label of the backup
- */
-export async function verify(copy: Omit<Copy, 'target' | 'settings'>, signal: AbortSignal): Promise<string> {
-  const { folder, options, onProgress } = copy;
-  await removeCopy(folder);
-  try {
-    const { server, backup } = await startCopy(
-      { ...copy, target: { kind: 'end' }, settings: { fsync: 'off' } },
-      signal,
-    );
-    const { socketDir, port, user } = server.local;
-    const address = ['--host', socketDir, '--port', String(port), '--username', user, '--no-password'];
-    const onError = (text: string): void => {
-      const percent = [...text.matchAll(/pages \((\d+)%\)/g)].at(-1)?.[1];
-      onProgress('checking the data', Number(percent ?? 0));
-    };
-    // The settings of a database, such as a statement_timeout, must not fail the check.
-    const environment = ['LC_ALL=C', 'PGOPTIONS=-c statement_timeout=0 -c default_transaction_read_only=off'];
-    const args = [
-      ...environment,
-      await server.program('pg_amcheck'),
-      ...address,
-      '--all',
-      '--install-missing',
-      '--progress',
-    ];
-    const how = { signal, timeout: Infinity, onError, maxOutput: 16_384, keepsEnd: true, what: 'pg_amcheck' };
-    const { status, stdout, stderr } = await exec('env', args, how);
-    if (status === 0) return backup.label;
-    const found = (stdout.trim() || stderr.replace(/^.*relations \(.*$/gm, '').trim()).replace(/\s+/g, ' ');
-    throw new PgcmError(
-      'unavailable',
-      `pg_amcheck on ${options.member} rejects the data from the backup ${backup.label}: ${found.slice(0, 600)}`,
-    );
-  } finally {
-    await removeCopy(folder);
-  }
+  const backup = await room.watching(signal, (on) =>
+    recover({ ...copy, server, ground, room, as: 'copy' }, on),
+  );
+  await server.isolateForGood();
+  const warnings = await closedDatabases(server, signal);
+  await removeFile(join(folder, UNFINISHED));
+  return { server, backup, warnings };
 }

@@ -3,17 +3,16 @@ import type { Backup, BackupPolicy, BackupStore } from '../domain/backup.js';
 import type { Entitlement } from '../domain/entitlement.js';
 import type { Milliseconds } from '../domain/time.js';
 import { textOf, withConnection, WRITTEN_TIMELINE, type Row } from '../postgres/client/connection.js';
-import { resolved } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { quoteText } from '../postgres/server/settings.js';
 import { roundedSize } from '../util/sizes.js';
 import { until } from '../util/until.js';
-import { removeCopy, verify } from './copies.js';
 import { fillGaps } from './gaps.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest, type OnPercent } from './pgbackrest.js';
 import type { OnProgress } from './recover.js';
 import { Tasks, type TaskParts } from './tasks.js';
+import { removeVerified, verify } from './verify.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
 const CHECKPOINT_LIMIT: Milliseconds = 3_600_000;
@@ -24,11 +23,13 @@ export class LocalBackups {
   readonly tasks: Tasks;
   readonly #options: ServerOptions;
   readonly #store: Pick<BackupStore, 'repository'>;
+  readonly #record: TaskParts['record'];
   readonly #tool: PgBackRest;
 
   constructor(options: ServerOptions, parts: TaskParts) {
     this.#options = options;
     this.#store = parts.store;
+    this.#record = parts.record;
     this.#tool = new PgBackRest(options);
     this.data = new MemberData(options, this.#tool);
     this.tasks = new Tasks(options, this.data, parts);
@@ -112,21 +113,14 @@ export class LocalBackups {
 
   async verify(policy: BackupPolicy, onProgress: OnProgress, signal: AbortSignal): Promise<string> {
     return verify(
-      { options: this.#options, tool: this.#tool, folder: await this.#scratch(policy), onProgress },
+      { options: this.#options, tool: this.#tool, record: this.#record, policy, onProgress },
       signal,
     );
   }
 
   /** Removes what a verification has left when pgcm was killed. */
   async tidy(policy: BackupPolicy): Promise<void> {
-    await removeCopy(await this.#scratch(policy));
-  }
-
-  async #scratch({ scratch }: BackupPolicy): Promise<string> {
-    const { dataDirectory, member } = this.#options;
-    return scratch === ''
-      ? `${await resolved(dataDirectory)}.pgcm-verify`
-      : `${scratch}/pgcm-verify-${member}`;
+    await removeVerified(this.#options, policy.scratch);
   }
 
   #ask(sql: string, signal: AbortSignal, limit = FLUSH_LIMIT): Promise<readonly Row[]> {

@@ -1,43 +1,62 @@
-import { readdir, readFile, rename, rm, stat } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Restored } from '../domain/backup.js';
+import type { Entitlement } from '../domain/entitlement.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Target } from '../domain/restore-target.js';
 import type { Upstream } from '../domain/server.js';
 import { readControlFile, type DataControlFile } from '../postgres/server/control-file.js';
 import { saveOldData } from '../postgres/server/copy.js';
-import { makeFolder, replaceDurably, syncFolder } from '../postgres/server/files.js';
-import {
-  keptFolder,
-  keptFolders,
-  moveWalOut,
-  outerFoldersBeside,
-  resolved,
-  restoreFolder,
-} from '../postgres/server/kept-data.js';
+import { exchangeData, finishExchange, requireExchangeable } from '../postgres/server/disk/exchange.js';
+import { exists } from '../postgres/server/disk/layout.js';
+import { requireMovable } from '../postgres/server/disk/limits.js';
+import { dropData, dropRetired } from '../postgres/server/disk/places.js';
+import { FOR_HOST, FOR_RUNNING_MEMBER, Room, type Reserve } from '../postgres/server/disk/room.js';
+import { requireSandbox } from '../postgres/server/disk/sandbox.js';
+import { KEPT, sideFolder, sideFolders } from '../postgres/server/disk/side-folders.js';
+import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { placeFor } from '../postgres/server/outer-folders.js';
 import { restoreConfiguration, saveConfiguration } from '../postgres/server/own-configuration.js';
-import { canBuildBeside, endOrphans, replaceData } from '../postgres/server/replace-data.js';
+import { readPrimaryWal } from '../postgres/server/primary-wal.js';
+import { endOrphans, replaceData } from '../postgres/server/replace-data.js';
 import { makeStandby, writeSettings } from '../postgres/server/settings.js';
-import { markFinished, markUnfinished } from '../postgres/server/state-files.js';
+import { isConfigurationValid } from '../postgres/server/start-settings.js';
+import { moveTree, removeFile, removeTree } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
-import type { PgBackRest, Stored } from './pgbackrest.js';
-import { discard, recover, SAVED_SETTINGS, type OnProgress, type Recovery } from './recover.js';
-import { requireRoom } from './room.js';
+import { closedDatabases } from './databases.js';
+import { memberGround, needsOf } from './ground.js';
+import { disableSubscriptions } from './logical.js';
+import type { PgBackRest } from './pgbackrest.js';
+import { recover, SAVED_SETTINGS, type OnProgress, type Recovery } from './recover.js';
 import { findRoute, type Route } from './route.js';
-import { SeparateServer } from './separate-server.js';
+import { killRestored, SeparateServer } from './separate-server.js';
+import { trialStart } from './trial-start.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 const TIMELINES_AHEAD = 16;
 
-/** In restored data, this file says that the data is complete, and for which operation. */
+/** In restored data, this file says that the data is complete. It has the id of the operation, and then the warnings. */
 const READY = 'pgcm-restored';
+
+export interface ClusterRestore {
+  readonly id: string;
+  readonly target: Target;
+  readonly record: Pick<Entitlement, 'system' | 'timeline' | 'highest'>;
+  /** Whether a database that accepts no login is only a warning. */
+  readonly isForced: boolean;
+}
+
+interface Build extends Pick<Recovery, 'route' | 'as' | 'onProgress'> {
+  readonly reserve: Reserve;
+  /** Gets the running server. */
+  readonly use?: (server: SeparateServer, signal: AbortSignal) => Promise<void>;
+}
 
 /** Restores that become the data of this member. */
 export class MemberData {
   readonly #options: ServerOptions;
   readonly #tool: PgBackRest;
+  #isSwapping = false;
 
   constructor(options: ServerOptions, tool: PgBackRest) {
     this.#options = options;
@@ -47,12 +66,19 @@ export class MemberData {
   /** Replaces the data with the newest backup, replayed so far that streaming can take over. */
   async fill(from: Upstream, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
     const options = this.#options;
-    const route = await findRoute(this.#tool, { kind: 'end' }, signal);
+    const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
+    const route = await findRoute(this.#tool, { kind: 'end' }, signal, { system, timeline });
     await saveOldData(options, from, signal);
     const build = async (folder: string): Promise<void> => {
-      await this.#recover(folder, route, 'standby', onProgress, signal);
+      await this.#build(folder, { route, as: 'standby', reserve: FOR_HOST, onProgress }, signal);
       await restoreConfiguration(options, folder);
       await makeStandby(options, from, folder);
+      // A new member has only the backup's configuration, which may name files that are gone.
+      if (!(await isConfigurationValid({ ...options, dataDirectory: folder }, signal)))
+        throw new PgcmError(
+          'refused',
+          `PostgreSQL on ${options.member} rejects the configuration of the restored data`,
+        );
     };
     await replaceData(options, 'copy', build, signal);
   }
@@ -60,6 +86,7 @@ export class MemberData {
   /**
    * Builds the data of a new cluster's first primary.
    * @param finish gets the running server, and then the stopped data
+   * @returns warnings
    */
   async create(
     route: Route,
@@ -69,144 +96,181 @@ export class MemberData {
     },
     onProgress: OnProgress,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<readonly string[]> {
+    const warnings: string[] = [];
+    const use: Build['use'] = async (server, on) => {
+      warnings.push(...(await closedDatabases(server, on)), ...(await disableSubscriptions(server, on)));
+      await finish.server(server);
+    };
     const build = async (folder: string): Promise<void> => {
-      await this.#recover(folder, route, route.highest + TIMELINES_AHEAD, onProgress, signal, finish.server);
+      const as = route.highest + TIMELINES_AHEAD;
+      await this.#build(folder, { route, as, reserve: FOR_HOST, onProgress, use }, signal);
       await finish.data(folder);
       await makeStandby(this.#options, undefined, folder);
     };
     await replaceData(this.#options, 'create', build, signal);
+    return warnings;
   }
 
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
-  async examine(target: Target, signal: AbortSignal): Promise<Route> {
-    const { dataDirectory, member } = this.#options;
-    const data = await resolved(dataDirectory);
-    if (!(await canBuildBeside(data))) {
-      const why = `pgcm cannot keep the present data beside ${data}, which is a mount point or in a folder that pgcm cannot change`;
-      throw new PgcmError('refused', `${why}. Move the data into a subfolder, or restore with --into`);
-    }
-    const route = await findRoute(this.#tool, target, signal);
-    await requireRoom(join(data, '..'), route.backups[0].size, member);
+  async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<Route> {
+    const options = this.#options;
+    await requireMovable(options);
+    await requireSandbox(options, signal);
+    const route = await findRoute(this.#tool, target, signal, record);
+    const [{ label, size }] = route.backups;
+    const ground = await memberGround(options, await sideFolder(options, 'restore'));
+    const needs = await needsOf(ground, size, await this.#tool.tablespaces(label, signal));
+    await new Room('the restore', options.member, FOR_RUNNING_MEMBER).require(needs);
     return route;
   }
 
-  /** Builds the restored data beside the present data, which goes on serving. */
+  /** Builds the restored data beside the present data, which goes on serving. @returns warnings */
   async prepare(
-    id: string,
-    target: Target,
-    highest: number,
+    restore: ClusterRestore,
     onProgress: OnProgress,
     signal: AbortSignal,
-  ): Promise<void> {
-    const folder = await restoreFolder(this.#options);
-    if ((await ifExists(readFile(join(folder, READY), 'utf8'))) === id) return;
+  ): Promise<readonly string[]> {
+    const { id, record, isForced } = restore;
+    const folder = await sideFolder(this.#options, 'restore');
+    const [preparedFor, ...known] =
+      (await ifExists(readFile(join(folder, READY), 'utf8')))?.split('\n') ?? [];
+    if (preparedFor === id) return known;
     await this.dropPrepared();
-    const route = await this.examine(target, signal);
-    await this.#recover(
-      folder,
-      route,
-      Math.max(highest, route.highest) + TIMELINES_AHEAD,
-      onProgress,
-      signal,
-    ).catch(async (error: unknown) => {
+    const route = await this.examine(restore, signal);
+    const warnings: string[] = [];
+    const use: Build['use'] = async (server, on) => {
+      const closed = await closedDatabases(server, on);
+      if (closed.length > 0 && !isForced)
+        throw new PgcmError('refused', `${closed.join('. ')}. To go on all the same, add --force`);
+      warnings.push(...(await disableSubscriptions(server, on)), ...closed);
+    };
+    try {
+      const as = Math.max(record.highest, route.highest) + TIMELINES_AHEAD;
+      await this.#build(folder, { route, as, reserve: FOR_RUNNING_MEMBER, onProgress, use }, signal);
+      onProgress('starting the restored data', 0);
+      await this.prove(folder, record.system, signal);
+    } catch (error) {
       await this.dropPrepared();
       throw error;
-    });
-    await saveConfiguration(this.#options);
-    await restoreConfiguration(this.#options, folder);
-    await makeStandby(this.#options, undefined, folder);
-    await replaceDurably(join(folder, READY), id);
+    }
+    await replaceDurably(join(folder, READY), [id, ...warnings].join('\n'));
+    return warnings;
   }
 
-  /** @returns undefined if there is no such data, for example because it is in use already */
-  async control(folder: string, signal: AbortSignal): Promise<DataControlFile | undefined> {
-    const { binDir, local } = this.#options;
-    if ((await ifExists(stat(folder))) === undefined) return undefined;
-    return readControlFile(folder, { binDir, timeout: local.timeout }, signal);
+  /** Checks that the data in a side folder can become this member's, and changes nothing. @throws PgcmError `refused` */
+  async requireFitting(folder: string, system: string, signal: AbortSignal): Promise<DataControlFile> {
+    const control = await this.#control(folder, signal);
+    if (control === undefined) throw new PgcmError('refused', `${folder} does not exist, or has no data`);
+    if (control.systemIdentifier !== system)
+      throw new PgcmError(
+        'refused',
+        `the data in ${folder} is from before a major upgrade, or of another cluster. To delete it, run: pgcm restore --discard`,
+      );
+    await requireExchangeable(this.#options, folder);
+    return control;
   }
 
-  /** Keeps the present data under the id of the operation, and puts `folder` in its place. It can be repeated. */
-  async swap(id: string, folder: string, signal: AbortSignal): Promise<void> {
+  /** Gives the data in a side folder this member's configuration, and starts it once. @throws PgcmError `refused` */
+  async prove(folder: string, system: string, signal: AbortSignal): Promise<void> {
     const options = this.#options;
-    const data = await resolved(options.dataDirectory);
-    await endOrphans(options, signal);
-    await saveConfiguration(options);
-    await restoreConfiguration(options, folder);
-    await makeStandby(options, undefined, folder);
-    await this.#setAside(id);
-    await rm(data, { recursive: true, force: true });
-    await rename(folder, data);
-    await syncFolder(join(data, '..'));
-    await markFinished(options);
-    await rm(join(data, READY), { force: true });
+    const control = await this.requireFitting(folder, system, signal);
+    await requireSandbox(options, signal);
+    await this.#configure(folder);
+    await trialStart(options, await this.#serverOn(folder), control, signal);
+  }
+
+  /**
+   * Keeps the present data under the id of the operation, and puts `folder` in its place. It can be repeated.
+   * @param commit is called after all that can be refused, and before the first rename
+   */
+  async swap(
+    { id, record }: Pick<ClusterRestore, 'id' | 'record'>,
+    folder: string,
+    commit: (control: DataControlFile) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const options = this.#options;
+    this.#isSwapping = true;
+    try {
+      await finishExchange(options);
+      if ((await this.#control(folder, signal)) !== undefined) {
+        const control = await this.requireFitting(folder, record.system, signal);
+        await endOrphans(options, signal);
+        await this.#configure(folder);
+        await commit(control);
+        await exchangeData(options, { aside: await sideFolder(options, `kept-${id}`), next: folder });
+      }
+      await removeFile(join(options.dataDirectory, READY));
+    } finally {
+      this.#isSwapping = false;
+    }
   }
 
   /** Lets the primary from before a restore keep its data. It must be stopped. @returns whether it has moved the data */
   async keepIfOlder({ id, keeper, before }: Restored, signal: AbortSignal): Promise<boolean> {
-    const { member, dataDirectory } = this.#options;
-    if (member !== keeper || (await ifExists(stat(await keptFolder(this.#options, id)))) !== undefined)
-      return false;
-    const control = await this.control(dataDirectory, signal).catch(() => undefined);
+    const options = this.#options;
+    const aside = await sideFolder(options, `kept-${id}`);
+    if (options.member !== keeper || (await exists(aside))) return false;
+    const control = await this.#control(options.dataDirectory, signal).catch(() => undefined);
+    // Data that was not read must not pass for data that need not be kept.
+    signal.throwIfAborted();
     if (control === undefined || control.timeline > before) return false;
-    await this.#setAside(id);
+    await saveConfiguration(options);
+    await exchangeData(options, { aside });
     return true;
   }
 
-  async #setAside(id: string): Promise<void> {
-    const options = this.#options;
-    const data = await resolved(options.dataDirectory);
-    if (((await ifExists(readdir(data))) ?? []).length === 0) return;
-    await saveConfiguration(options);
-    await rename(data, await keptFolder(options, id));
-    await syncFolder(join(data, '..'));
-    // In the other order, a crash would leave the data in place, and marked as worthless.
-    await markUnfinished(options, 'copy');
-  }
-
+  /** A swap that has begun goes on even if its operation is cancelled, and keeps its data. */
   async dropPrepared(): Promise<void> {
-    await this.#drop(await restoreFolder(this.#options));
+    if (this.#isSwapping) return;
+    const folder = await sideFolder(this.#options, 'restore');
+    await killRestored(folder);
+    await dropData(this.#options, folder);
   }
 
   async dropKept(): Promise<void> {
-    for (const folder of await keptFolders(this.#options)) await this.#drop(folder);
-  }
-
-  async #drop(folder: string): Promise<void> {
-    if ((await ifExists(stat(folder))) === undefined) return;
-    await discard(folder, await outerFoldersBeside(this.#options, folder));
-    await rm(folder, { recursive: true, force: true });
-  }
-
-  async #recover(
-    data: string,
-    route: Route,
-    as: Recovery['as'],
-    onProgress: OnProgress,
-    signal: AbortSignal,
-    use: (server: SeparateServer) => Promise<void> = () => Promise.resolve(),
-  ): Promise<void> {
-    const [options, tool] = [this.#options, this.#tool];
-    const server = new SeparateServer(options, data, join(options.stateDirectory, 'restore'));
-    await rm(server.folder, { recursive: true, force: true });
-    await makeFolder(server.folder);
-    const keep = await outerFoldersBeside(options, data);
-    const places = async ({ label }: Stored): Promise<readonly string[]> => {
-      const mapped: string[] = [];
-      for (const { oid, destination } of await tool.tablespaces(label, signal))
-        mapped.push(`--tablespace-map=${oid}=${await placeFor(destination, keep)}`);
-      return mapped;
-    };
-    await recover({ options, tool, route, server, places, keep, as, onProgress }, signal);
-    try {
-      if (as !== 'standby') await use(server);
-      await server.shutDown(signal);
-    } catch (error) {
-      await discard(data, keep);
-      throw error;
+    for (const folder of await sideFolders(this.#options, KEPT)) {
+      await killRestored(folder);
+      await dropRetired(this.#options, folder);
     }
-    await rename(join(data, SAVED_SETTINGS), join(data, 'postgresql.auto.conf'));
+  }
+
+  /** @returns undefined if there is no such data, for example because it is in use already */
+  async #control(folder: string, signal: AbortSignal): Promise<DataControlFile | undefined> {
+    const { binDir, local } = this.#options;
+    if (!(await exists(join(folder, 'global', 'pg_control')))) return undefined;
+    return readControlFile(folder, { binDir, timeout: local.timeout }, signal);
+  }
+
+  async #configure(folder: string): Promise<void> {
+    await killRestored(folder);
+    await saveConfiguration(this.#options);
+    await restoreConfiguration(this.#options, folder);
+    await makeStandby(this.#options, undefined, folder);
+  }
+
+  async #serverOn(data: string): Promise<SeparateServer> {
+    // A member can be rebuilt while it prepares a restore.
+    const name = data.endsWith('.pgcm-new') ? 'rebuild' : 'restore';
+    const server = new SeparateServer(this.#options, data, join(this.#options.stateDirectory, name));
+    await removeTree(server.folder);
+    await makeFolder(server.folder);
+    return server;
+  }
+
+  /** After a failure, the caller deletes the data. */
+  async #build(data: string, { reserve, use, ...how }: Build, signal: AbortSignal): Promise<void> {
+    const [options, tool] = [this.#options, this.#tool];
+    const [server, ground] = [await this.#serverOn(data), await memberGround(options, data)];
+    const room = new Room('the restore', options.member, reserve);
+    await room.watching(signal, async (on) => {
+      await recover({ options, tool, server, ground, room, ...how }, on);
+      await use?.(server, on);
+      await server.shutDown(on);
+    });
+    await ground.finish?.();
+    await moveTree(join(data, SAVED_SETTINGS), join(data, 'postgresql.auto.conf'));
     await writeSettings(data, { restore_command: undefined, recovery_target_timeline: undefined });
-    await moveWalOut(options, data, keep);
   }
 }

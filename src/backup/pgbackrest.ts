@@ -6,6 +6,7 @@ import type { Backup, Repository } from '../domain/backup.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { parsePosition } from '../domain/wal-position.js';
+import type { Tablespace } from '../postgres/server/disk/tablespaces.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { DATA_DIRECTORY_VARIABLE } from '../postgres/server/processes.js';
 import { timelineOf } from '../postgres/server/wal-segment.js';
@@ -147,7 +148,7 @@ export class PgBackRest {
   async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
     await this.#runLong(
       'make a backup',
-      ['backup', `--type=${isFull ? 'full' : 'diff'}`],
+      ['backup', `--type=${isFull ? 'full' : 'diff'}`, '--exclude=lost+found', '--exclude=pg_wal/lost+found'],
       '',
       onPercent,
       signal,
@@ -171,18 +172,34 @@ export class PgBackRest {
     await this.#runLong(`restore the backup ${label}`, [...args, ...places], data, onPercent, signal);
   }
 
-  /** The names and paths of a backup's tablespaces. */
-  async tablespaces(
-    label: string,
-    signal: AbortSignal,
-  ): Promise<readonly { oid: number; destination: string }[]> {
+  /** Copies a WAL file from the archive. @param data a data directory of the same system */
+  async fetch(name: string, path: string, data: string, signal: AbortSignal): Promise<void> {
+    const args = [STANZA, `--pg1-path=${data}`, 'archive-get', name, path];
+    await this.#run(`read the WAL file ${name}`, args, { signal, timeout: 10 * SHORT });
+  }
+
+  async tablespaces(label: string, signal: AbortSignal): Promise<readonly Tablespace[]> {
     const args = [STANZA, 'info', '--output=json', `--set=${label}`];
     const { stdout } = await this.#run('read the repository', args, { signal });
     const tablespace = z.array(z.object({ oid: z.coerce.number(), destination: z.string() })).nullish();
     const [info] = z
       .tuple([z.object({ backup: z.array(z.object({ tablespace })) })])
       .parse(JSON.parse(stdout));
-    return info.backup.flatMap((one) => one.tablespace ?? []);
+    const found = info.backup.flatMap((one) => one.tablespace ?? []);
+    if (found.length === 0) return [];
+    // Only the manifest has the sizes, in one line for each file.
+    const sizes = new Map<number, number>();
+    const onLine = (line: string): void => {
+      const [, oid, size] = (/^pg_tblspc\/(\d+)\/.*[{,]"size":(\d+)/.exec(line) ?? []).map(Number);
+      if (oid !== undefined) sizes.set(oid, (sizes.get(oid) ?? 0) + (size ?? 0));
+    };
+    const manifest = ['repo-get', `backup/pgcm/${label}/backup.manifest`];
+    await this.#run('read the repository', manifest, { signal, timeout: 10 * SHORT, onLine });
+    return found.map(({ oid, destination }) => ({
+      part: `pg_tblspc/${oid}`,
+      location: destination,
+      size: sizes.get(oid) ?? 0,
+    }));
   }
 
   async #runLong(

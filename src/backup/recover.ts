@@ -1,20 +1,25 @@
-import { readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { readFile, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import { describeTarget, type Target } from '../domain/restore-target.js';
-import { formatPosition } from '../domain/wal-position.js';
+import { formatPosition, parsePosition } from '../domain/wal-position.js';
 import { readControlFile, type DataControlFile } from '../postgres/server/control-file.js';
+import { namesIn, OF_WAL, WAL } from '../postgres/server/disk/layout.js';
+import { moveWalOut } from '../postgres/server/disk/places.js';
+import type { Room } from '../postgres/server/disk/room.js';
+import { requireSandbox } from '../postgres/server/disk/sandbox.js';
 import { makeFolder } from '../postgres/server/files.js';
 import { ancestorHistory, reserveTimelines } from '../postgres/server/histories.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { deleteData, type OuterFolders } from '../postgres/server/outer-folders.js';
-import { KILL_LIMIT, killProcesses } from '../postgres/server/processes.js';
 import type { Settings } from '../postgres/server/settings.js';
 import { configuredValue } from '../postgres/server/start-settings.js';
 import { historyName, parseTimelineHistory } from '../postgres/server/timeline-history.js';
-import { beginOf, timelineOf } from '../postgres/server/wal-segment.js';
+import { moveTree, removeTree } from '../util/folders.js';
+import { lastSegment, untilArchived } from './archive-end.js';
+import { needsOf, type Ground } from './ground.js';
+import { beforeDrop } from './half-dropped.js';
 import type { PgBackRest, Stored } from './pgbackrest.js';
-import { requireRoom } from './room.js';
+import { replay } from './replay.js';
 import type { Route } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 
@@ -25,10 +30,11 @@ export interface Recovery {
   readonly tool: PgBackRest;
   readonly route: Route;
   readonly server: SeparateServer;
-  /** pgBackRest's options that say where the tablespaces of this backup go. */
-  readonly places: (backup: Stored) => Promise<readonly string[]>;
-  /** The outer folders of other data, which must survive. */
-  readonly keep: OuterFolders;
+  readonly ground: Ground;
+  /** The caller watches it. */
+  readonly room: Room;
+  /** A position that the cluster has reached. A replay to the end fails if the archive lacks a segment before it. */
+  readonly written?: bigint | undefined;
   /**
    * - `copy`: the server runs, and is writable. Nothing of it reaches the archive.
    * - `standby`: the server is stopped, and still in recovery.
@@ -47,10 +53,10 @@ export const SAVED_SETTINGS = 'postgresql.auto.conf.backup';
  * @returns the backup that was used
  */
 export async function recover(recovery: Recovery, signal: AbortSignal): Promise<Stored> {
-  const { route, server, keep } = recovery;
+  const { options, route, ground } = recovery;
+  await requireSandbox(options, signal);
   try {
     for (const backup of route.backups) {
-      await discard(server.data, keep);
       if (await recoverFrom(recovery, backup, signal)) return backup;
     }
     const hint =
@@ -59,78 +65,113 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
         : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {
-    await discard(server.data, keep);
+    await ground.clear();
     throw error;
   }
 }
 
-/** Ends all processes that use restored data, and deletes it. */
-export async function discard(data: string, keep: OuterFolders): Promise<void> {
-  await killProcesses(data, KILL_LIMIT, new AbortController().signal);
-  await deleteData(data, keep);
-}
-
-/** @returns false if the WAL has ended before the target */
-async function recoverFrom(recovery: Recovery, backup: Stored, signal: AbortSignal): Promise<boolean> {
-  const { options, tool, route, server, as, onProgress } = recovery;
-  const { data } = server;
-  await requireRoom(dirname(data), backup.size, options.member);
-  await makeFolder(data);
-  const places = await recovery.places(backup);
-  onProgress('copying the backup', 0);
-  await tool.restore(
-    backup.label,
-    { data, places },
-    (percent) => onProgress('copying the backup', percent),
-    signal,
-  );
-  await rename(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));
-  await rename(join(data, 'standby.signal'), join(data, 'recovery.signal'));
+/**
+ * @param before a position that replaces the target
+ * @returns false if the WAL has ended before the target
+ */
+async function recoverFrom(
+  recovery: Recovery,
+  backup: Stored,
+  signal: AbortSignal,
+  before?: bigint,
+): Promise<boolean> {
+  const { options, tool, route, server, ground, room, as, written = 0n, onProgress } = recovery;
+  const [{ data }, { target }] = [server, route];
+  const places = await copyFiles(recovery, backup, signal);
   const control = await readControlFile(
     data,
     { binDir: options.binDir, timeout: options.local.timeout },
     signal,
   );
-  const end = beginOf(route.last, control.segmentSize);
+  const segmentSize = BigInt(control.segmentSize);
+  onProgress('replaying the WAL', 0);
+  const last = await lastSegment(tool, route, segmentSize, written, signal);
+  if (target.kind === 'end') await untilArchived(tool, route, segmentSize, [backup.end, last], signal);
   if (typeof as === 'number') await steerTimeline(data, route, as);
-  await server.start({
+  const settings = {
     ...(await neededSettings(options, control, signal)),
     restore_command: tool.restoreCommand(data),
     recovery_target_timeline: String(route.timeline),
-    ...(as === 'standby' ? stopNear(end, backup) : targetSettings(route.target)),
+    ...(as === 'standby' ? stopNear(last, backup) : targetSettings(target, before)),
     ...(typeof as === 'number' && { archive_mode: 'on' }),
     ...recovery.settings,
-  });
-  const watch = async (): Promise<void> => {
-    await requireRoom(data, 0, options.member);
-    onProgress('replaying the WAL', 0);
   };
-  const isReady = await server.untilReady(watch, signal);
+  const newPlace = async (part: string, location: string): Promise<string> => {
+    const place = await ground.placeFor(part, location);
+    await room.require([[place, 0]]);
+    return place;
+  };
+  const isReady = await replay(server, settings, places, newPlace, signal);
+  const log = await server.log();
+  const lastRecord = parsePosition(/redo done at (\S+)/.exec(log)?.[1] ?? '') ?? backup.end;
   if (!isReady) {
-    const log = await readFile(server.logFile, 'latin1');
-    await rm(server.logFile);
     if (as === 'standby' && log.includes('shutdown at recovery target')) return true;
-    if (log.includes('recovery ended before configured recovery target')) return false;
-    const reason = /^(?:ERROR: |.*(?:FATAL|PANIC): ).*/m.exec(log)?.[0] ?? log.trim().split('\n').at(-1);
-    throw new PgcmError(
-      'unavailable',
-      `the replay of the backup ${backup.label} has failed on ${options.member}: ${reason?.slice(0, 400) ?? ''}`,
-    );
+    if (!log.includes('recovery ended before configured recovery target'))
+      throw new PgcmError(
+        'unavailable',
+        `the replay of the backup ${backup.label} has failed on ${options.member}: ${await server.failure()}`,
+      );
+    // A restore point may still be before the gap, and follow an older backup.
+    if (lastRecord < last && target.kind !== 'point') throw gap('refused', lastRecord, last);
+    return false;
   }
-  if (route.target.kind === 'end') await requireEnd(recovery, end, signal);
-  return true;
+  const reached = await endOfReplay(server, signal);
+  if (target.kind === 'end' && reached <= last) throw gap('unavailable', lastRecord, last);
+  if (target.kind === 'end' || before !== undefined) return true;
+  const earlier = await beforeDrop(
+    { tool, route, server, segmentSize, range: [backup.end, reached] },
+    signal,
+  );
+  return earlier === undefined || recoverFrom(recovery, backup, signal, earlier);
 }
 
-/** A replay without a target takes a missing segment for the end. */
-async function requireEnd({ server, route }: Recovery, end: bigint, signal: AbortSignal): Promise<void> {
+/** @returns the folders that the data has besides its directory */
+async function copyFiles(
+  { tool, ground, room, onProgress }: Recovery,
+  backup: Stored,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const { data, wal } = ground;
+  await ground.clear();
+  const tablespaces = await tool.tablespaces(backup.label, signal);
+  await room.require(await needsOf(ground, backup.size, tablespaces));
+  await makeFolder(data);
+  const folders = new Map<string, string>();
+  for (const { part, location } of tablespaces)
+    folders.set(basename(part), await ground.placeFor(part, location));
+  const places = [...folders].map(([oid, folder]) => `--tablespace-map=${oid}=${folder}`);
+  const onPercent = (percent: number): void => onProgress('copying the backup', percent);
+  onPercent(0);
+  await tool.restore(backup.label, { data, places }, onPercent, signal);
+  await moveTree(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));
+  await moveTree(join(data, 'standby.signal'), join(data, 'recovery.signal'));
+  // pgBackRest brings back every folder that was on the disk of the WAL.
+  for (const name of await namesIn(join(data, WAL)))
+    if (!OF_WAL.test(name)) await removeTree(join(data, WAL, name));
+  if (wal === undefined) return [...folders.values()];
+  const place = await ground.placeFor(WAL, wal);
+  await moveWalOut(data, place, signal);
+  return [...folders.values(), place];
+}
+
+/** The position at which the new timeline begins. */
+async function endOfReplay(server: SeparateServer, signal: AbortSignal): Promise<bigint> {
   const timeline = await server.timeline(signal);
-  const text = await readFile(join(server.data, 'pg_wal', historyName(timeline)), 'utf8');
-  const reached = parseTimelineHistory(text, timeline, server.data).at(-1)?.position ?? 0n;
-  // The last segment of an older timeline can lie beyond the point at which the next one began.
-  if (reached >= end || route.timeline !== timelineOf(route.last)) return;
-  throw new PgcmError(
-    'unavailable',
-    `the archive has a gap: the replay ends at ${formatPosition(reached)}, but there is WAL up to ${formatPosition(end)}. Run: pgcm backup now`,
+  const text = await readFile(join(server.data, WAL, historyName(timeline)), 'utf8');
+  return parseTimelineHistory(text, timeline, server.data).at(-1)?.position ?? 0n;
+}
+
+function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint): PgcmError {
+  const at = formatPosition(lastRecord);
+  return new PgcmError(
+    code,
+    `the archive has a gap: the replay ends at ${at}, but the cluster has written WAL beyond ${formatPosition(last)}. ` +
+      `To restore what is there, use --to ${at}. If the cluster still runs, protect its present data with: pgcm backup now`,
   );
 }
 
@@ -161,8 +202,10 @@ async function neededSettings(
   };
 }
 
-function targetSettings(target: Target): Settings {
+function targetSettings(target: Target, before: bigint | undefined): Settings {
   const promote = { recovery_target_action: 'promote' };
+  if (before !== undefined)
+    return { ...promote, recovery_target_lsn: formatPosition(before), recovery_target_inclusive: 'off' };
   if (target.kind === 'end') return {};
   if (target.kind === 'point') return { ...promote, recovery_target_name: target.name };
   if (target.kind === 'position') return { ...promote, recovery_target_lsn: formatPosition(target.position) };

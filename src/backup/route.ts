@@ -14,25 +14,54 @@ export interface Route {
   /** The timeline to follow, and its history file. */
   readonly timeline: number;
   readonly history: string;
+  readonly switches: readonly TimelineSwitch[];
+  /** The folder with the WAL, in the repository. */
+  readonly archive: string;
   /** The highest timeline number in the archive. */
   readonly highest: number;
-  /** The last segment in the archive, and when it was stored. */
-  readonly last: string;
+  /** When the last segment was stored. */
   readonly lastAt: Date;
 }
 
 type Source = Pick<PgBackRest, 'inventory' | 'list' | 'history'>;
 
+/** A living cluster. Later timelines in the archive are not its own, but those of a cluster that was made from its backup. */
+export interface Own {
+  readonly timeline: number;
+  readonly system: string;
+  /** Whether backups from before a major upgrade will do. They have another system identifier, and other timelines. */
+  readonly takesFormer?: boolean;
+}
+
 /** @throws PgcmError `refused` if the target cannot be reached */
-export async function findRoute(source: Source, target: Target, signal: AbortSignal): Promise<Route> {
-  const { backups, archive } = await source.inventory(signal);
+export async function findRoute(
+  source: Source,
+  target: Target,
+  signal: AbortSignal,
+  own?: Own,
+): Promise<Route> {
+  const { database, backups, archive } = await source.inventory(signal);
   const [oldest] = backups;
   if (oldest === undefined || archive === undefined) {
     throw new PgcmError('refused', 'the repository has no backup yet. To make one, run: pgcm backup now');
   }
+  const isSame = own !== undefined && own.system === database?.system;
+  if (own !== undefined && !isSame && own.takesFormer !== true) {
+    const what = `the backups are of PostgreSQL ${database?.version ?? ''} with the system identifier ${database?.system ?? ''}, but the cluster has ${own.system}`;
+    throw new PgcmError(
+      'refused',
+      `${what}, as after a major upgrade. To read them, use: pgcm restore --into. For new backups, run: pgcm backup setup`,
+    );
+  }
   const files = await source.list(`${archive.folder}/${archive.last.slice(0, 16)}`, signal);
   const lastAt = [...files].find(([name]) => name.startsWith(archive.last))?.[1] ?? new Date(0);
-  const { timeline, history, highest } = await chooseTimeline(source, archive, target, signal);
+  const { timeline, history, highest } = await chooseTimeline(
+    source,
+    archive,
+    target,
+    isSame ? own.timeline : Infinity,
+    signal,
+  );
   const switches = timeline === 1 ? [] : parseTimelineHistory(history, timeline, 'the archive');
   const [best, ...older] = backups.filter((one) => leadsTo(one, target, timeline, switches)).reverse();
   // The time of a file is rounded down to seconds.
@@ -46,7 +75,16 @@ export async function findRoute(source: Source, target: Target, signal: AbortSig
   }
   // Nothing says where a restore point is, so the backups are tried in turn.
   const candidates = target.kind === 'point' ? older : [];
-  return { target, backups: [best, ...candidates], timeline, history, highest, last: archive.last, lastAt };
+  return {
+    target,
+    backups: [best, ...candidates],
+    timeline,
+    history,
+    switches,
+    archive: archive.folder,
+    highest,
+    lastAt,
+  };
 }
 
 function leadsTo(
@@ -69,6 +107,7 @@ async function chooseTimeline(
   source: Source,
   { folder }: NonNullable<Inventory['archive']>,
   target: Target,
+  latest: number,
   signal: AbortSignal,
 ): Promise<Pick<Route, 'timeline' | 'history' | 'highest'>> {
   const files = await source.list(folder, signal);
@@ -88,7 +127,7 @@ async function chooseTimeline(
     return undefined;
   };
   const first = { timeline: 1, history: '' };
-  let line = (await newest(Infinity)) ?? first;
+  let line = (await newest(latest + 1)) ?? first;
   for (let at = line; target.kind === 'time' && at.timeline > 1;) {
     if ((files.get(historyName(at.timeline)) ?? 0) <= target.time) break;
     const before = (await newest(at.timeline)) ?? first;

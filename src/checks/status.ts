@@ -40,6 +40,8 @@ export interface ClusterStatus {
   readonly gaps: readonly Problem[];
   /** What an administrator should know, although nothing is wrong. */
   readonly notes: readonly string[];
+  /** What the disks of the members rule out. */
+  readonly limits: readonly string[] | undefined;
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
   readonly route: (Route & { readonly since: string | undefined }) | undefined;
   readonly members: readonly MemberStatus[];
@@ -170,6 +172,9 @@ export async function clusterStatus(
       ...backups.notes.map(oneLine),
       ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
     ],
+    limits: valueOf(facts.coordination)?.reports.flatMap(({ name, limits = [] }) =>
+      limits.map(({ text }) => oneLine(`${name}: ${text}`)),
+    ),
     route: routeOf(facts),
     members: membersOf(facts),
     proxies: valueOf(facts.proxies)?.proxies,

@@ -27,6 +27,8 @@ import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
 import { lastOrder, markUpgrade, rememberOrder, upgradeMark } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
+import { finishExchange } from '../postgres/server/disk/exchange.js';
+import { allLimits } from '../postgres/server/disk/limits.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
@@ -110,6 +112,7 @@ export async function nativeOptions(
     askStandby: (member, signal) => askStandby(options, member, signal),
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
+    disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
     probes: new PostgresLoginProbes(local),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),

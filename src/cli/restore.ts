@@ -1,3 +1,4 @@
+import type { Own } from '../backup/route.js';
 import type { Repository } from '../domain/backup.js';
 import { ago } from '../domain/backup-standing.js';
 import { PgcmError } from '../domain/errors.js';
@@ -20,6 +21,7 @@ import {
   type Wish,
 } from './operations/request.js';
 import { localTime } from './operations/time.js';
+import { entitlementStore } from './parts.js';
 
 type Context = CommandContext<'restore'>;
 
@@ -44,6 +46,7 @@ async function restore(context: Context): Promise<number> {
     return restoreInto(context, (await readKit(kit)).repository, target);
   await requireOperator(config);
   let repository: Repository | undefined;
+  let own: Own | undefined;
   const status = await withCluster(context, 'backup', async (opened) => {
     const policy = policyOf(opened.known.spec);
     if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
@@ -51,9 +54,13 @@ async function restore(context: Context): Promise<number> {
       await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
     if (config.into === '') return restoreCluster(context, opened, target);
     repository = await new EtcdBackupStore(opened.etcd).repository(policy.repository, context.signal);
+    const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);
+    if (reading.kind === 'record') own = { ...reading.record, takesFormer: true };
     return 0;
   });
-  return target === undefined || repository === undefined ? status : restoreInto(context, repository, target);
+  return target === undefined || repository === undefined
+    ? status
+    : restoreInto(context, repository, target, own);
 }
 
 function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {

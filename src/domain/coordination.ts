@@ -1,5 +1,6 @@
 import type { Address } from './address.js';
 import type { BackupNews, Job } from './backup.js';
+import type { LayoutLimit } from './layout.js';
 import type { Answer, Operation } from './operation.js';
 import type { Spec } from './spec.js';
 import type { ReaderState } from './readers.js';
@@ -75,6 +76,8 @@ export interface MemberReport {
   readonly obeys?: boolean | undefined;
   /** The answer to this member's current order, once it is carried out. */
   readonly answer?: Answer | undefined;
+  /** Absent in the reports of earlier builds, and with another cluster manager. */
+  readonly limits?: readonly LayoutLimit[] | undefined;
   readonly job?: Job | undefined;
   /** The newest format that this build can read. Absent means 1. */
   readonly knowsFormat?: number | undefined;

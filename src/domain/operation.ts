@@ -58,7 +58,7 @@ export interface Answer extends RestartFacts {
   readonly order: string;
   /** Why the order has failed, or ''. */
   readonly problem: string;
-  /** Only in the answer to `check`. */
+  /** Only in the answers to `check` and `prepare`. */
   readonly warnings?: readonly string[] | undefined;
   readonly upgrade?: UpgradeFindings | undefined;
   /** The revision of the spec in the member's files. */

@@ -33,6 +33,7 @@ import { EtcdLeader, type EtcdLeaderOptions } from './control/etcd-leader.js';
 import { Handover } from './control/handover.js';
 import { HostWatch } from './observing/host-watch.js';
 import { LastKnownKeeper } from './control/last-known-keeper.js';
+import { LayoutWatch, type Disks } from './observing/layout-watch.js';
 import { LoginCheck } from './observing/login-check.js';
 import { Observer } from './observing/observer.js';
 import { Peers, type PeersOptions } from './observing/peers.js';
@@ -52,6 +53,7 @@ export interface MemberOptions {
   readonly server: Server & { readonly archive: ArchiveKeeping; readonly oldPrimary: OldPrimary };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
+  readonly disks: Disks;
   readonly probes: LoginProbes;
   readonly lastKnown: LastKnownStore;
   readonly replication: ReplicationControl;
@@ -152,8 +154,11 @@ export class Member {
           log,
         })
       : undefined;
+    const layout = isOwn
+      ? new LayoutWatch(options.disks, (limits) => reporter.showLimits(limits))
+      : undefined;
     const orders = isOwn
-      ? new Orders({ ...operations, task, member, shared, log, onAnswer: () => loop.wake() })
+      ? new Orders({ ...operations, task, layout, member, shared, log, onAnswer: () => loop.wake() })
       : undefined;
     const runner = isOwn
       ? new OperationRunner({ ...operations, member, shared, coordination, strict, log })
@@ -264,7 +269,7 @@ export class Member {
         name: 'carrying out long orders',
         run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
       },
-      ...[runner, chronicle, keeper].filter((service) => service !== undefined),
+      ...[layout, runner, chronicle, keeper].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
@@ -303,6 +308,7 @@ export class Member {
     );
     await this.#retryUntilDone(async () => this.#orders?.recall(), signal);
     await this.#retryUntilDone(() => this.#upgrading.recall(), signal);
+    await this.#retryUntilDone(() => this.#options.disks.finish(), signal);
     const [failure] = await runServices(services, signal);
     await this.#options.removals.stopIfRemoved(signal);
     if (failure !== undefined) throw failure.error;

@@ -1,5 +1,6 @@
 import type { MemberReport } from '../domain/coordination.js';
 import type { Entitlement } from '../domain/entitlement.js';
+import type { LayoutUse } from '../domain/layout.js';
 import type { Answer, Operation, Order, OrderKind, Progress, Result } from '../domain/operation.js';
 import { isPromotable, memberIn, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -127,6 +128,16 @@ export function refuseAbsent(world: World, members: readonly string[]): Next | u
   if (absent.length === 0 || has(world, 'force')) return undefined;
   const advice = 'Start it there, or leave the member out with --force';
   return end('refused', `pgcm supervise on ${named(absent)} is down, or cannot reach etcd. ${advice}`);
+}
+
+/** Refuses if the disks of one of these members rule out this use. */
+export function refuseLayout(world: World, use: LayoutUse, members: readonly string[]): Next | undefined {
+  const reasons = members.flatMap((name) =>
+    (reportOf(world, name)?.limits ?? [])
+      .filter(({ prevents }) => prevents.includes(use))
+      .map(({ text }) => `${name}: ${text}`),
+  );
+  return reasons.length === 0 ? undefined : end('refused', reasons.join('. '));
 }
 
 export function streams(world: World, member: string): boolean {

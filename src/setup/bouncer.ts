@@ -1,10 +1,11 @@
-import { lstat, readFile, rm } from 'node:fs/promises';
+import { lstat, readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import type { ProxyState } from '../domain/switchover.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
 import { PgBouncer } from '../pgbouncer/console.js';
 import { bouncerRules } from '../pgbouncer/hba.js';
 import { editable } from '../util/editable-text.js';
+import { removeFile } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 import { packageFile } from '../util/package-root.js';
 import { newPassword, readSecrets } from './cluster-secrets.js';
@@ -98,7 +99,7 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   for (const path of [ini, places.bouncerUsers]) {
     if (await isSitesOwn(path)) await keepCopy(system, path, 'root');
   }
-  await rm(ini, { force: true });
+  await removeFile(ini);
   await system.write(places.bouncerUsers, users, file);
   await system.enable('pgcm-proxy');
   await untilWritten(system, pooledEndpoint, signal);

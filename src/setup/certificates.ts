@@ -5,10 +5,11 @@ import {
   generateKeyPairSync,
   X509Certificate,
 } from 'node:crypto';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execOk } from '../util/exec.js';
+import { removeTree } from '../util/folders.js';
 
 /**
  * The common name in the certificates of all database hosts. A certificate with this name has full access to etcd and
@@ -93,7 +94,7 @@ async function openssl(
     await execOk('openssl', [...fixed, ...inFolder], { signal, timeout: 10_000, what: 'openssl x509' });
     return await readFile(out, 'utf8');
   } finally {
-    await rm(folder, { recursive: true, force: true });
+    await removeTree(folder);
   }
 }
 

@@ -139,7 +139,7 @@ async function setOldMemberAside(system: System): Promise<void> {
   await system.run('systemctl', ['disable', '--now', '--quiet', UNIT]);
   const data = `${places.etcdData}/member`;
   if (!(await system.succeeds('test', ['-e', data]))) return;
-  await system.run('mv', ['--no-target-directory', '--backup=numbered', data, `${data}.before-join`]);
+  await system.move(data, `${data}.before-join`);
 }
 
 async function startMember(

@@ -1,3 +1,5 @@
+import { basename, join } from 'node:path';
+import { preciousFolders } from '../postgres/server/disk/side-folders.js';
 import { WalSpool } from '../postgres/server/wal-spool.js';
 import { extraEndpoints } from './endpoints.js';
 import { places } from './places.js';
@@ -39,22 +41,20 @@ export async function stopSupervise(system: System): Promise<void> {
 
 export async function keep(system: System, path: string): Promise<void> {
   await system.folder(KEPT, { owner: 'root:root', mode: 0o700 });
-  await system.run('mv', ['--backup=numbered', '--target-directory', KEPT, '--', path], {
-    timeout: 3_600_000,
-  });
+  await system.move(path, join(KEPT, basename(path)));
 }
 
 /**
- * Deletes pgcm's state directory, except for WAL that the archive still lacks.
+ * Deletes pgcm's state directory, except for WAL that the archive still lacks, and for any of the member's data in it.
  * @returns a note about such WAL
  */
-export async function deleteState(system: System): Promise<string | undefined> {
+export async function deleteState(system: System, dataDirectory: string): Promise<string | undefined> {
   let note: string | undefined;
   for (const spool of await WalSpool.all({ stateDirectory: places.state })) {
     if ((await spool.names()).length === 0) continue;
     await keep(system, spool.folder);
     note = `Your WAL archive lacks the files in ${KEPT}/${spool.systemIdentifier}. Archive them, or take a new base backup.`;
   }
-  await system.run('rm', ['-rf', places.state]);
+  await system.removeFolders([places.state], await preciousFolders({ dataDirectory }));
   return note;
 }

@@ -83,7 +83,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       const secrets = await readSecrets(system);
       if (secrets !== undefined) await endGuard(system, secrets);
       if ((await system.read(places.bouncerTemplate)) !== undefined) await forgetUsers(system);
-      await system.run('rm', ['-rf', '/etc/pgcm', places.tokens]);
+      await system.removeFolders(['/etc/pgcm', places.tokens]);
     },
   };
   if (data === '') return [stopBouncers(system), remove];
@@ -113,7 +113,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     {
       what: `delete ${places.state}, and keep the data in ${data}`,
       run: async (report) => {
-        const spooled = await deleteState(system);
+        const spooled = await deleteState(system, data);
         if (spooled !== undefined) report(`${spooled}\n`);
       },
     },
@@ -136,5 +136,5 @@ export async function leaveEtcd(given: LeaveOptions, system: System): Promise<vo
   if (isExternalEtcd) return;
   await turnOff(system, 'pgcm-etcd');
   // The old etcd data would prevent this host from joining the cluster again.
-  await system.run('rm', ['-rf', `${places.etcdData}/member`]);
+  await system.removeFolders([`${places.etcdData}/member`]);
 }

@@ -1,10 +1,10 @@
-import { rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import { EtcdAdmin } from '../etcd/admin.js';
 import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
+import { removeFile } from '../util/folders.js';
 import { nameIn } from './app-names.js';
 import { localBouncer } from './bouncer.js';
 import { commonNameOf, expiryOf, isRenewalDue, publicKeyOf } from './certificates.js';
@@ -105,7 +105,7 @@ export async function renewCertificate(given: Renewal): Promise<void> {
   // The file `places.reloadPending` means that the new certificate has not been loaded yet. If a reload below fails,
   // the file stays, so the next run tries again.
   if ((await system.read(places.reloadPending)) === undefined) return;
-  if (await system.exists(places.witness)) return rm(places.reloadPending, { force: true });
+  if (await system.exists(places.witness)) return removeFile(places.reloadPending);
   // Only PostgreSQL and PgBouncer need a reload. All other programs pick up the new certificate by themselves.
   const reloads = [reloadBouncers(given), ...(authority === undefined ? [] : [reloadPostgres(system)])];
   for (const result of await Promise.allSettled(reloads))

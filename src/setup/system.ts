@@ -1,9 +1,10 @@
-import { constants, lstat, mkdir, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { constants, lstat, mkdir, open, readFile, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { exec } from '../util/exec.js';
+import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 
 /** Who may read a file. */
@@ -30,6 +31,7 @@ export interface RunOptions {
 }
 
 const TIMEOUT: Milliseconds = 60_000;
+const COPY_TIMEOUT: Milliseconds = 3_600_000;
 
 /** Runs programs and writes files on this host, as root. */
 export class System {
@@ -60,6 +62,22 @@ export class System {
     return status === 0;
   }
 
+  /** Deletes folders of pgcm. Other disks that are mounted in them stay, and so do the real paths in `spared`. */
+  async removeFolders(folders: readonly string[], spared: readonly string[] = []): Promise<void> {
+    for (const folder of folders) await removeOwnFolder(folder, spared);
+  }
+
+  /** Moves a file or folder, also to another disk. If `to` exists, that gets a number, as with mv --backup. */
+  async move(from: string, to: string): Promise<void> {
+    let number = 1;
+    while (await this.exists(`${to}.~${number}~`)) number += 1;
+    await ifExists(moveTree(to, `${to}.~${number}~`));
+    const how = ['--archive', '--one-file-system', '--no-target-directory'];
+    await this.run('cp', [...how, '--', from, to], { timeout: COPY_TIMEOUT });
+    await this.run('sync', ['--file-system', to], { timeout: COPY_TIMEOUT });
+    await removeTree(from);
+  }
+
   /** Returns the content of a file, or undefined if the file does not exist. */
   async read(path: string): Promise<string | undefined> {
     return ifExists(readFile(path, 'utf8'));
@@ -82,10 +100,10 @@ export class System {
     }
     const temporary = `${path}.pgcm-new`;
     await mkdir(dirname(path), { recursive: true });
-    await rm(temporary, { force: true });
+    await removeFile(temporary);
     await writeFile(temporary, content, { mode: 0o600, flag: 'wx', flush: true });
     await this.#setAccess(temporary, access);
-    await rename(temporary, path);
+    await moveTree(temporary, path);
     return true;
   }
 

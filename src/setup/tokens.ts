@@ -1,9 +1,10 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
-import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
+import { moveTree, removeFile } from '../util/folders.js';
 import { fingerprintOf } from './certificates.js';
 import { parseStored, withFormat } from './stored-file.js';
 
@@ -148,14 +149,14 @@ export class Tokens {
     await mkdir(this.#folder, { recursive: true, mode: 0o700 });
     const path = join(this.#folder, id);
     await writeFile(`${path}.new`, JSON.stringify(withFormat(token)), { mode: 0o600 });
-    await rename(`${path}.new`, path);
+    await moveTree(`${path}.new`, path);
   }
 
   async #removeExpired(now: number): Promise<void> {
     for (const id of await readdir(this.#folder).catch(() => [])) {
       try {
         const token = await this.#read(id);
-        if (token === undefined || now > token.until) await rm(join(this.#folder, id), { force: true });
+        if (token === undefined || now > token.until) await removeFile(join(this.#folder, id));
       } catch (error) {
         // A token of a newer pgcm stays.
         if (!hasCode(error, 'unsupported')) throw error;

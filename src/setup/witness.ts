@@ -68,7 +68,7 @@ export function witnessLeaveSteps(given: LeaveOptions, system: System): readonly
       what: 'delete the certificate and the configuration of this host',
       run: async () => {
         await turnOff(system, 'pgcm-renew.timer');
-        await system.run('rm', ['-rf', '/etc/pgcm']);
+        await system.removeFolders(['/etc/pgcm']);
       },
     },
   ];

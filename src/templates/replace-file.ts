@@ -16,13 +16,13 @@ import {
   writeFileSync,
   type Stats,
 } from 'node:fs';
-import { rename, rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { kill, pid } from 'node:process';
 import { promisify } from 'node:util';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { abortError } from '../util/deadline.js';
 import { encodeExactly } from '../util/editable-text.js';
+import { moveTree, removeFile } from '../util/folders.js';
 
 /** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
@@ -127,9 +127,9 @@ async function replace(
     await writeTemporary(temporary, content, existing, attributes);
     await beforeRename?.(temporary);
     if (signal.aborted) throw abortError(signal, `writing ${target}`);
-    await rename(temporary, target);
+    await moveTree(temporary, target);
   } catch (error) {
-    await rm(temporary, { force: true }).catch((failure: unknown) => {
+    await removeFile(temporary).catch((failure: unknown) => {
       throw new Error(
         `${describeError(error)}; in addition, the temporary file ${temporary} could not be deleted: ${describeError(failure)}`,
         {
@@ -234,7 +234,7 @@ async function removeStaleBeside(target: string): Promise<void> {
     // with the same pid has abandoned it.
     const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
     if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
-      await rm(path, { force: true });
+      await removeFile(path);
     }
   }
 }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { link, open, readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import { link, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../domain/errors.js';
@@ -7,6 +7,7 @@ import type { BundlePart } from '../domain/upgrade.js';
 import { formatPosition } from '../domain/wal-position.js';
 import { readControlFile } from '../postgres/server/control-file.js';
 import { makeFolder } from '../postgres/server/files.js';
+import { moveTree } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 import { until } from '../util/until.js';
 import type { Tools } from './tools.js';
@@ -57,7 +58,7 @@ async function relationFiles(data: string): Promise<readonly (readonly [path: st
 export async function publish(bundle: string, name: BundlePart['name'], content: unknown): Promise<void> {
   await makeFolder(bundle);
   await writeFile(join(bundle, 'incoming'), JSON.stringify(content));
-  await rename(join(bundle, 'incoming'), join(bundle, name));
+  await moveTree(join(bundle, 'incoming'), join(bundle, name));
 }
 
 /**
@@ -97,7 +98,7 @@ export async function pack(
     '--files-from=-',
   ];
   await tools.check('tar', args, paths.join('\0'));
-  await rename(join(bundle, 'incoming'), join(bundle, 'files.tar.gz'));
+  await moveTree(join(bundle, 'incoming'), join(bundle, 'files.tar.gz'));
 }
 
 /** Without this check, a standby that was behind would stream and pass all checksums, but have wrong rows. */
@@ -174,6 +175,6 @@ export async function fetchFile(
   } finally {
     await file.close();
   }
-  await rename(join(bundle, 'incoming'), join(bundle, name));
+  await moveTree(join(bundle, 'incoming'), join(bundle, name));
   return true;
 }

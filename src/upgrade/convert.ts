@@ -1,4 +1,4 @@
-import { readFile, rm, stat } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { OldPrimary, Server } from '../domain/server.js';
@@ -7,8 +7,11 @@ import type { BundlePart, UpgradeFindings } from '../domain/upgrade.js';
 import { formatPosition } from '../domain/wal-position.js';
 import { readControlFile, type DataControlFile } from '../postgres/server/control-file.js';
 import { replaceDurably } from '../postgres/server/files.js';
-import { moveWalOut, outerFoldersBeside } from '../postgres/server/kept-data.js';
+import { wantedLayout } from '../postgres/server/disk/exchange.js';
+import { WAL } from '../postgres/server/disk/layout.js';
+import { dropData, moveWalOut, placeFor } from '../postgres/server/disk/places.js';
 import { makeStandby, quoteText } from '../postgres/server/settings.js';
+import { removeFile } from '../util/folders.js';
 import { until } from '../util/until.js';
 import {
   fetchFile,
@@ -49,7 +52,7 @@ export async function convertPrimary(
   const finalCheckpoint = formatPosition(final.checkpoint);
   await publish(bundle, 'stopped.json', { system: final.systemIdentifier, checkpoint: finalCheckpoint });
   // pg_upgrade needs a primary. Whatever happens next, pgcm creates this file again before it starts the old version.
-  await rm(join(data, 'standby.signal'), { force: true });
+  await removeFile(join(data, 'standby.signal'));
   await tools.pgUpgrade(data, staged, 'link');
   await pack(tools, { old: data, next: staged, bundle }, stoppedAt);
   const { systemIdentifier: system, checkpoint } = await controlOf(tools, staged);
@@ -91,7 +94,7 @@ export async function convertStandby(
 }
 
 export async function convertFromBundle(tools: Tools, bundle: string, stopped: Stopped): Promise<void> {
-  await rm(tools.folders.staged, { recursive: true, force: true });
+  await dropData(tools.options, tools.folders.staged);
   await relink(tools, bundle, stopped);
   await complete(tools);
 }
@@ -106,7 +109,8 @@ async function complete(tools: Tools): Promise<void> {
   const isShared = ((await stat(data)).mode & 0o040) !== 0;
   if (isShared) await tools.check('chmod', ['--recursive', 'g+rX', staged]);
   await makeStandby(options, undefined, staged);
-  await moveWalOut(options, staged, await outerFoldersBeside(options, staged));
+  const wal = (await wantedLayout(options)).get(WAL);
+  if (wal !== undefined) await moveWalOut(staged, await placeFor(options, staged, WAL, wal), tools.signal);
   await tools.check('sync', ['--file-system', staged]);
   await replaceDurably(join(staged, READY), '');
 }

@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { resolved, UPGRADE_FOLDERS } from '../postgres/server/kept-data.js';
+import { resolved } from '../postgres/server/disk/layout.js';
+import { sideFolder } from '../postgres/server/disk/side-folders.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { ifExists } from '../util/if-exists.js';
 
@@ -19,7 +20,7 @@ export async function foldersOf({ dataDirectory, stateDirectory }: ServerOptions
   const data = await resolved(dataDirectory);
   return {
     data,
-    staged: data + UPGRADE_FOLDERS.staged,
+    staged: await sideFolder({ dataDirectory }, 'upgrade'),
     rehearsal: `${data}.pgcm-rehearsal`,
     bundle: `${data}.pgcm-bundle`,
     work: join(stateDirectory, 'upgrade-work'),

@@ -1,5 +1,4 @@
-import { rename, rm, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import type { Coordination } from '../domain/coordination.js';
 import type { Entitlement } from '../domain/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
@@ -11,11 +10,15 @@ import { configurationOf, EMPTY_SPEC } from '../domain/spec.js';
 import type { BundlePart, Upgraded, UpgradeFindings } from '../domain/upgrade.js';
 import { checkSettings } from '../postgres/server/check-settings.js';
 import { syncFolder } from '../postgres/server/files.js';
-import { formerVersions, outerFoldersBeside, UPGRADE_FOLDERS } from '../postgres/server/kept-data.js';
+import { exchangeData, finishExchange } from '../postgres/server/disk/exchange.js';
+import { exists } from '../postgres/server/disk/layout.js';
+import { dropData, dropRetired } from '../postgres/server/disk/places.js';
+import { FOR_HOST, Room } from '../postgres/server/disk/room.js';
+import { FORMER_VERSION, sideFolder, sideFolders } from '../postgres/server/disk/side-folders.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { deleteData } from '../postgres/server/outer-folders.js';
 import { saveConfiguration } from '../postgres/server/own-configuration.js';
-import { markFinished, markUnfinished } from '../postgres/server/state-files.js';
+import { markFinished } from '../postgres/server/state-files.js';
+import { moveTree, removeFile, removeTree } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 import { afterwards, analyseRoughly } from './afterwards.js';
 import { fetchFile, readPart, requireFinalCheckpoint } from './bundle.js';
@@ -34,8 +37,6 @@ export interface UpgradeParts {
 
 /** From this version on, pg_upgrade keeps the planner's statistics. */
 const KEEPS_STATISTICS = 18;
-
-const exists = async (path: string): Promise<boolean> => (await ifExists(stat(path))) !== undefined;
 
 /** All that a member does for a major upgrade. This code is loaded only for one. */
 export class LocalUpgrade {
@@ -65,7 +66,7 @@ export class LocalUpgrade {
         await this.tidy();
         return survey(tools, { version, isPrimary, hasBackups: known.spec?.backup?.isOn === true });
       case 'rehearse':
-        return { predicted: await rehearse(tools, version) };
+        return { predicted: await tools.rehearsing((confined) => rehearse(confined, version)) };
       case 'stage':
         if (isPrimary) await tools.initdb(version, tools.folders.staged);
         await tools.ask('CHECKPOINT');
@@ -79,14 +80,26 @@ export class LocalUpgrade {
       case 'analyse':
         return afterwards(tools);
       case 'vouch':
-        await requireFinalCheckpoint(tools, known.spec?.upgraded?.former ?? { system: '', checkpoint: '' });
+        if (known.spec?.upgraded?.reserve !== this.#options.member) return this.#requireRoomForCopy(tools);
+        await requireFinalCheckpoint(tools, known.spec.upgraded.former);
         await this.#requireKnownSettings(known, signal);
         return {};
       case 'forget':
-        for (const folder of await formerVersions(this.#options)) await this.#drop(folder);
-        await rm(tools.folders.bundle, { recursive: true, force: true });
+        for (const folder of await sideFolders(this.#options, FORMER_VERSION))
+          await dropRetired(this.#options, folder);
+        await removeTree(tools.folders.bundle);
         return {};
     }
+  }
+
+  /** On the way back, a member keeps its data, and copies that of the reserve, which has about the same size. */
+  async #requireRoomForCopy(tools: Tools): Promise<UpgradeFindings> {
+    const { data } = tools.folders;
+    const { stdout } = await tools.exec('du', ['--summarize', '--bytes', '--exclude=pg_wal', data]);
+    const room = new Room('the copy of the reserve', this.#options.member, FOR_HOST);
+    const lack = await room.lack([[data, Number.parseInt(stdout, 10) || 0]]);
+    if (lack === undefined) return {};
+    throw new PgcmError('refused', `${lack}. With --force, this member stays down until it has room`);
   }
 
   /** Settings can change after the upgrade, and the reserve gets them all before it starts. */
@@ -124,8 +137,8 @@ export class LocalUpgrade {
     const tools = await this.#tools(new AbortController().signal);
     const { rehearsal, staged, work } = tools.folders;
     await tools.killAll(rehearsal, join(rehearsal, 'old'), join(rehearsal, 'new'), staged);
-    await this.#drop(staged);
-    for (const folder of [rehearsal, work]) await rm(folder, { recursive: true, force: true });
+    await dropData(this.#options, staged);
+    for (const folder of [rehearsal, work]) await removeTree(folder);
   }
 
   /**
@@ -137,13 +150,14 @@ export class LocalUpgrade {
     const { data, staged, bundle } = tools.folders;
     const { server } = this.#parts;
     await tools.killAll(staged);
+    await finishExchange(this.#options);
     const own = await systemIn(data);
     if (own === record.system) {
-      await ifExists(rename(join(data, DISABLED_CONTROL), join(data, CONTROL)));
+      await ifExists(moveTree(join(data, DISABLED_CONTROL), join(data, CONTROL)));
       await syncFolder(join(data, 'global'));
       await markFinished(this.#options);
-      await rm(join(data, READY), { force: true });
-      if (known.spec?.upgraded === undefined) await rm(bundle, { recursive: true, force: true });
+      await removeFile(join(data, READY));
+      if (known.spec?.upgraded === undefined) await removeTree(bundle);
       return this.tidy();
     }
     await server.stop('immediate', signal);
@@ -152,19 +166,17 @@ export class LocalUpgrade {
     const { upgraded } = known.spec ?? {};
     if (!(await isReady()) && upgraded?.system === record.system && own === upgraded.former.system)
       await this.#catchUp(tools, upgraded, known);
-    await markUnfinished(this.#options, 'copy');
-    if (own !== undefined) {
-      await saveConfiguration(this.#options);
-      const aside = `${data}${UPGRADE_FOLDERS.former}${await versionIn(data)}-${own}`;
-      await this.#drop(aside);
-      await rename(data, aside);
-    }
-    if (await isReady()) {
-      await rename(staged, data);
-      await syncFolder(dirname(data));
-      await markFinished(this.#options);
-      await rm(join(data, READY));
-    }
+    const next = (await isReady()) ? staged : undefined;
+    const aside = await sideFolder(
+      this.#options,
+      own === undefined ? 'old' : `v${await versionIn(data)}-${own}`,
+    );
+    await saveConfiguration(this.#options);
+    await dropRetired(this.#options, aside);
+    // Both versions share their files, so a start of the old one would damage the new one.
+    if (next !== undefined) await ifExists(moveTree(join(data, CONTROL), join(data, DISABLED_CONTROL)));
+    await exchangeData(this.#options, { aside, next });
+    await removeFile(join(data, READY));
     await this.tidy();
   }
 
@@ -191,11 +203,6 @@ export class LocalUpgrade {
       { error },
       'this member cannot link its files for the new version, and copies all data',
     );
-  }
-
-  async #drop(folder: string): Promise<void> {
-    await deleteData(folder, await outerFoldersBeside(this.#options, folder));
-    await rm(folder, { recursive: true, force: true });
   }
 
   async #tools(signal: AbortSignal): Promise<Tools> {

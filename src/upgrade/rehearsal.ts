@@ -1,7 +1,6 @@
-import { appendFile, rm } from 'node:fs/promises';
+import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../domain/time.js';
-import { makeFolder } from '../postgres/server/files.js';
 import { settingLines } from '../postgres/server/spec-files.js';
 import { monotonic } from '../util/clock.js';
 import { pack } from './bundle.js';
@@ -26,24 +25,18 @@ const PER_LARGE_OBJECT: Milliseconds = 0.2;
 export async function rehearse(tools: Tools, version: number): Promise<Milliseconds> {
   const { data, rehearsal } = tools.folders;
   const [old, next] = [join(rehearsal, 'old'), join(rehearsal, 'new')];
-  try {
-    await makeFolder(rehearsal);
-    await tools.initdb(version, next);
-    await tools.pgUpgrade(data, next, 'check');
-    const leftOut = await copySchema(tools, old);
-    await tools.check('sync', ['--file-system', rehearsal]);
-    const began = monotonic();
-    await tools.pgUpgrade(old, next, 'link');
-    const upgraded = monotonic();
-    await pack(tools, { old, next, bundle: join(rehearsal, 'bundle') }, Infinity);
-    await tools.check('sync', ['--file-system', rehearsal]);
-    return Math.round(
-      FIXED_COST + upgraded - began + BUNDLE_FACTOR * (monotonic() - upgraded) + leftOut * PER_LARGE_OBJECT,
-    );
-  } finally {
-    await tools.killAll(old, next);
-    await rm(rehearsal, { recursive: true, force: true });
-  }
+  await tools.initdb(version, next);
+  await tools.pgUpgrade(data, next, 'check');
+  const leftOut = await copySchema(tools, old);
+  await tools.check('sync', ['--file-system', rehearsal]);
+  const began = monotonic();
+  await tools.pgUpgrade(old, next, 'link');
+  const upgraded = monotonic();
+  await pack(tools, { old, next, bundle: join(rehearsal, 'bundle') }, Infinity);
+  await tools.check('sync', ['--file-system', rehearsal]);
+  return Math.round(
+    FIXED_COST + upgraded - began + BUNDLE_FACTOR * (monotonic() - upgraded) + leftOut * PER_LARGE_OBJECT,
+  );
 }
 
 /** @returns the number of large objects that the copy lacks */

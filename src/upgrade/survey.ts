@@ -1,12 +1,12 @@
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../domain/backup.js';
 import { describeError } from '../domain/errors.js';
 import type { UpgradeFindings } from '../domain/upgrade.js';
 import { textOf } from '../postgres/client/connection.js';
+import { allLimits } from '../postgres/server/disk/limits.js';
+import { SANDBOX_SETTINGS } from '../postgres/server/disk/sandbox.js';
 import { makeFolder } from '../postgres/server/files.js';
 import { VERSION_PLACEHOLDER } from '../postgres/server/programs.js';
-import { canBuildBeside } from '../postgres/server/replace-data.js';
 import { quoteText } from '../postgres/server/settings.js';
 import { versionIn } from './folders.js';
 import { carryOver } from './own-files.js';
@@ -36,17 +36,14 @@ export async function survey(tools: Tools, wanted: Survey): Promise<UpgradeFindi
     wanted.isPrimary ? await dataObstacles(tools) : [],
   ];
   if (ofPlace.length > 0) return { version, lines: [...ofPlace, ...ofData] };
-  try {
-    await tools.initdb(wanted.version, rehearsal);
-    const ofBackups = wanted.hasBackups ? await backupObstacles(tools, wanted.version) : [];
-    const lines = [...ofData, ...ofBackups, ...(await startObstacles(tools, wanted.version))];
+  return tools.rehearsing(async (confined) => {
+    await confined.initdb(wanted.version, rehearsal);
+    const ofBackups = wanted.hasBackups ? await backupObstacles(confined, wanted.version) : [];
+    const lines = [...ofData, ...ofBackups, ...(await startObstacles(confined, wanted.version))];
     // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
     const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
     return { version, lines, canRehearse: !isPrepared };
-  } finally {
-    await tools.killAll(rehearsal);
-    await rm(rehearsal, { recursive: true, force: true });
-  }
+  });
 }
 
 async function placeObstacles(tools: Tools, version: number): Promise<readonly string[]> {
@@ -65,8 +62,9 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
       `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}`,
     configFile !== '' &&
       'its configuration is outside the data directory, and Debian\'s tools would delete the upgraded data with the old version. See "A server that was taken over" in docs/upgrade.md',
-    !(await canBuildBeside(tools.folders.data)) &&
-      'its data directory is a mount point, or its parent is not writable, so there is no place for hard links. See "A data directory that is a mount point" in docs/upgrade.md',
+    ...(await allLimits(tools.options, tools.signal)).map(
+      ({ prevents, text }) => prevents.includes('upgrade') && text,
+    ),
     row?.['is_faulty'] === true &&
       'pg_upgrade cannot start PostgreSQL 17.0 to 17.5 with max_slot_wal_keep_size. Update that package, and run: pgcm restart',
   ].filter((text) => text !== false);
@@ -153,6 +151,8 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
     'lc_messages=C',
     'log_min_messages=warning',
     'exit_on_error=off',
+    `data_directory=${rehearsal}`,
+    ...Object.entries(SANDBOX_SETTINGS).map((setting) => setting.join('=')),
   ];
   const { status, stderr } = await tools.exec(
     await tools.program(version, 'postgres'),

@@ -1,10 +1,12 @@
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { textOf, withConnection, type Row } from '../postgres/client/connection.js';
 import { LIMIT_NAMES } from '../postgres/server/control-file.js';
+import { FOR_HOST, Room } from '../postgres/server/disk/room.js';
+import { requireSandbox, sandboxWords } from '../postgres/server/disk/sandbox.js';
 import { makeFolder } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import {
@@ -17,6 +19,7 @@ import { programOf, reasonIn } from '../postgres/server/programs.js';
 import type { Settings } from '../postgres/server/settings.js';
 import { settingLines } from '../postgres/server/spec-files.js';
 import { exec, type ExecResult } from '../util/exec.js';
+import { removeTree } from '../util/folders.js';
 import { versionIn, type Folders } from './folders.js';
 
 /** The planner's limit for the pause ends a real pg_upgrade much earlier. */
@@ -36,9 +39,28 @@ export class Tools {
   readonly options: ServerOptions;
   readonly folders: Folders;
   readonly signal: AbortSignal;
+  #isConfined = false;
 
   constructor(options: ServerOptions, folders: Folders, signal: AbortSignal) {
     [this.options, this.folders, this.signal] = [options, folders, signal];
+  }
+
+  /** Gives `work` tools that can write only to the rehearsal's folder, and cannot fill its disk. Then deletes the folder. */
+  async rehearsing<T>(work: (tools: Tools) => Promise<T>): Promise<T> {
+    const { rehearsal } = this.folders;
+    const room = new Room('the rehearsal', this.options.member, FOR_HOST);
+    await requireSandbox(this.options, this.signal);
+    await room.require([[rehearsal, 0]]);
+    try {
+      return await room.watching(this.signal, (signal) => {
+        const tools = new Tools(this.options, this.folders, signal);
+        tools.#isConfined = true;
+        return work(tools);
+      });
+    } finally {
+      await this.killAll(rehearsal, join(rehearsal, 'old'), join(rehearsal, 'new'));
+      await removeTree(rehearsal);
+    }
   }
 
   /** Asks the member's own server. @returns the rows of the last statement */
@@ -74,7 +96,7 @@ export class Tools {
 
   /** @param program a path, or a name in PATH */
   async exec(program: string, args: readonly string[], input = ''): Promise<ExecResult> {
-    const { work } = this.folders;
+    const { work, rehearsal } = this.folders;
     const { password = '' } = this.options.local;
     await makeFolder(work);
     await writeFile(join(work, 'passwords'), `*:*:*:*:${password.replace(/[\\:]/g, '\\$&')}\n`, {
@@ -95,7 +117,9 @@ export class Tools {
       keepsEnd: true,
       what: program,
     };
-    return exec('env', ['--chdir', work, ...environment, program, ...args], how);
+    if (this.#isConfined) await makeFolder(rehearsal);
+    const sandbox = this.#isConfined ? await sandboxWords(this.options, { writable: [work, rehearsal] }) : [];
+    return exec('env', ['--chdir', work, ...environment, ...sandbox, program, ...args], how);
   }
 
   async check(program: string, args: readonly string[], input = ''): Promise<void> {
@@ -127,7 +151,7 @@ export class Tools {
       ...(row['checksums'] === true ? ['--data-checksums'] : version >= 18 ? ['--no-data-checksums'] : []),
       `--wal-segsize=${is('megabytes')}`,
     ];
-    await rm(folder, { recursive: true, force: true });
+    await removeTree(folder);
     await this.check(await this.program(version, 'initdb'), args);
     await writeFile(join(folder, 'postgresql.auto.conf'), settingLines(await this.settings()));
   }
@@ -138,22 +162,16 @@ export class Tools {
    */
   async pgUpgrade(old: string, next: string, mode: 'check' | 'link'): Promise<void> {
     const [from, to] = [await versionIn(old), await versionIn(next)];
-    const { socketDir, port, user } = this.options.local;
+    const { port, user } = this.options.local;
     const args = [
-      ...['--link', '--no-sync', '--username', user, '--old-datadir', old, '--new-datadir', next],
+      ...['--no-sync', '--username', user, '--old-datadir', old, '--new-datadir', next],
       ...['--old-bindir', dirname(await this.program(from, 'postgres')), '--old-options', OLD_SERVER],
       ...['--new-bindir', dirname(await this.program(to, 'postgres'))],
+      // A check finds the socket of the running server in its postmaster.pid.
+      ...['--socketdir', this.folders.work],
       ...(mode === 'check'
-        ? [
-            '--check',
-            '--socketdir',
-            socketDir,
-            '--old-port',
-            String(port),
-            '--new-port',
-            String(port === 50_432 ? 50_433 : 50_432),
-          ]
-        : ['--socketdir', this.folders.work, '--jobs', String(Math.min(MOST_JOBS, availableParallelism()))]),
+        ? ['--check', '--old-port', String(port), '--new-port', String(port === 50_432 ? 50_433 : 50_432)]
+        : ['--link', '--jobs', String(Math.min(MOST_JOBS, availableParallelism()))]),
     ];
     const result = await this.exec(await this.program(to, 'pg_upgrade'), args);
     if (result.status !== 0)

@@ -25,6 +25,8 @@ export interface ExecOptions {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** A label for the command in error messages. Default: the program with its arguments. */
   readonly what?: string;
+  /** Gets each complete line of stdout, which is then not kept. */
+  readonly onLine?: (line: string) => void;
   /** Called with each chunk that the program writes to stderr, also if the program is then killed. */
   readonly onError?: (text: string) => void;
 }
@@ -106,6 +108,11 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       pipes[name]?.setEncoding(encoding ?? 'utf8').on('data', (chunk: string) => {
         output[name] += chunk;
         if (name === 'stderr') options.onError?.(chunk);
+        else if (options.onLine !== undefined) {
+          const lines = output.stdout.split('\n');
+          output.stdout = lines.pop() ?? '';
+          for (const line of lines) options.onLine(line);
+        }
         if (options.keepsEnd === true) output[name] = output[name].slice(-maxOutput);
         if (output[name].length > maxOutput) {
           pipes[name]?.destroy();

@@ -44,6 +44,14 @@ export class LoopbackHost extends System {
     return super.write(this.path(path), content, access);
   }
 
+  override move(from: string, to: string): Promise<void> {
+    return super.move(this.path(from), this.path(to));
+  }
+
+  override removeFolders(folders: readonly string[]): Promise<void> {
+    return super.removeFolders(folders.map((folder) => this.path(folder)));
+  }
+
   override async run(program: string, args: readonly string[], options?: RunOptions): Promise<string> {
     if (program === 'systemctl' && args.includes('disable')) await this.killEtcd();
     if (program === 'systemctl' || program === 'chown') return '';

@@ -80,7 +80,7 @@ describe('copying the data of the primary', () => {
   it('keeps the old data until the copy is complete, and preserves the local configuration', async () => {
     await copyData();
     member.configure('work_mem = 5MB');
-    const file = join(member.options.dataDirectory, 'from-before');
+    const file = join(member.options.dataDirectory, 'base', 'from-before');
     writeFileSync(file, '');
     const stop = new AbortController();
     await assert.rejects(
@@ -114,9 +114,8 @@ describe('copying the data of the primary', () => {
     assert.deepEqual(await findProcesses(member.options.dataDirectory), []);
   });
 
-  // Normally pgcm builds the new copy beside the data directory. If that is impossible, pgcm copies in place: directly
-  // into the data directory.
-  it('a copy in place overwrites the remains of an unfinished copy, but never a complete data directory', async () => {
+  // Normally pgcm builds the new copy beside the data directory. If that is impossible, it builds it in a subfolder.
+  it('a copy in place overwrites the remains of an unfinished copy, and keeps complete data until the copy is complete', async () => {
     const { dataDirectory } = member.options;
     mkdirSync(dataDirectory, { mode: 0o700 });
     writeFileSync(join(dataDirectory, 'half'), '');
@@ -128,8 +127,13 @@ describe('copying the data of the primary', () => {
       assert.equal(await unfinishedWork(member.options), undefined);
       assert.ok(!existsSync(join(dataDirectory, 'half')));
       assert.ok(existsSync(join(dataDirectory, 'standby.signal')));
-      await assert.rejects(copyData(), (e) => hasCode(e, 'refused') && /not writable/.test(e.message));
-      assert.ok(existsSync(join(dataDirectory, 'standby.signal')));
+      writeFileSync(join(dataDirectory, 'base', 'from-before'), '');
+      const [names, stop] = [readdirSync(dataDirectory), new AbortController()];
+      await assert.rejects(copyData(stop.signal, () => stop.abort()));
+      assert.ok(existsSync(join(dataDirectory, 'base', 'from-before')));
+      await copyData();
+      assert.ok(!existsSync(join(dataDirectory, 'base', 'from-before')));
+      assert.deepEqual(readdirSync(dataDirectory), names);
     } finally {
       chmodSync(member.folder, 0o700);
     }
@@ -166,7 +170,8 @@ describe('copying the data of the primary', () => {
     await assert.rejects(
       copy(withBackupProgram(reportsSize), primary.upstream, () => undefined, never),
       (e) =>
-        hasCode(e, 'refused') && /pg01 needs 1048577\.0 GB, and .* has only \d+\.\d GB free/.test(e.message),
+        hasCode(e, 'refused') &&
+        /on pg02 has only [\d.]+ GB free, but the copy of pg01 needs 1024 TB/.test(e.message),
     );
     assert.ok(existsSync(join(member.options.dataDirectory, 'PG_VERSION')));
   });

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { cpSync, readFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
@@ -50,6 +50,18 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
       assert.deepEqual(await compare(old.options, next.upstream, never), { kind: 'fits' });
     });
   }
+
+  it('pg_rewind is not run where it would delete other files, and the copy keeps them and the links of the site', async () => {
+    const [data, wal] = [old.options.dataDirectory, join(old.folder, 'wal')];
+    renameSync(join(data, 'pg_wal'), wal);
+    symlinkSync(wal, join(data, 'pg_wal'));
+    mkdirSync(join(wal, 'dumps'));
+    writeFileSync(join(wal, 'dumps', 'shop.sql'), '');
+    symlinkSync(join(wal, 'dumps'), join(data, 'log'));
+    await assert.rejects(rewind(old.options, next.upstream, never), /it would delete \S+wal\/dumps/);
+    await copy(old.options, next.upstream, () => undefined, never);
+    assert.ok(existsSync(join(data, 'log', 'shop.sql')));
+  });
 
   it('after a rewind or a base backup, PostgreSQL still uses config files outside the data directory', async () => {
     old.moveConfiguration();

@@ -23,7 +23,15 @@ const pg03: MemberStatus = { ...at(3), ...standby, syncState: 'async' };
 
 const healthy: ClusterStatus = {
   backups: undefined,
-  ...{ takenAt: '2026-01-01T03:10:00Z', wrong: [], unknown: [], problems: [], gaps: [], notes: [] },
+  ...{
+    takenAt: '2026-01-01T03:10:00Z',
+    wrong: [],
+    unknown: [],
+    problems: [],
+    gaps: [],
+    notes: [],
+    limits: [],
+  },
   route: { address: parseAddress('10.77.0.11'), revision: 1n, since: '2026-01-01T00:00:00Z' },
   members: [pg01, pg02, pg03],
   proxies: ['pg01', 'pg02', 'pg03', 'app1'].map((id) => proxyOf(id)),

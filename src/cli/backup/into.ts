@@ -1,14 +1,16 @@
 import { existsSync } from 'node:fs';
-import { chown, mkdir, mkdtemp, readdir, rm, stat } from 'node:fs/promises';
+import { chown, mkdir, mkdtemp, readdir, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
-import { requireUsable, startCopy } from '../../backup/copies.js';
+import { examineCopy, requireApart, requireUsable, startCopy } from '../../backup/copies.js';
 import { PgBackRest } from '../../backup/pgbackrest.js';
-import { findRoute } from '../../backup/route.js';
+import { findRoute, type Own } from '../../backup/route.js';
 import type { Repository } from '../../domain/backup.js';
+import { oneLine } from '../../domain/one-line.js';
 import { describeTarget, type Target } from '../../domain/restore-target.js';
 import { exec, execOk } from '../../util/exec.js';
+import { removeTree } from '../../util/folders.js';
 import { shellWord } from '../../util/shell-word.js';
 import type { CommandContext } from '../context.js';
 import { serverOptions } from '../native.js';
@@ -21,24 +23,29 @@ export async function restoreInto(
   context: CommandContext<'restore'>,
   repository: Repository,
   target: Target,
+  own?: Own,
 ): Promise<number> {
   const { config, signal, stdout, stderr } = context;
   const folder = resolve(config.into);
   const isRoot = process.getuid?.() === 0;
-  if (isRoot) await becomeOwner(config['dry-run'] ? undefined : folder, signal);
   // On a host that is no member, there is no data directory to take settings from.
   const options = serverOptions({
     ...config,
     'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
   });
+  await requireApart(options, folder);
+  if (isRoot) await becomeOwner(config['dry-run'] ? undefined : folder, signal);
+  await requireUsable(folder, options.member);
   const secrets = await mkdtemp(join(tmpdir(), 'pgcm-'));
   try {
     const tool = new PgBackRest(options, secrets);
     await tool.configure(repository, { keep: '1' });
+    const onProgress = progressLines((text) => (config.json ? stderr : stdout).write(text));
+    const route = await findRoute(tool, target, signal, own);
+    const copy = { options, tool, folder, route, onProgress };
     if (config['dry-run']) {
-      await requireUsable(folder, options.member);
-      const { backups } = await findRoute(tool, target, signal);
-      const message = `pgcm would restore the backup ${backups[0].label} into ${folder}, and replay to ${describeTarget(target)}`;
+      await examineCopy(copy, signal);
+      const message = `pgcm would restore the backup ${route.backups[0].label} into ${folder}, and replay to ${describeTarget(target)}`;
       stdout.write(
         config.json
           ? `${JSON.stringify({ outcome: { result: 'done', message } })}\n`
@@ -46,8 +53,8 @@ export async function restoreInto(
       );
       return 0;
     }
-    const onProgress = progressLines((text) => (config.json ? stderr : stdout).write(text));
-    const { server, backup } = await startCopy({ options, tool, folder, target, onProgress }, signal);
+    const { server, backup, warnings } = await startCopy(copy, signal);
+    for (const warning of warnings) stderr.write(`Warning: ${oneLine(warning)}\n`);
     const as = isRoot ? `runuser -u ${OWNER} -- ` : '';
     const facts = { backup: backup.label, socket_dir: folder, port: server.local.port, data: server.data };
     const text = `Done: a separate server has the data as of ${describeTarget(target)}. The cluster is unchanged.
@@ -59,7 +66,7 @@ Afterwards:   ${as}${await server.program('pg_ctl')} -D ${shellWord(server.data)
     stdout.write(config.json ? `${JSON.stringify(facts)}\n` : text);
     return 0;
   } finally {
-    await rm(secrets, { recursive: true, force: true });
+    await removeTree(secrets);
   }
 }
 

@@ -1,10 +1,11 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { env } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
+import { removeTree } from '../../util/folders.js';
 import type { Output } from '../context.js';
 
 /**
@@ -30,7 +31,7 @@ export async function withEdited(
     status = await use(file);
     return status;
   } finally {
-    if (status === 0) await rm(folder, { recursive: true, force: true });
+    if (status === 0) await removeTree(folder);
     else
       stderr.write(
         `Your text is in ${file}. To continue with it, correct it and run: pgcm config edit ${file}\n`,

@@ -1,10 +1,11 @@
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { exec } from '../../util/exec.js';
+import { removeTree } from '../../util/folders.js';
 
 const LIMIT: Milliseconds = 60_000;
 const LARGEST = 256 * 1_024 ** 2;
@@ -49,6 +50,6 @@ async function pack(
     if (status !== 0) throw new PgcmError('unavailable', `tar has failed: ${stderr}`);
     return Buffer.from(stdout, 'latin1');
   } finally {
-    await rm(scratch, { recursive: true, force: true });
+    await removeTree(scratch);
   }
 }

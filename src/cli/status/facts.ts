@@ -61,6 +61,7 @@ export function verboseFacts(status: ClusterStatus): readonly Line[] {
     ...(first === undefined
       ? []
       : [fact('Certs', `valid until ${first.expires.slice(0, 10)} (${first.host})`)]),
+    ...(status.limits ?? []).map((limit) => fact('Limit', limit)),
   ];
 }
 

@@ -61,6 +61,11 @@ export const clusterStatus = new JsonRecord(
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'Information for the administrator. Notes are not problems.'),
+    limits: list(
+      text(2_000, ''),
+      500,
+      "The commands that a member's disks or host rule out. Missing if not known.",
+    ).optional(),
     route: object({
       address: text(64, 'The address of the server to which clients are sent.'),
       revision: revision('The revision of the route in etcd.'),

@@ -1,8 +1,9 @@
-import { access, rm } from 'node:fs/promises';
+import { access } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { removeFile } from '../../util/folders.js';
 import { primitiveOf, type CrmMon, type MonInstance } from './crm-mon.js';
 import type { PacemakerTools } from './tools.js';
 
@@ -68,7 +69,7 @@ export class Agent {
 
   async #remove(file: string, signal: AbortSignal): Promise<void> {
     try {
-      await runWithDeadline(`removing ${file}`, LOCK_FILE_TIMEOUT, signal, () => rm(file, { force: true }));
+      await runWithDeadline(`removing ${file}`, LOCK_FILE_TIMEOUT, signal, () => removeFile(file));
     } catch (cause) {
       throw new PgcmError(
         'unavailable',

@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { parseAddress } from '../../domain/address.js';
 import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coordination.js';
 import { MEMBER_NAME } from '../../domain/entitlement.js';
+import { layoutUses, MOST_LIMITS } from '../../domain/layout.js';
 import { readerStates } from '../../domain/readers.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import { job } from './backup-records.js';
@@ -96,7 +97,7 @@ export const memberReport = new StoredRecord<MemberReport>(
           warnings: list(
             text(200, ''),
             5,
-            'What is valid in a proposal, but probably a mistake. Otherwise omitted.',
+            'What is valid in a proposal but probably a mistake, or what a restore loses. Otherwise omitted.',
           ).optional(),
           upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
         }),
@@ -106,11 +107,20 @@ export const memberReport = new StoredRecord<MemberReport>(
         .optional()
         .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
       knows_format: count('The newest format that the build can read. Omitted means 1.').optional(),
+      limits: list(
+        object({
+          prevents: list(openChoice(layoutUses, ''), 10, 'What pgcm refuses because of it.'),
+          text: text(400, 'What does not work, why, and what to do.'),
+        }),
+        MOST_LIMITS,
+        "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",
+      ).optional(),
       job: job.optional().meta({
         description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
       }),
     }),
     'job',
+    'limits',
     'knowsFormat',
     'isOldProgram',
     'overridden',
@@ -134,6 +144,7 @@ export function serialiseReport(report: MemberReport): string {
       doing: shorten(doing, max),
       unfit: unfit && shorten(unfit, max),
       problem: problem && shorten(problem, max),
+      limits: report.limits?.map((limit) => ({ ...limit, text: shorten(limit.text, max) })),
       answer: answer && {
         ...answer,
         problem: shorten(answer.problem, max),

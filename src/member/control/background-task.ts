@@ -10,7 +10,7 @@ import {
 } from '../../domain/operation.js';
 import type { Upgrading } from './upgrading.js';
 
-export type TaskResult = Pick<Answer, 'problem' | 'upgrade'>;
+export type TaskResult = Pick<Answer, 'problem' | 'upgrade' | 'warnings'>;
 
 export interface BackgroundTaskOptions {
   readonly backups: () => Promise<Pick<LocalBackups, 'tasks'>>;
@@ -47,8 +47,8 @@ export class BackgroundTask {
     const work = async (): Promise<TaskResult> => {
       if (isOfUpgrade(kind))
         return { problem: '', upgrade: await upgrading?.carryOut(kind, operation, abort.signal) };
-      await (await backups()).tasks.carryOut(kind, operation, onProgress, abort.signal);
-      return { problem: '' };
+      const warnings = await (await backups()).tasks.carryOut(kind, operation, onProgress, abort.signal);
+      return { problem: '', ...(warnings.length > 0 && { warnings }) };
     };
     const done = work()
       .catch((error: unknown) => ({ problem: describeError(error) }))

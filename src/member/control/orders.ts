@@ -7,6 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { withEither } from '../../util/deadline.js';
 import { LogOnce } from '../../util/log-once.js';
+import type { LayoutWatch } from '../observing/layout-watch.js';
 import type { BackgroundTask, TaskResult } from './background-task.js';
 import type { View } from './decide.js';
 import type { SharedState } from './shared.js';
@@ -18,6 +19,8 @@ export interface OrdersOptions {
   /** The id of the last restart or rebuild, on the local disk. Without it, a restart of pgcm would repeat the order. */
   readonly memory: { read(): Promise<string | undefined>; write(id: string): Promise<void> };
   readonly task: BackgroundTask;
+  /** Each operation begins with the order `look`, and must find the present limits of the disks in the report. */
+  readonly layout?: Pick<LayoutWatch, 'look'> | undefined;
   readonly onAnswer: () => void;
   readonly log: Log;
 }
@@ -195,6 +198,7 @@ export class Orders {
     const [order, wanted] = [this.#isAsked() ? this.open : undefined, this.#wanted()];
     let answer: Omit<Answer, 'order'> = PLAIN;
     try {
+      if (order?.kind === 'look') await this.#options.layout?.look(signal);
       if (WITH_DATA.includes(local) && upgrade === undefined)
         answer = await this.#carryOut(order, wanted, local, signal);
       this.#problems.settle('spec');

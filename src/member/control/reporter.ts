@@ -33,6 +33,7 @@ export class Reporter {
   #position = 0n;
   #missesPrimary = false;
   #job: Job | undefined;
+  #limits: MemberReport['limits'];
 
   constructor(options: ReporterOptions) {
     this.#options = options;
@@ -62,6 +63,11 @@ export class Reporter {
     this.publish();
   }
 
+  showLimits(limits: MemberReport['limits']): void {
+    this.#limits = limits;
+    this.publish();
+  }
+
   /** Each new report wakes all members, so the progress is rounded. */
   showJob(job: Job | undefined): void {
     this.#job = job && { ...job, percent: job.percent - (job.percent % 5) };
@@ -82,6 +88,7 @@ export class Reporter {
       ...this.#lastReport,
       ...{ asks: question, answers: isPrimary ? answer : 0 },
       ...{ readers: readers.state, drain: readers.request },
+      ...(this.#limits && { limits: this.#limits }),
       ...(this.#job && { job: this.#job }),
     });
   }

@@ -1,7 +1,18 @@
 import { memberIn } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
-import { answerOf, end, has, orders, reportOf, step, streams, wait, waitAtMost } from '../planning.js';
+import {
+  answerOf,
+  end,
+  has,
+  orders,
+  refuseLayout,
+  reportOf,
+  step,
+  streams,
+  wait,
+  waitAtMost,
+} from '../planning.js';
 import type { Next, Planner, World } from '../planning.js';
 
 const RETURN_LIMIT: Milliseconds = 60 * 60_000;
@@ -11,7 +22,11 @@ const FIRST_START: Milliseconds = 15_000;
 export const rebuild: Planner = {
   begin(world) {
     const [member = ''] = world.operation.members;
-    const refusal = whyNot(world, member) ?? refuseLastStandby(world, member);
+    const refusal =
+      whyNot(world, member) ??
+      refuseLayout(world, 'rebuild', [member]) ??
+      refuseLayout(world, 'copy-from', has(world, 'use-backup') ? [] : [world.primary]) ??
+      refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
     if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
     const copy = `stop ${member}, and copy ${source(world)} to it`;

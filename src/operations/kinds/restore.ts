@@ -9,6 +9,7 @@ import {
   present,
   problems,
   refuseAbsent,
+  refuseLayout,
   reportOf,
 } from '../planning.js';
 import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
@@ -37,6 +38,11 @@ export const restore: Planner = {
       : [primary, world.lastPrimary, ...entitled, ...members];
     const to = wanted.find((name) => present(world).includes(name));
     if (to === undefined) return end('refused', `pgcm supervise is down on ${named(wanted.filter(Boolean))}`);
+    // The other members may need a copy of the restored data.
+    const unfit =
+      refuseLayout(world, 'restore', members) ??
+      (members.length > 1 ? refuseLayout(world, 'copy-from', [to]) : undefined);
+    if (unfit !== undefined) return unfit;
     const text =
       has(world, 'undo') || has(world, 'dry-run')
         ? ''
@@ -49,14 +55,16 @@ export const restore: Planner = {
     // A restore may take days, and begins again when its host returns. So only `pgcm cancel` ends this wait.
     if (answerOf(world, to) === undefined) return wait(`${to} has restored the data`);
     if (problems(world) !== '') return end('refused', problems(world));
-    if (has(world, 'dry-run'))
-      return end(
-        'done',
-        `${to} would become the primary, with that data. All clients would be disconnected for a moment`,
-      );
-    return step('halt', 'stopping all members. Clients are disconnected', {
-      orders: orders(world, 'halt', world.members),
-    });
+    const lines = (answerOf(world, to)?.warnings ?? []).map((text) => `Warning: ${text}`);
+    const next = has(world, 'dry-run')
+      ? end(
+          'done',
+          `${to} would become the primary, with that data. All clients would be disconnected for a moment`,
+        )
+      : step('halt', 'stopping all members. Clients are disconnected', {
+          orders: orders(world, 'halt', world.members),
+        });
+    return { ...next, lines };
   },
 
   halt(world) {

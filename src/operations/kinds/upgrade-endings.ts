@@ -17,9 +17,13 @@ export function beginEnding(world: World): Next {
   const refusal = refuseAbsent(world, members);
   if (refusal !== undefined) return refusal;
   if (has(world, 'back')) {
+    // The others check their room. A build that reports no limits knows this order only as the reserve.
+    const others = has(world, 'force')
+      ? []
+      : present(world).filter((name) => reportOf(world, name)?.limits !== undefined);
     return reportOf(world, reserve) === undefined
       ? end('refused', `no running member keeps version ${upgraded.from}, so only a backup leads back`)
-      : step('vouch', '', { orders: orders(world, 'vouch', [reserve]) });
+      : step('vouch', '', { orders: orders(world, 'vouch', [reserve, ...others]) });
   }
   if (primary === '')
     return end(
@@ -66,7 +70,8 @@ const behind = (world: World): readonly string[] =>
 export const endings: Omit<Planner, 'begin'> = {
   vouch(world) {
     const { reserve = '', from = 0 } = world.spec.upgraded ?? {};
-    if (answers(world).length === 0) return waitAtMost(world, LIMIT, `${reserve} has checked its data`);
+    if (answers(world).length < world.operation.orders.length)
+      return waitAtMost(world, LIMIT, `${reserve} has checked its data, and the others their room`);
     if (problems(world) !== '') return end('refused', problems(world));
     if (has(world, 'dry-run'))
       return end(

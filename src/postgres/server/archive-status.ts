@@ -1,5 +1,6 @@
-import { readdir, rename, rm, writeFile } from 'node:fs/promises';
+import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { moveTree, removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { syncFolder } from './files.js';
 import { ARCHIVED_NAME } from './wal-spool.js';
@@ -36,14 +37,14 @@ export class ArchiveStatus {
     if (names.length === 0) return;
     for (const name of names) {
       const path = this.#path(name, status);
-      await ifExists(rename(this.#path(name, status === 'done' ? 'ready' : 'done'), path));
+      await ifExists(moveTree(this.#path(name, status === 'done' ? 'ready' : 'done'), path));
       await writeFile(path, '', { mode: 0o600 });
     }
     await syncFolder(this.#folder);
   }
 
   async unmark(name: string): Promise<void> {
-    for (const status of ['ready', 'done']) await rm(this.#path(name, status), { force: true });
+    for (const status of ['ready', 'done']) await removeFile(this.#path(name, status));
   }
 
   #path(name: string, status: string): string {

@@ -1,8 +1,9 @@
-import { readFile, rm } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../util/editable-text.js';
 import { exec, execOk, type ExecOptions } from '../../util/exec.js';
+import { removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { fetchCommand } from './backup-archive.js';
 import type { ServerOptions } from './options.js';
@@ -57,11 +58,11 @@ export async function archiveReader(
   return async (name, on) => {
     const how: ExecOptions = { signal: on, timeout, what: 'restore_command' };
     try {
-      await rm(path, { force: true });
+      await removeFile(path);
       const { status } = await exec('env', inShell(options, command, name, folder, file), how);
       return status === 0 ? await ifExists(readFile(path)) : undefined;
     } finally {
-      await rm(path, { force: true });
+      await removeFile(path);
     }
   };
 }

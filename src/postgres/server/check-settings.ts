@@ -1,4 +1,4 @@
-import { copyFile, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { copyFile, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
@@ -6,6 +6,7 @@ import type { Values } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { editable } from '../../util/editable-text.js';
 import { exec, type ExecResult } from '../../util/exec.js';
+import { removeTree } from '../../util/folders.js';
 import { makeFolder } from './files.js';
 import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
@@ -23,8 +24,7 @@ export async function inScratch<T>(
   work: (folder: string) => Promise<T>,
 ): Promise<T> {
   const folder = join(stateDirectory, 'check');
-  const remove = (): Promise<unknown> =>
-    Promise.all([folder, candidate].map((path) => rm(path, { recursive: true, force: true })));
+  const remove = (): Promise<unknown> => Promise.all([folder, candidate].map((path) => removeTree(path)));
   await remove();
   await makeFolder(folder);
   try {

@@ -1,5 +1,3 @@
-import { readdir, rm, stat, statfs } from 'node:fs/promises';
-import { dirname } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import type { CopyProgress, Upstream } from '../../domain/server.js';
@@ -8,11 +6,14 @@ import { withEither } from '../../util/deadline.js';
 import { checkSameCluster } from './compare.js';
 import { conninfoTo } from './conninfo.js';
 import { readControlFile } from './control-file.js';
-import { outerFoldersBeside } from './kept-data.js';
+import { wantedLayout } from './disk/exchange.js';
+import { isEmpty, WAL } from './disk/layout.js';
+import { placeFor } from './disk/places.js';
+import { diskOf, FOR_HOST, Room, type Need } from './disk/room.js';
+import { SIZED_TABLESPACES, tablespacesShape, totalSize, type Tablespace } from './disk/tablespaces.js';
 import { saveLeftWal } from './left-wal.js';
 import type { ServerOptions } from './options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
-import { placeFor, type OuterFolders } from './outer-folders.js';
 import { askMember, readPrimaryWal } from './primary-wal.js';
 import { reasonIn, runOnData } from './programs.js';
 import { replaceData } from './replace-data.js';
@@ -25,8 +26,11 @@ import { unfinishedWork } from './state-files.js';
  */
 const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
-/** Extra disk space, in bytes, for the WAL that the primary writes during the copy. */
+/** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
 const ROOM_FOR_WAL = 1024 ** 3;
+
+/** For adding up the files of all tablespaces. */
+const SIZE_LIMIT: Milliseconds = 5 * 60_000;
 
 /**
  * Replaces this member's data with a base backup of the upstream server (`from`). If the old data is still usable, it
@@ -41,18 +45,13 @@ export async function copy(
   signal: AbortSignal,
 ): Promise<void> {
   await saveOldData(options, from, signal);
-  const old = await outerFoldersBeside(options);
   await replaceData(
     options,
     'copy',
     async (folder, makeRoom) => {
-      const places = await choosePlaces(options, from, old, signal);
-      try {
-        await runBackup(options, from, { folder, places, makeRoom }, onProgress, signal);
-      } catch (error) {
-        for (const place of places.values()) await rm(place, { recursive: true, force: true });
-        throw error;
-      }
+      const room = new Room(`the copy of ${from.name}`, options.member, FOR_HOST);
+      const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };
+      await room.watching(signal, (on) => runBackup(options, from, target, onProgress, on));
       await restoreConfiguration(options, folder);
       await makeStandby(options, from, folder);
     },
@@ -71,8 +70,7 @@ export async function saveOldData(
 ): Promise<void> {
   const { systemIdentifier } = await readPrimaryWal(options, from, signal);
   const { dataDirectory, binDir, local } = options;
-  const isEmpty = (await readdir(dataDirectory).catch(() => [])).length === 0;
-  if (isEmpty) return;
+  if (await isEmpty(dataDirectory)) return;
   const unfinished = await unfinishedWork(options);
   if (unfinished === 'refused rewind') await saveConfiguration(options);
   if (unfinished !== undefined) return;
@@ -82,41 +80,44 @@ export async function saveOldData(
   await saveConfiguration(options);
 }
 
-/** Each key is a pg_basebackup argument (--tablespace-mapping or --waldir). The value is its destination folder. */
-type Places = ReadonlyMap<string, string>;
+interface Places {
+  readonly tablespaces: readonly (Tablespace & { readonly place: string })[];
+  /** Undefined if the WAL goes into the data directory. */
+  readonly wal: string | undefined;
+}
 
 async function choosePlaces(
   options: ServerOptions,
   from: Upstream,
-  old: OuterFolders,
+  data: string,
   signal: AbortSignal,
 ): Promise<Places> {
-  const { tablespaces } = await askMember(
-    options,
-    from,
-    z.object({ tablespaces: z.array(z.string()) }),
-    signal,
-    {
-      tablespaces: `(SELECT coalesce(json_agg(place), '[]') FROM pg_tablespace, pg_tablespace_location(oid) AS place
-                   WHERE place LIKE '/%')`,
-    },
-  );
-  const places = new Map<string, string>();
-  const escape = (path: string): string => path.replace(/=/g, '\\=');
-  for (const tablespace of tablespaces) {
-    const place = await placeFor(tablespace, old);
-    places.set(`--tablespace-mapping=${escape(tablespace)}=${escape(place)}`, place);
-  }
-  if (old.wal !== undefined) {
-    const place = await placeFor(old.wal, old);
-    places.set(`--waldir=${place}`, place);
-  }
-  return places;
+  const patient = { ...options, local: { ...options.local, timeout: SIZE_LIMIT } };
+  const { found } = await askMember(patient, from, z.object({ found: tablespacesShape }), signal, {
+    found: SIZED_TABLESPACES,
+  });
+  const layout = await wantedLayout(options);
+  const tablespaces: Places['tablespaces'][number][] = [];
+  for (const one of found)
+    tablespaces.push({
+      ...one,
+      place: await placeFor(options, data, one.part, layout.get(one.part) ?? one.location),
+    });
+  const wal = layout.get(WAL);
+  return { tablespaces, wal: wal && (await placeFor(options, data, WAL, wal)) };
 }
 
-interface Target {
+function placeArguments({ tablespaces, wal }: Places): readonly string[] {
+  const escape = (path: string): string => path.replace(/=/g, '\\=');
+  return [
+    ...tablespaces.map(({ location, place }) => `--tablespace-mapping=${escape(location)}=${escape(place)}`),
+    ...(wal === undefined ? [] : [`--waldir=${wal}`]),
+  ];
+}
+
+interface Target extends Places {
   readonly folder: string;
-  readonly places: Places;
+  readonly room: Room;
   readonly makeRoom: () => Promise<void>;
 }
 
@@ -130,21 +131,22 @@ async function runBackup(
   // Standbys use their member name as application_name. A member name never contains a space. So a connection with the
   // name "pgcm copy" cannot be mistaken for a standby.
   const source = conninfoTo(options, from, { application_name: 'pgcm copy' });
-  const args = ['-D', target.folder, ...target.places.keys(), '-d', source, '--no-password'];
+  const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];
   const refusal = new AbortController();
-  let isChecked = false;
+  let checking: Promise<void> | undefined;
   const onError = (text: string): void => {
     const progress = parseProgress(text);
     if (progress === undefined) return;
     onProgress(progress);
-    if (isChecked) return;
-    isChecked = true;
-    checkRoom(target, progress, from).catch((error: unknown) => refusal.abort(error));
+    checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
   };
-  const result = await withEither(signal, refusal.signal, (on) =>
-    runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout: LIMIT, onError }),
-  );
+  const result = await withEither(
+    signal,
+    refusal.signal,
+    (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout: LIMIT, onError }),
+    // `makeRoom` may still be at work.
+  ).finally(() => checking);
   if (result.status === 0) return;
   throw new PgcmError(
     'unavailable',
@@ -160,37 +162,20 @@ export function parseProgress(text: string): CopyProgress | undefined {
 }
 
 /**
- * Checks whether the disks have room for the rest of the copy. If not, this function calls `makeRoom` and checks again.
+ * Checks whether each disk has room for its part of the copy. If not, this function calls `makeRoom` and checks again.
  * `makeRoom` deletes the old data, but only if that data is already unusable. The check runs during the copy, because
  * pgcm learns the total size from pg_basebackup's first progress report.
  * @throws PgcmError `refused` if there is not enough room
  */
 async function checkRoom(
-  { folder, places, makeRoom }: Target,
-  { copied, total }: CopyProgress,
-  from: Upstream,
+  { folder, tablespaces, wal = folder, room, makeRoom }: Target,
+  { total }: CopyProgress,
 ): Promise<void> {
-  const needed = total - copied + ROOM_FOR_WAL;
-  const folders = [folder, ...[...places.values()].map(dirname)];
-  if ((await freeBytes(folders)) >= needed) return;
-  await makeRoom();
-  const free = await freeBytes(folders);
-  if (free >= needed) return;
-  const gigabytes = (bytes: number): string => `${(bytes / 1024 ** 3).toFixed(1)} GB`;
-  throw new PgcmError(
-    'refused',
-    `the data of ${from.name} needs ${gigabytes(needed)}, and this host has only ${gigabytes(free)} free ` +
-      `in ${folders.map((one) => one.replace(/\.pgcm-new$/, '')).join(' and ')}. ` +
-      'Make room there. You can delete the old data of this member if you no longer need that data',
-  );
-}
-
-/** The total free space, in bytes, of the file systems that contain these folders. */
-async function freeBytes(folders: readonly string[]): Promise<number> {
-  const free = new Map<number, number>();
-  for (const folder of folders) {
-    const { bavail, bsize } = await statfs(folder);
-    free.set((await stat(folder)).dev, bavail * bsize);
-  }
-  return [...free.values()].reduce((sum, bytes) => sum + bytes, 0);
+  const needs: readonly Need[] = [
+    [folder, Math.max(0, total - totalSize(tablespaces))],
+    [wal, Math.min(ROOM_FOR_WAL, (await diskOf(wal)).size / 10)],
+    ...tablespaces.map(({ place, size }): Need => [place, size]),
+  ];
+  if ((await room.lack(needs)) !== undefined) await makeRoom();
+  await room.require(needs);
 }

@@ -1,4 +1,4 @@
-import { readdir, readFile, rm } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -8,12 +8,16 @@ import type { Milliseconds } from '../../domain/time.js';
 import { placeOf, textOf, withConnection, type Connection } from '../client/connection.js';
 import { isTrustedOwner, SAFE_SEARCH_PATH } from '../../domain/session-settings.js';
 import { withLines } from '../../util/editable-text.js';
+import { removeFile } from '../../util/folders.js';
 import { readControlFile } from './control-file.js';
+import { wantedLayout } from './disk/exchange.js';
+import { isEmpty, WAL } from './disk/layout.js';
+import { placeFor } from './disk/places.js';
 import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { placeSettings } from './own-configuration.js';
 import { reasonIn, runOnData } from './programs.js';
-import { LOST_AND_FOUND, replaceData } from './replace-data.js';
+import { replaceData } from './replace-data.js';
 import { makeStandby, quoteText } from './settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
 
@@ -30,8 +34,7 @@ const PG_CHECKPOINT_MIN_VERSION = 15;
  */
 export async function create(options: ServerOptions, signal: AbortSignal): Promise<string> {
   const { dataDirectory, binDir, local } = options;
-  const entries = await readdir(dataDirectory).catch(() => []);
-  if (entries.some((name) => name !== LOST_AND_FOUND) && (await unfinishedWork(options)) !== 'create') {
+  if (!(await isEmpty(dataDirectory)) && (await unfinishedWork(options)) !== 'create') {
     throw new PgcmError(
       'refused',
       `${dataDirectory} is not empty, so no database cluster was created: move its content away, or choose another folder`,
@@ -42,7 +45,9 @@ export async function create(options: ServerOptions, signal: AbortSignal): Promi
     options,
     'create',
     async (folder) => {
-      await run(options, 'initdb', initdbArguments(options, folder), signal);
+      const wal = (await wantedLayout(options)).get(WAL);
+      const walDisk = wal === undefined ? [] : ['--waldir', await placeFor(options, folder, WAL, wal)];
+      await run(options, 'initdb', [...initdbArguments(options, folder), ...walDisk], signal);
       const version = Number.parseInt(await readFile(join(folder, 'PG_VERSION'), 'utf8'), 10);
       await runSql(options, folder, roles(options, version), signal);
       await writeConfiguration(options, folder);
@@ -71,7 +76,8 @@ function initdbArguments({ local }: ServerOptions, folder: string): readonly str
 export async function writeConfiguration(options: ServerOptions, folder: string): Promise<void> {
   const file = join(folder, 'postgresql.conf');
   if (options.configFile !== '') {
-    for (const name of ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf']) await rm(join(folder, name));
+    for (const name of ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf'])
+      await removeFile(join(folder, name));
     return;
   }
   await replaceDurably(

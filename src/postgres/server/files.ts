@@ -5,14 +5,13 @@ import {
   open,
   readFile,
   realpath,
-  rename,
-  rm,
   stat,
   truncate,
   writeFile,
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { geteuid } from 'node:process';
+import { moveTree, removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 
 /**
@@ -27,7 +26,7 @@ export async function replaceDurably(path: string, content: string | Buffer, mod
   }
   const temporary = `${path}.pgcm-new`;
   // An earlier attempt may have left this file.
-  await rm(temporary, { force: true });
+  await removeFile(temporary);
   const file = await open(temporary, 'wx', 0o600);
   try {
     await file.writeFile(content);
@@ -36,7 +35,7 @@ export async function replaceDurably(path: string, content: string | Buffer, mod
   } finally {
     await file.close();
   }
-  await rename(temporary, path);
+  await moveTree(temporary, path);
   await syncFolder(dirname(path));
 }
 
@@ -53,7 +52,7 @@ export async function rewrite(file: string, content: Buffer): Promise<void> {
 
 /** Removes a file if it exists. The file does not come back after a power failure. */
 export async function removeDurably(path: string): Promise<void> {
-  await rm(path, { force: true });
+  await removeFile(path);
   await syncFolder(dirname(path));
 }
 

@@ -1,5 +1,6 @@
-import { copyFile, open, rename, stat } from 'node:fs/promises';
+import { copyFile, open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { moveTree } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { ArchiveStatus } from './archive-status.js';
 import { readControlFile } from './control-file.js';
@@ -56,5 +57,5 @@ async function copyPartial(status: ArchiveStatus, name: string): Promise<void> {
   const file = await open(temporary, 'r+');
   await file.sync().finally(() => file.close());
   await status.mark([name], 'done');
-  await rename(temporary, path);
+  await moveTree(temporary, path);
 }

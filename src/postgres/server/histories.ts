@@ -1,6 +1,7 @@
-import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
+import { removeFile } from '../../util/folders.js';
 import type { DataControlFile } from './control-file.js';
 import { historyName, parseTimelineHistory, walFileName } from './timeline-history.js';
 
@@ -56,7 +57,7 @@ export async function removeUnfitHistories(
   const newest = [...(await timelinesIn(folder))].sort((a, b) => b - a);
   for (const timeline of newest) {
     if (timeline <= reached || (await isContinuation(folder, timeline, reached, control))) break;
-    await rm(join(folder, historyName(timeline)));
+    await removeFile(join(folder, historyName(timeline)));
     removed.push(timeline);
   }
   return removed;

@@ -1,20 +1,24 @@
-import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ifExists } from '../../util/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
-import { makeFolder, replaceDurably } from './files.js';
+import { exists } from './disk/layout.js';
+import { copySiteFiles } from './disk/site-files.js';
+import { replaceDurably } from './files.js';
 import type { ServerOptions } from './options.js';
 import { quoteSetting } from './settings.js';
 
 /**
  * Copies this member's configuration files to pgcm's state directory, before pg_rewind or pg_basebackup replaces them
  * with the primary's. Without this copy, the member would lose its own settings, such as its port and memory limits,
- * and all that it has set with ALTER SYSTEM.
+ * and all that it has set with ALTER SYSTEM. The files that they name, such as conf.d and keys, are saved too.
  */
 export async function saveConfiguration(options: ServerOptions): Promise<void> {
-  const files = await configurationIn(options.dataDirectory);
-  await makeFolder(savedIn(options));
-  for (const [name, content] of files) await replaceDurably(join(savedIn(options), name), content);
+  const hasData = await exists(join(options.dataDirectory, 'PG_VERSION'));
+  await copySiteFiles(
+    options.dataDirectory,
+    savedIn(options),
+    (path) => hasData && !ESSENTIAL.includes(path),
+  );
 }
 
 /**
@@ -22,10 +26,11 @@ export async function saveConfiguration(options: ServerOptions): Promise<void> {
  * files that were copied from the primary, and changes only the port and the socket directory.
  */
 export async function restoreConfiguration(options: ServerOptions, data: string): Promise<void> {
-  const saved = await configurationIn(savedIn(options));
-  for (const [name, content] of saved) await replaceDurably(join(data, name), content);
-  if (options.configFile !== '' || saved.has(MAIN_CONFIG)) return;
-  const copied = (await configurationIn(data)).get(MAIN_CONFIG) ?? Buffer.alloc(0);
+  // include_dir would read a file that the member does not have.
+  await copySiteFiles(savedIn(options), data, (path) => /\/.*\.conf$/.test(path));
+  if (options.configFile !== '' || (await exists(join(savedIn(options), MAIN_CONFIG)))) return;
+  const copied =
+    (await ifExists(readUserBytes(join(data, MAIN_CONFIG), { limit: LARGE_FILE }))) ?? Buffer.alloc(0);
   const own = Buffer.from(`\n# Settings of this member:\n${placeSettings(options)}`);
   await replaceDurably(join(data, MAIN_CONFIG), Buffer.concat([copied, own]));
 }
@@ -37,17 +42,9 @@ export function placeSettings({ local }: ServerOptions): string {
 
 const MAIN_CONFIG = 'postgresql.conf';
 
+/** If the member has lost one of these, its saved copy stays. */
+const ESSENTIAL = [MAIN_CONFIG, 'pg_hba.conf', 'pg_ident.conf'];
+
 function savedIn({ stateDirectory }: ServerOptions): string {
   return join(stateDirectory, 'configuration');
-}
-
-/** Returns the name and content of each .conf file in `folder`. A folder or a dead link may have such a name, too. */
-async function configurationIn(folder: string): Promise<ReadonlyMap<string, Buffer>> {
-  const files = new Map<string, Buffer>();
-  for (const name of (await readdir(folder).catch(() => [])).filter((one) => one.endsWith('.conf'))) {
-    const path = join(folder, name);
-    if ((await ifExists(stat(path)))?.isFile() === true)
-      files.set(name, await readUserBytes(path, { limit: LARGE_FILE }));
-  }
-  return files;
 }

@@ -25,7 +25,7 @@ export interface DataProcess {
 export const DATA_DIRECTORY_VARIABLE = 'PGCM_USED_DATA';
 
 /** The programs that write to a data directory. */
-const PROGRAMS = new Set(['postgres', 'pg_rewind', 'pg_basebackup', 'initdb', 'pgbackrest']);
+const PROGRAMS = new Set(['postgres', 'pg_rewind', 'pg_basebackup', 'initdb', 'pgbackrest', 'bwrap']);
 
 /**
  * The kernel's PF_FORKNOEXEC flag: the process was forked, but has not called exec(). All processes of PostgreSQL have

@@ -9,6 +9,7 @@ import { isInArchive } from './archive.js';
 import { checkSameCluster, compareEnd, endOf, filesWith } from './compare.js';
 import { conninfoTo } from './conninfo.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
+import { whyNoRewind } from './disk/rewind-guard.js';
 import { removeDurably } from './files.js';
 import { forgetSourceStatus, saveLeftWal } from './left-wal.js';
 import type { ServerOptions } from './options.js';
@@ -46,6 +47,11 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
   const primary = await untilCheckpoint(options, from, signal);
   const control = await ensureCleanShutdown(options, primary, from, signal);
   await saveConfiguration(options);
+  const obstacle = await whyNoRewind(options, from, signal);
+  if (obstacle !== undefined) {
+    await markUnfinished(options, 'refused rewind');
+    throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
+  }
   await markUnfinished(options, 'rewind');
   const output = await runRewind(options, from, signal);
   const isChanged = await checkResult(options, from, primary, control, output, signal);

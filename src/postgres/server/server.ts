@@ -1,4 +1,4 @@
-import { open, readdir, type FileHandle } from 'node:fs/promises';
+import { open, type FileHandle } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
@@ -24,6 +24,7 @@ import { ArchiveKeeper } from './archive-keeper.js';
 import { compare } from './compare.js';
 import { copy } from './copy.js';
 import { create, prepareRunning } from './create.js';
+import { isEmpty } from './disk/layout.js';
 import { firstCheckpoint } from './first-checkpoint.js';
 import { readFitness } from './fitness.js';
 import { follow } from './follow.js';
@@ -292,9 +293,7 @@ async function systemIdentifierOf(dataDirectory: string): Promise<string | undef
   try {
     const control = await ifExists(open(join(dataDirectory, 'global', 'pg_control')));
     if (control !== undefined) return await systemIdentifierIn(control);
-    const entries = (await ifExists(readdir(dataDirectory))) ?? [];
-    // Ignore lost+found, which exists even on a freshly formatted file system.
-    if (entries.every((name) => name === 'lost+found')) return undefined;
+    if (await isEmpty(dataDirectory)) return undefined;
   } catch (cause) {
     const problem =
       `pgcm cannot read the data in ${dataDirectory}. If this is the data of this member, fix its owner and permissions: ` +

@@ -1,10 +1,10 @@
-import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Upstream } from '../../domain/server.js';
 import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Session } from '../client/connection.js';
 import { decodeExactly, editable, encodeExactly, type EditableText } from '../../util/editable-text.js';
+import { removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
@@ -50,7 +50,7 @@ export async function makeStandby(
   from: Upstream | undefined,
   data: string = options.dataDirectory,
 ): Promise<void> {
-  for (const name of ['recovery.signal', 'promote']) await rm(join(data, name), { force: true });
+  for (const name of ['recovery.signal', 'promote']) await removeFile(join(data, name));
   const written = await readSettings(data);
   await writeSettings(data, {
     ...followSettings(options, from),

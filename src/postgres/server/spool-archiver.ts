@@ -1,8 +1,9 @@
-import { copyFile, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { copyFile, open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ArchiveStanding } from '../../domain/archive.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { moveTree, removeTree } from '../../util/folders.js';
 import { withConnection, WRITTEN_TIMELINE } from '../client/connection.js';
 import { archiveReader, runArchiveCommand } from './archive.js';
 import { ARCHIVING, Pauses } from './archive-pauses.js';
@@ -107,7 +108,7 @@ export class SpoolArchiver {
     }
     // Tools that archive in the background, such as pgBackRest, look for a status file beside the WAL file.
     const status = spool.path('archive_status');
-    await rm(status, { recursive: true, force: true });
+    await removeTree(status);
     await makeFolder(status);
     await writeFile(join(status, `${name}.ready`), '');
     await withGrace(signal, (on) => runArchiveCommand(options, command, { folder: spool.folder, name }, on));
@@ -138,7 +139,7 @@ export class SpoolArchiver {
       const file = await open(temporary, 'r+');
       await file.sync().finally(() => file.close());
       await status.unmark(name);
-      await rename(temporary, join(status.wal, name));
+      await moveTree(temporary, join(status.wal, name));
       await syncFolder(status.wal);
       await status.mark([name], 'ready');
       // A reload wakes the archiver.

@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import { open, readFile, rm, stat, statfs } from 'node:fs/promises';
+import { open, readFile, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env, geteuid } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
@@ -7,6 +7,7 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { removeFile } from '../../util/folders.js';
 import { until } from '../../util/until.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
@@ -87,7 +88,7 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
-  await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
+  await removeFile(join(dataDirectory, 'postmaster.pid'));
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
 }

@@ -31,8 +31,14 @@ export async function markFinished({ stateDirectory }: Place): Promise<void> {
 
 /** Returns the operation that has left the data unusable, or undefined if there is none. */
 export async function unfinishedWork(options: Place): Promise<UnfinishedWork | undefined> {
-  return (await read(options, 'unfinished')) as UnfinishedWork | undefined;
+  const marked = (await read(options, 'unfinished')) as UnfinishedWork | undefined;
+  return marked === 'create' || (await ifExists(readFile(exchangeFile(options)))) === undefined
+    ? marked
+    : 'copy';
 }
+
+/** This file exists while the content of the data directory is being replaced. */
+export const exchangeFile = ({ stateDirectory }: Place): string => join(stateDirectory, 'exchange.json');
 
 /** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
 export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {

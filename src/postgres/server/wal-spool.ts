@@ -1,6 +1,7 @@
-import { constants, copyFile, open, readdir, readFile, rename, rm, stat, statfs } from 'node:fs/promises';
+import { constants, copyFile, open, readdir, readFile, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
+import { moveTree, removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably, syncFolder } from './files.js';
 import type { ServerOptions } from './options.js';
@@ -68,9 +69,9 @@ export class WalSpool {
       await copyFile(source, temporary, constants.COPYFILE_FICLONE);
       const file = await open(temporary, 'r+');
       await file.sync().finally(() => file.close());
-      await rename(temporary, this.path(name));
+      await moveTree(temporary, this.path(name));
     } finally {
-      await rm(temporary, { force: true });
+      await removeFile(temporary);
     }
     await syncFolder(this.folder);
   }
@@ -91,7 +92,7 @@ export class WalSpool {
   }
 
   async setError(text: string | undefined): Promise<void> {
-    if (text === undefined) await rm(this.path('error'), { force: true });
+    if (text === undefined) await removeFile(this.path('error'));
     else await replaceDurably(this.path('error'), text);
   }
 

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { rm, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { AppliedOutput, Output, OutputSettings } from '../../domain/output.js';
@@ -10,6 +10,7 @@ import type { Template } from '../../templates/template.js';
 import { TemplateFile } from '../../templates/template-file.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { exec, execOk } from '../../util/exec.js';
+import { removeFile } from '../../util/folders.js';
 
 /** Stands for the path of the generated config file in the user's `check` and `reload` commands. */
 export const FILE_PLACEHOLDER = '{file}';
@@ -91,7 +92,7 @@ export class TemplatedOutput implements Output {
     const { reload, file, timeout } = this.#options;
     if (reload.length === 0 || (outcome === 'unchanged' && !existsSync(this.#marker))) return false;
     await runCommand(reload, file, timeout, signal);
-    await rm(this.#marker, { force: true });
+    await removeFile(this.#marker);
     return true;
   }
 }

@@ -1,5 +1,5 @@
-import { rm, rmdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { removeFile, removeIfEmpty } from '../../util/folders.js';
 import type { ClusterSecrets } from '../cluster-secrets.js';
 import { places } from '../places.js';
 import { programOf } from '../postmaster.js';
@@ -91,8 +91,8 @@ export async function endGuard(system: System, { place }: Pick<Server, 'place'>)
 /** Also removes folders for drop-ins that become empty. */
 export async function removeFiles(system: System, files: readonly string[]): Promise<void> {
   for (const file of files) {
-    await rm(file, { force: true });
-    if (dirname(file).endsWith('.service.d')) await rmdir(dirname(file)).catch(() => undefined);
+    await removeFile(file);
+    if (dirname(file).endsWith('.service.d')) await removeIfEmpty(dirname(file));
   }
   await system.run('systemctl', ['daemon-reload']);
 }

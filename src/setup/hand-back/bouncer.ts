@@ -1,4 +1,4 @@
-import { rename, rm } from 'node:fs/promises';
+import { moveTree, removeFile } from '../../util/folders.js';
 import { ifExists } from '../../util/if-exists.js';
 import { extraEndpoints, pooledEndpoint } from '../endpoints.js';
 import { places } from '../places.js';
@@ -12,15 +12,14 @@ export async function restoreBouncer(system: System, note: (text: string) => voi
   // The folder comes first, so that pgcm-proxy can no longer put links into it. Five digits also clear setgid.
   await system.run('chown', ['--no-dereference', 'root:root', places.bouncer]);
   await system.run('chmod', ['00755', places.bouncer]);
-  for (const path of [...extraEndpoints.map(({ ini }) => ini), places.bouncerRules])
-    await rm(path, { force: true });
+  for (const path of [...extraEndpoints.map(({ ini }) => ini), places.bouncerRules]) await removeFile(path);
   for (const path of [pooledEndpoint.ini, places.bouncerUsers]) {
     const copy = (await copiesOf(path)).at(-1);
     if (copy !== undefined) await system.run('cp', ['--archive', '--remove-destination', '--', copy, path]);
     // Earlier releases kept no copy of the users. pgcm's own file has the password hashes of the roles.
     else await system.write(path, '', { owner: 'postgres:postgres', mode: 0o640 });
   }
-  await ifExists(rename(template, `${template}.before-leave`));
+  await ifExists(moveTree(template, `${template}.before-leave`));
   note(
     'PgBouncer is stopped, and has its old configuration. If you used it before pgcm, run: systemctl enable --now pgbouncer',
   );

@@ -85,7 +85,7 @@ export function handBackSteps(given: HandBack): readonly Step[] {
       run: async () => {
         await restoreBouncer(system, note);
         await removeFiles(system, [places.bouncerDropIn, SUPERVISE_DROP_IN, SANDBOX_DROP_IN]);
-        const spooled = await deleteState(system);
+        const spooled = await deleteState(system, secrets.place.dataDirectory);
         if (spooled !== undefined) note(spooled);
         if (secrets.takeover?.createsApp !== false && (await system.read(places.appPassfile)) !== undefined) {
           await keep(system, places.appPassfile);
@@ -94,7 +94,7 @@ export function handBackSteps(given: HandBack): readonly Step[] {
           );
         }
         await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
-        await system.run('rm', ['-rf', places.tokens, '/etc/pgcm']);
+        await system.removeFolders([places.tokens, '/etc/pgcm']);
       },
     },
   ];
@@ -127,7 +127,7 @@ async function close(given: HandBack): Promise<void> {
 async function endEtcd({ etcd, isExternalEtcd, routeKey, system, signal }: HandBack): Promise<void> {
   if (!isExternalEtcd) {
     await turnOff(system, 'pgcm-etcd');
-    await system.run('rm', ['-rf', places.etcdData]);
+    await system.removeFolders([places.etcdData]);
     return;
   }
   // With these keys, a later `pgcm init` would take this for a cluster that exists.

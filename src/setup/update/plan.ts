@@ -1,4 +1,4 @@
-import { mkdtemp, realpath, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, realpath, writeFile } from 'node:fs/promises';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { readTomlFile } from '../../config/files.js';
@@ -7,6 +7,7 @@ import type { Config } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { PgBouncerIni } from '../../pgbouncer/pgbouncer-ini.js';
 import { encodeExactly } from '../../util/editable-text.js';
+import { removeTree } from '../../util/folders.js';
 import { newTemplate } from '../bouncer.js';
 import { extraEndpoints, extraEndpointsIn, pooledEndpoint, type LocalEndpoint } from '../endpoints.js';
 import { places } from '../places.js';
@@ -167,6 +168,6 @@ async function inTemporaryFile(text: string, use: (path: string) => Promise<unkn
     await writeFile(path, encodeExactly(text), { mode: 0o600 });
     await use(path);
   } finally {
-    await rm(folder, { recursive: true });
+    await removeTree(folder);
   }
 }

@@ -1,0 +1,85 @@
+import type { Milliseconds } from '../domain/time.js';
+import { beginOf, timelineOf } from '../postgres/server/wal-segment.js';
+import { until } from '../util/until.js';
+import type { PgBackRest } from './pgbackrest.js';
+import type { Route } from './route.js';
+
+/** A replay without a target takes a missing segment for the end. This file says how far it must get. */
+
+/** Several segments are archived at once, so the last ones can arrive in any order. */
+const UNSETTLED = 32n;
+/** The wait for them ends when none has arrived for this long. */
+const PATIENCE: Milliseconds = 15_000;
+
+type Line = Pick<Route, 'archive' | 'timeline' | 'switches'>;
+
+const larger = (a: bigint, b: bigint): bigint => (a > b ? a : b);
+
+/** A replay reads each segment from the last timeline that has a part in it. */
+export const timelineOfSegment = (
+  { switches, timeline }: Omit<Line, 'archive'>,
+  begin: bigint,
+  size: bigint,
+): number => switches.find(({ position }) => position >= begin + size)?.timeline ?? timeline;
+
+/**
+ * The begin of the last segment that the archive must have. That follows from the segments that it has of this line of
+ * history, from the last fork, and from `written`.
+ * @param written a position that the cluster has reached
+ */
+export async function lastSegment(
+  tool: Pick<PgBackRest, 'list'>,
+  line: Line,
+  size: bigint,
+  written: bigint,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const known = larger(written, line.switches.at(-1)?.position ?? 0n);
+  return (await newestSegments(tool, line, size, signal)).reduce(larger, known - (known % size) - size);
+}
+
+/** Gives the archiver time to store the segments from `first` to `last`. The replay then finds any that are missing. */
+export async function untilArchived(
+  tool: Pick<PgBackRest, 'list'>,
+  line: Line,
+  size: bigint,
+  [first, last]: readonly [bigint, bigint],
+  signal: AbortSignal,
+): Promise<void> {
+  const missing = async (): Promise<bigint> => {
+    const begins = await newestSegments(tool, line, size, signal);
+    const top = begins.filter((one) => one <= last).reduce(larger, 0n);
+    const from = larger(first - (first % size), top - UNSETTLED * size);
+    return (last - from) / size + 1n - BigInt(begins.filter((one) => one >= from && one <= last).length);
+  };
+  for (let count = await missing(); count > 0n;) {
+    const before = count;
+    const polling = { what: 'waiting for the archiver', every: 500, limit: PATIENCE };
+    if (!(await until(async () => (count = await missing()) < before, polling, signal))) return;
+  }
+}
+
+/** The begins of the line's segments in the archive's last folders. */
+async function newestSegments(
+  tool: Pick<PgBackRest, 'list'>,
+  line: Line,
+  size: bigint,
+  signal: AbortSignal,
+): Promise<readonly bigint[]> {
+  const isOwn = (name: string): boolean =>
+    timelineOf(name) === line.timeline ||
+    line.switches.some(
+      ({ timeline, position }) => timeline === timelineOf(name) && beginOf(name, Number(size)) < position,
+    );
+  const folders = [...(await tool.list(line.archive, signal)).keys()].filter(
+    (name) => /^[0-9A-F]{16}$/.test(name) && isOwn(`${name}00000000`),
+  );
+  const begins = new Set<bigint>();
+  for (const folder of folders.sort().reverse()) {
+    for (const name of (await tool.list(`${line.archive}/${folder}`, signal)).keys())
+      if (/^[0-9A-F]{24}-[0-9a-f]+(\.\w+)?$/.test(name) && isOwn(name))
+        begins.add(beginOf(name, Number(size)));
+    if (begins.size > 2n * UNSETTLED) break;
+  }
+  return [...begins];
+}

@@ -1,0 +1,14 @@
+/** The commands that depend on a member's disks. `copy-from` means a rebuild or a join of another member. */
+export const layoutUses = ['rebuild', 'copy-from', 'restore', 'upgrade'] as const;
+
+export type LayoutUse = (typeof layoutUses)[number];
+
+/** Something about a member's disks or host that rules out a command. */
+export interface LayoutLimit {
+  readonly prevents: readonly (LayoutUse | 'unknown')[];
+  /** Says what does not work, why, and what to do. */
+  readonly text: string;
+}
+
+/** A report must stay small. */
+export const MOST_LIMITS = 5;

@@ -1,0 +1,52 @@
+import { readdir } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import type { ServerOptions } from '../options.js';
+import { canBuildBeside, exists, INSIDE, outerFoldersOf, resolved } from './layout.js';
+
+/**
+ * The folders in which pgcm builds new data, and keeps old data. They must be on the file system of the data directory:
+ * beside it if possible, and otherwise in it.
+ */
+
+type Place = Pick<ServerOptions, 'dataDirectory'>;
+
+/** `kept-` is followed by the id of a restore, and `v` by a major version and a system identifier. */
+export type SideName =
+  | 'new'
+  | 'old'
+  | 'restore'
+  | 'verify'
+  | 'upgrade'
+  | `kept-${string}`
+  | `v${number}-${string}`;
+
+export const KEPT = /^kept-\w+$/;
+export const FORMER_VERSION = /^v\d+-\d+$/;
+
+const prefixesOf = (data: string): readonly [string, string] => [`${data}.pgcm-`, join(data, INSIDE)];
+
+export async function sideFolder({ dataDirectory }: Place, name: SideName): Promise<string> {
+  const data = await resolved(dataDirectory);
+  const [beside, inside] = prefixesOf(data);
+  for (const prefix of [inside, beside]) if (await exists(prefix + name)) return prefix + name;
+  return ((await canBuildBeside(data)) ? beside : inside) + name;
+}
+
+/** The existing side folders with such a name. */
+export async function sideFolders({ dataDirectory }: Place, pattern: RegExp): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (const prefix of prefixesOf(await resolved(dataDirectory))) {
+    const [above, start] = [dirname(prefix), basename(prefix)];
+    for (const entry of await readdir(above, { withFileTypes: true }).catch(() => []))
+      if (entry.isDirectory() && entry.name.startsWith(start) && pattern.test(entry.name.slice(start.length)))
+        found.push(join(above, entry.name));
+  }
+  return found;
+}
+
+/** Every folder with data that this member uses, or may return to. */
+export async function preciousFolders(place: Place, except = ''): Promise<readonly string[]> {
+  const aside = [...(await sideFolders(place, KEPT)), ...(await sideFolders(place, FORMER_VERSION))];
+  const all = [await resolved(place.dataDirectory), ...aside.filter((data) => data !== except)];
+  return [...all, ...(await Promise.all(all.map(outerFoldersOf))).flatMap((outer) => [...outer.values()])];
+}

@@ -33,7 +33,7 @@ interface SizeReport {
   readonly supervise_peak_mb: number;
 }
 
-async function shell(playground: Playground, host: string, script: string): Promise<string> {
+export async function shell(playground: Playground, host: string, script: string): Promise<string> {
   const { status, stdout, stderr } = await playground.exec(
     host,
     asPostgres('sh', '-euc', `cd /; ${script}`),

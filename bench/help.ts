@@ -14,6 +14,8 @@ Benchmarks
               \`patronictl restart\`? It has the options of \`peers\`.
   backup      How long do a backup and a restore take, compared with pgBackRest alone? It measures a database of
               --pgbench-scale and one of a tenth of that, --runs times each.
+  archive     Does the WAL archive keep up with pgbench at full speed, and does a backup succeed meanwhile? It runs for
+              --seconds (300), with --clients (8), on a database of --pgbench-scale.
   upgrade     How long must clients wait during \`pgcm upgrade\`, compared with pg_upgrade alone? Always on Debian 13.
               --only selects among small (10 tables, 100 MB), large (1 GB), many (1,000 tables) and most (5,000).
               --name uses a playground from: PGCM_POSTGRESQL=15 npm run playground -- up --installed --release trixie

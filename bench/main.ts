@@ -28,6 +28,7 @@ const benchNames = [
   'pooler',
   'restart',
   'backup',
+  'archive',
   'upgrade',
 ] as const;
 

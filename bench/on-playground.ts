@@ -1,6 +1,7 @@
-/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss`, `idle` or `backup`. */
+/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss`, `idle`, `backup` or `archive`. */
 import { clusterNames } from '../playground/clusters/kinds.js';
 import { agentNames } from '../playground/plan.js';
+import { benchArchive } from './archive.js';
 import type { Values } from './arguments.js';
 import { benchBackup } from './backups.js';
 import { runNumbers, type Benchmark } from './benchmark.js';
@@ -16,18 +17,25 @@ import type { SwitchoverOptions } from './switchover-run.js';
 import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from './switchover.js';
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
 
-type Name = 'switchover' | 'loss' | 'idle' | 'backup';
+type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
 
 /** @returns the report */
 export function benchOnPlayground(bench: Name, values: Values, output: Output): Promise<object> {
-  const choice = choosePlayground(bench === 'backup' ? { ...values, cluster: 'native' } : values, output);
+  const needsNative = bench === 'backup' || bench === 'archive';
+  const choice = choosePlayground(needsNative ? { ...values, cluster: 'native' } : values, output);
   const isIdle = bench === 'idle';
   const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
   if (bench === 'backup')
     return withPlayground(choice, (playground) =>
       benchBackup(playground, { runs, scale: scaleOf(values), ...output }),
     );
+  if (bench === 'archive') {
+    const seconds = wholeNumber('seconds', values.seconds ?? '300', 10);
+    const clients = wholeNumber('clients', values.clients ?? '8', 1);
+    const options = { seconds, clients, scale: scaleOf(values), ...output };
+    return withPlayground(choice, (playground) => benchArchive(playground, options));
+  }
   const proxies = wholeNumber('proxies', values.proxies ?? '0', 0);
   if (bench === 'switchover' && (values.pgbench || proxies > 0)) {
     const options = { ...switchoverOptions(values, output), runs };

@@ -1,7 +1,12 @@
+import { readFile } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import type { BackupPolicy, Repository } from '../domain/backup.js';
+import { without } from '../domain/spec.js';
+import { acknowledgementsIn } from '../postgres/server/backup-archive.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import type { ServerOptions } from '../postgres/server/options.js';
+import { ifExists } from '../util/if-exists.js';
 
 /** The part of the policy that pgBackRest needs. */
 export interface ToolPolicy extends Pick<BackupPolicy, 'keep'> {
@@ -9,11 +14,33 @@ export interface ToolPolicy extends Pick<BackupPolicy, 'keep'> {
   readonly toolOptions?: Readonly<Record<string, string>> | undefined;
 }
 
+/** How many seconds a backup waits for its WAL. pgBackRest's idle processes give up soon after this time. */
+const BACKLOG_PATIENCE = '1800';
+
+/** Half of the processors stay free for PostgreSQL. Each batch of WAL starts all processes, so there is a limit. */
+export function processesFor(processors: number): number {
+  return Math.min(8, Math.max(2, Math.floor(processors / 2)));
+}
+
+const spoolOf = (folder: string, repository: string): string =>
+  join(acknowledgementsIn(folder), repository.replace(/[^\w-]/g, '_'));
+
+const markOf = (repository: string): string => `# Repository ${JSON.stringify(repository)}`;
+
+/** Whether this member's configuration already leads to the repository with this id. */
+export async function isConfiguredFor(
+  { stateDirectory }: ServerOptions,
+  repository: string,
+): Promise<boolean> {
+  const text = await ifExists(readFile(join(stateDirectory, 'pgbackrest.conf'), 'utf8'));
+  return text?.includes(markOf(repository)) === true;
+}
+
 /** Writes pgBackRest's configuration. It has secrets, so only the owner can read it. */
 export async function writeConfig(
   file: string,
   server: ServerOptions,
-  { options, authority }: Repository,
+  { id, options, authority }: Repository,
   { keep, toolOptions }: ToolPolicy,
 ): Promise<void> {
   const { dataDirectory, local } = server;
@@ -32,7 +59,7 @@ export async function writeConfig(
   const global = {
     ...Object.fromEntries(Object.entries(repository).map(([name, value]) => [`repo1-${name}`, value])),
     'compress-type': 'zst',
-    'process-max': '2',
+    'process-max': String(processesFor(availableParallelism())),
     'start-fast': 'y',
     'log-level-file': 'off',
     'log-level-console': 'off',
@@ -43,7 +70,14 @@ export async function writeConfig(
   };
   const lines = [
     '# Written by pgcm. To change it, run: pgcm backup setup',
+    markOf(id),
     ...section('global', global),
+    // With a lock of its own, a new repository does not wait for a process that hangs on the old one.
+    ...section('global:archive-push', {
+      'spool-path': spoolOf(folder, id),
+      'lock-path': spoolOf(folder, id),
+    }),
+    ...section('global:backup', without({ 'archive-timeout': BACKLOG_PATIENCE }, Object.keys(global))),
     ...section('pgcm', {
       'pg1-path': dataDirectory,
       'pg1-socket-path': local.socketDir,

@@ -4,7 +4,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../util/editable-text.js';
 import { exec, execOk, type ExecOptions } from '../../util/exec.js';
 import { ifExists } from '../../util/if-exists.js';
-import { fetchCommand } from './backup-archive.js';
+import { directCommand, fetchCommand } from './backup-archive.js';
 import type { ServerOptions } from './options.js';
 import { PAUSED_COMMAND } from './settings.js';
 import { configuredValue } from './start-settings.js';
@@ -30,7 +30,7 @@ export async function runArchiveCommand(
 ): Promise<void> {
   // The error message leaves the command out, because a command can contain a password.
   const how = { signal, timeout: COMMAND_LIMIT, what: 'archive_command' };
-  await execOk('env', inShell(options, command, name, folder, name), how);
+  await execOk('env', inShell(options, directCommand(options, command), name, folder, name), how);
 }
 
 /** Fetches a file from the archive. Returns undefined if restore_command fails. */

@@ -1,4 +1,4 @@
-import { copyFile, open, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { copyFile, open, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ArchiveStanding } from '../../domain/archive.js';
@@ -7,7 +7,7 @@ import { withConnection, WRITTEN_TIMELINE } from '../client/connection.js';
 import { archiveReader, runArchiveCommand } from './archive.js';
 import { ARCHIVING, Pauses } from './archive-pauses.js';
 import { ArchiveStatus } from './archive-status.js';
-import { fetchCommand } from './backup-archive.js';
+import { isOwnArchive } from './backup-archive.js';
 import { makeFolder, syncFolder } from './files.js';
 import type { ServerOptions } from './options.js';
 import { sortSpool, type SortedSpool } from './spool-histories.js';
@@ -65,8 +65,7 @@ export class SpoolArchiver {
   /** pgBackRest overwrites history files, and a number may have a real one from before a restore was undone. */
   async #wouldOverwrite(name: string, signal: AbortSignal): Promise<boolean> {
     const options = this.#options;
-    if (fetchCommand(options, await configuredValue(options, 'archive_command', signal)) === undefined)
-      return false;
+    if (!isOwnArchive(options, await configuredValue(options, 'archive_command', signal))) return false;
     return (await (await archiveReader(options, 'for-spool', signal))?.(name, signal)) !== undefined;
   }
 
@@ -105,11 +104,10 @@ export class SpoolArchiver {
       if (wasPaused || (await isPaused())) return false;
       throw new PgcmError('refused', 'archive_command is empty');
     }
-    // Tools that archive in the background, such as pgBackRest, look for a status file beside the WAL file.
-    const status = spool.path('archive_status');
-    await rm(status, { recursive: true, force: true });
-    await makeFolder(status);
-    await writeFile(join(status, `${name}.ready`), '');
+    // On a full disk, the command gets its chance without the status file.
+    await markAsOnlyReady(spool, name).catch((error: unknown) => {
+      if (!(error instanceof Error && 'code' in error && error.code === 'ENOSPC')) throw error;
+    });
     await withGrace(signal, (on) => runArchiveCommand(options, command, { folder: spool.folder, name }, on));
     return true;
   }
@@ -169,6 +167,14 @@ export class SpoolArchiver {
     if (!isNeeded || archived.equals(await readFile(spool.path(name)))) return undefined;
     return 'the archive has a different file of this name, perhaps an incomplete copy. If so, remove that copy';
   }
+}
+
+/** Tools that archive in the background look for a status file beside the WAL file. */
+async function markAsOnlyReady(spool: WalSpool, name: string): Promise<void> {
+  const status = spool.path('archive_status');
+  await makeFolder(status);
+  for (const other of await readdir(status)) await rm(join(status, other));
+  await writeFile(join(status, `${name}.ready`), '');
 }
 
 /** Runs `work` with a signal that follows `signal` after STOP_GRACE. */

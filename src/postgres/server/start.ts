@@ -8,6 +8,7 @@ import type { Log } from '../../domain/log.js';
 import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { until } from '../../util/until.js';
+import { forgetAcknowledgements } from './backup-archive.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
 import { prepareArchive } from './left-wal.js';
@@ -87,6 +88,7 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
+  await forgetAcknowledgements(options);
   await rm(join(dataDirectory, 'postmaster.pid'), { force: true });
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
@@ -111,7 +113,7 @@ async function run(options: ServerOptions, settings: Settings, signal: AbortSign
  * Throws if the data directory has the wrong owner, the wrong permissions or too little free space. PostgreSQL itself
  * would report these problems less clearly, or too late.
  */
-async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
+export async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
   const { uid, mode } = await stat(dataDirectory);
   const problem = `PostgreSQL of ${member} was not started:`;
   if (uid !== geteuid?.()) {

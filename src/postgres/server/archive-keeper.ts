@@ -13,6 +13,7 @@ import { keepForks } from './forks.js';
 import type { ServerOptions } from './options.js';
 import { SpoolArchiver } from './spool-archiver.js';
 import { discardAbandoned } from './spool-histories.js';
+import { WalRoom } from './wal-room.js';
 import { WalSpool } from './wal-spool.js';
 
 type Standing = () => ArchiveStanding | undefined;
@@ -30,6 +31,7 @@ const HISTORY_RETRY: Backoff = { min: 1_000, max: 600_000 };
 export class ArchiveKeeper implements ArchiveKeeping {
   readonly #options: ServerOptions;
   readonly #log: Log;
+  readonly #room: WalRoom;
   readonly #problems = new LogOnce();
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
@@ -41,6 +43,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   constructor(options: ServerOptions, log: Log) {
     this.#options = options;
     this.#log = log;
+    this.#room = new WalRoom(options);
   }
 
   async run(standing: Standing, signal: AbortSignal): Promise<void> {
@@ -81,10 +84,14 @@ export class ArchiveKeeper implements ArchiveKeeping {
   }
 
   async #upkeep(spool: WalSpool, standing: Standing, stuck: Stuck, signal: AbortSignal): Promise<void> {
-    const { timeline, managedSystem, isPrimary, isClaiming } = standing() ?? {};
-    if (isClaiming === true || managedSystem !== spool.systemIdentifier) return;
-    await relieveArchiver(this.#options, spool, stuck, signal);
-    if (timeline === undefined || isPrimary !== true) return;
+    const now = standing();
+    if (now === undefined || now.isClaiming || now.managedSystem !== spool.systemIdentifier) return;
+    // The spool may be on the disk that is full.
+    await relieveArchiver(this.#options, spool, stuck, signal).finally(() =>
+      this.#room.make(spool, now, signal),
+    );
+    const { timeline, isPrimary } = now;
+    if (timeline === undefined || !isPrimary) return;
     if (this.#histories.timeline !== timeline) this.#histories = { timeline, attempts: 0, dueAt: 0 };
     const check = this.#histories;
     if (monotonic() < check.dueAt) return;

@@ -33,6 +33,8 @@ export const LIMIT_NAMES = Object.keys(LIMITS) as readonly LimitName[];
 
 /** Extends `ControlFile` with the pg_control fields that pgcm needs while PostgreSQL is stopped. */
 export interface DataControlFile extends ControlFile {
+  /** Where the replay begins after a crash. */
+  readonly redo: bigint;
   /**
    * The minimum recovery point: the data files of a standby may contain changes up to this position. The position is 0
    * if the server last ran as a primary.
@@ -135,6 +137,7 @@ export function parseControlData(text: string, dataDirectory: string): DataContr
     state: value('Database cluster state'),
     timeline,
     checkpoint: position('Latest checkpoint location'),
+    redo: position("Latest checkpoint's REDO location"),
     recovered: {
       timeline: number("Min recovery ending loc's timeline"),
       position: position('Minimum recovery ending location'),

@@ -33,7 +33,7 @@ import type { ServerOptions } from './options.js';
 import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses, runsOldProgram } from './processes.js';
 import { promote } from './promote.js';
 import { hasWal, RecoveryWatch } from './recovery.js';
-import { start } from './start.js';
+import { checkFolder, start } from './start.js';
 import { whyDied } from './startup-log.js';
 import { removeLeftData } from './replace-data.js';
 import { rewind } from './rewind.js';
@@ -222,6 +222,8 @@ export class PostgresServer implements Server {
         `PostgreSQL of ${member} cannot start, because ${dataDirectory} ${why}`,
       );
     }
+    // An attempt that must fail would interrupt the archive's keeper, which may be making room.
+    await checkFolder(this.#options);
     await forgetNew(this.#options);
     const acceptsConnections = await this.archive.during(() => start(this.#options, from, this.#log, signal));
     // After a slow start, `keepSettings` does this.

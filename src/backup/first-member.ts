@@ -1,4 +1,4 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BackupPolicy, Repository } from '../domain/backup.js';
 import { PgcmError } from '../domain/errors.js';
@@ -7,21 +7,25 @@ import type { ServerState } from '../domain/server.js';
 import { EMPTY_SPEC, without, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
 import { readControlFile, type DataControlFile } from '../postgres/server/control-file.js';
-import { prepareRunning, writeConfiguration } from '../postgres/server/create.js';
+import { prepareRunning } from '../postgres/server/create.js';
+import { replaceDurably } from '../postgres/server/files.js';
+import { inheritance, inheritanceFile } from '../postgres/server/inheritance.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { restoreConfiguration } from '../postgres/server/own-configuration.js';
 import { quoteText } from '../postgres/server/settings.js';
 import { rulesIn, storedSettings } from '../postgres/server/spec-files.js';
 import { rememberNew, unfinishedWork } from '../postgres/server/state-files.js';
 import { ifExists } from '../util/if-exists.js';
+import { configureFirst, type OldRules } from './first-rules.js';
+import { mayStillRun, requireSilence } from './heartbeats.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest } from './pgbackrest.js';
 import type { OnProgress } from './recover.js';
 import { findRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
+import { parseSite, SITE_RECORD, type Site } from './site-record.js';
 
-/** A running cluster archives WAL every minute. */
-const SIGN_OF_LIFE: Milliseconds = 3 * 60_000;
+/** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
+const RECENT_WAL: Milliseconds = 3 * 60_000;
 
 export interface Source {
   readonly repository: Repository;
@@ -29,6 +33,8 @@ export interface Source {
   readonly target: Target;
   /** Whether the administrator vouches that the old cluster is gone. */
   readonly isForced: boolean;
+  /** Whether the old cluster is known to have had its configuration outside the data directory. */
+  readonly hadOuterFiles?: boolean;
   readonly onProgress: OnProgress;
 }
 
@@ -38,8 +44,8 @@ export async function restoreFirstMember(
   state: ServerState,
   source: Source,
   signal: AbortSignal,
-): Promise<{ readonly control: DataControlFile; readonly spec: Spec }> {
-  const { dataDirectory, binDir, local } = options;
+): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
+  const { dataDirectory, stateDirectory, binDir, local } = options;
   const controlOf = (data: string): Promise<DataControlFile> =>
     readControlFile(data, { binDir, timeout: local.timeout }, signal);
   if (state.kind !== 'stopped' || state.isNew !== true) {
@@ -51,15 +57,19 @@ export async function restoreFirstMember(
     const tool = new PgBackRest(options);
     await tool.configure(source.repository, source.policy);
     const route = await findRoute(tool, source.target, signal);
-    if (Date.now() - route.lastAt.getTime() < SIGN_OF_LIFE && !source.isForced) {
-      const why = `the old cluster has archived WAL at ${route.lastAt.toISOString()}, so it may still run, and two clusters would ruin the repository`;
-      throw new PgcmError(
-        'refused',
-        `${why}. If it is gone for good, add --force. For a drill, use: pgcm restore --into`,
-      );
+    if (!source.isForced) {
+      if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
+        throw mayStillRun(options.member, `has archived WAL at ${route.lastAt.toISOString()}`);
+      source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
+      await requireSilence(tool, options.member, signal);
     }
+    const { site, rules } = await readSite(tool, source, signal);
     const data = async (folder: string): Promise<void> => {
-      await configure(options, folder);
+      const notes = [...(await configureFirst(options, folder, rules, signal)), ...syncNotes(site)];
+      await replaceDurably(
+        inheritanceFile(stateDirectory),
+        JSON.stringify(inheritance.parse({ ...site, notes })),
+      );
       await rememberNew(options, (await controlOf(folder)).systemIdentifier);
     };
     await new MemberData(options, tool).create(
@@ -69,7 +79,23 @@ export async function restoreFirstMember(
       signal,
     );
   }
-  return { control: await controlOf(dataDirectory), spec: await specIn(options, source.policy) };
+  const stored = await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'));
+  const { syncMode, syncStandbys, notes } = inheritance.parse(JSON.parse(stored ?? '{}'));
+  const spec = { ...(await specIn(options, source.policy)), syncMode, syncStandbys };
+  return { control: await controlOf(dataDirectory), spec, notes };
+}
+
+/** A record that cannot be read must not keep anybody from their data. But the backup's rules may be looser than its. */
+async function readSite(
+  tool: PgBackRest,
+  { hadOuterFiles = false }: Source,
+  signal: AbortSignal,
+): Promise<{ readonly site: Site | undefined; readonly rules: OldRules }> {
+  const text = await tool.readText(SITE_RECORD, signal).catch(() => '');
+  signal.throwIfAborted();
+  if (text === undefined) return { site: undefined, rules: hadOuterFiles ? 'unknown' : 'backup' };
+  const site = parseSite(text);
+  return { site, rules: site?.rules ?? 'unknown' };
 }
 
 async function prepareRoles(
@@ -88,13 +114,15 @@ async function prepareRoles(
   );
 }
 
-/** A backup has the configuration files only if they were in the data directory. */
-async function configure(options: ServerOptions, folder: string): Promise<void> {
-  const main = join(folder, 'postgresql.conf');
-  if (options.configFile !== '' || (await ifExists(readFile(main))) !== undefined)
-    return restoreConfiguration(options, folder);
-  await writeFile(main, '');
-  await writeConfiguration(options, folder);
+function syncNotes(site: Site | undefined): readonly string[] {
+  if (site === undefined)
+    return [
+      'The sync-mode of the old cluster is unknown. If it was strict, add a standby, and run: pgcm config set sync-mode=strict',
+    ];
+  if (site.syncMode !== 'strict') return [];
+  return [
+    'sync-mode is strict, as in the old cluster, so commits wait for a standby. Join a second host, or run: pgcm config set sync-mode=async',
+  ];
 }
 
 /** etcd is lost, but the settings and rules of the spec are in the member's files. */

@@ -2,6 +2,7 @@ import { loadConfig } from '../config/load.js';
 import type { ConfigOf } from '../config/options.js';
 import { PgcmError } from '../domain/errors.js';
 import { silentLog } from '../domain/log.js';
+import { oneLine } from '../domain/one-line.js';
 import { readSecrets } from '../setup/cluster-secrets.js';
 import { connectionString } from '../setup/database-host.js';
 import { examine } from '../setup/existing.js';
@@ -11,6 +12,7 @@ import type { FromBackup } from '../setup/init-options.js';
 import { requirePackage } from '../setup/installation.js';
 import { md5Warning } from '../setup/md5-roles.js';
 import { places } from '../setup/places.js';
+import { restoreNotes } from '../setup/restored.js';
 import { namespaceFlag, requireSameNamespace } from '../setup/shared-etcd.js';
 import { runSteps } from '../setup/steps.js';
 import { shellWord, System } from '../setup/system.js';
@@ -51,6 +53,7 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
     return 0;
   }
   await runSteps(steps, stdout);
+  for (const note of await restoreNotes(system)) warnings += `\nNote: ${oneLine(note)}\n`;
   const join = `pgcm join ${host.address}${etcdFlags(given.externalEtcd)} --token`;
   const [databaseToken, appToken] = [await newToken(system), await newToken(system, ['--app'])];
   const connect =

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { LocalBackups } from '../backup/local.js';
+import type { PresenceParts } from '../backup/presence.js';
 import { Removals } from '../member/control/removals.js';
 import type { LocalParts } from '../cluster/registry.js';
 import type { ConfigOf } from '../config/options.js';
@@ -24,6 +25,8 @@ import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
+import { isOwnArchive } from '../postgres/server/backup-archive.js';
+import { storedSettings } from '../postgres/server/spec-files.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
 import { lastOrder, markUpgrade, rememberOrder, upgradeMark } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
@@ -98,6 +101,9 @@ export async function nativeOptions(
   let backups: Promise<LocalBackups> | undefined;
   const loadBackups = async (): Promise<LocalBackups> =>
     new (await import('../backup/local.js')).LocalBackups(options, { store: backupStore, record });
+  let presence: Promise<PresenceParts> | undefined;
+  const loadPresence = async (): Promise<PresenceParts> =>
+    (await import('./backup/presence.js')).presenceParts(config, options);
   let upgrade: Promise<LocalUpgrade> | undefined;
   const loadUpgrade = async (): Promise<LocalUpgrade> =>
     new (await import('../upgrade/local.js')).LocalUpgrade(options, {
@@ -153,6 +159,10 @@ export async function nativeOptions(
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
     backups: { store: backupStore, local: () => (backups ??= loadBackups()) },
+    presence: {
+      wasOn: async () => isOwnArchive(options, (await storedSettings(options))?.settings['archive_command']),
+      parts: () => (presence ??= loadPresence()),
+    },
     upgrades: {
       local: () => (upgrade ??= loadUpgrade()),
       mark: { read: () => upgradeMark(options), write: (mark) => markUpgrade(options, mark) },

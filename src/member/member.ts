@@ -1,4 +1,5 @@
 import { BackupKeeper, type KeeperOptions } from '../backup/keeper.js';
+import { Presence, type PresenceOptions } from '../backup/presence.js';
 import type { Job } from '../domain/backup.js';
 import type { ArchiveKeeping } from '../domain/archive.js';
 import type { BuiltInManager } from '../domain/cluster.js';
@@ -78,6 +79,7 @@ export interface MemberOptions {
   readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover' | 'pauser'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
+  readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
   readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
@@ -150,6 +152,13 @@ export class Member {
           local: backups,
           onJob,
           log,
+        })
+      : undefined;
+    const presence = isOwn
+      ? new Presence({
+          ...{ ...options.presence, self, log },
+          known: () => shared.coordination,
+          isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
         })
       : undefined;
     const orders = isOwn
@@ -264,7 +273,7 @@ export class Member {
         name: 'carrying out long orders',
         run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
       },
-      ...[runner, chronicle, keeper].filter((service) => service !== undefined),
+      ...[runner, chronicle, keeper, presence].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),

@@ -7,6 +7,7 @@ import { bouncerRules } from '../pgbouncer/hba.js';
 import { editable } from '../util/editable-text.js';
 import { ifExists } from '../util/if-exists.js';
 import { packageFile } from '../util/package-root.js';
+import { withBouncerAccess } from './bouncer-access.js';
 import { newPassword, readSecrets } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
@@ -68,9 +69,15 @@ export async function startBouncer(
 }
 
 /** PgBouncer must check the rules of a server that was taken over, even with a template from an earlier cluster. */
-async function writeTemplate(system: System, fresh: string): Promise<void> {
+async function writeTemplate(system: System, usual: string): Promise<void> {
   const path = places.bouncerTemplate;
-  if ((await readSecrets(system))?.takeover === undefined) return system.create(path, fresh, file);
+  const { takeover, bouncer } = (await readSecrets(system)) ?? {};
+  const fresh = bouncer === undefined ? usual : withBouncerAccess(usual, bouncer);
+  if (bouncer?.rules !== undefined) {
+    await system.create(places.siteBouncerRules, bouncer.rules, file);
+    return system.create(path, fresh, file);
+  }
+  if (takeover === undefined && bouncer?.authType !== 'hba') return system.create(path, fresh, file);
   await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
   await system.create(path, withClientRules(fresh), file);
   const template = editable(await readAs(system, 'pgcm-proxy', path));

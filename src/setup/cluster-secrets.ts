@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
+import { bouncerAccess } from '../postgres/server/inheritance.js';
 import { places } from './places.js';
 import { parseStored, withFormat } from './stored-file.js';
 import { onlyJoinService, type System } from './system.js';
@@ -35,6 +36,8 @@ export const clusterSecrets = z.looseObject({
       settings: z.record(z.string(), z.string()),
     })
     .optional(),
+  /** Only after `pgcm init --from-backup`: the restrictions with which the template of a new database host begins. */
+  bouncer: bouncerAccess.optional(),
   passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,

@@ -13,6 +13,7 @@ import { installedEtcd, installedPostgres, type Host } from './host.js';
 import { readAuthority, signOwnCertificate } from './identity.js';
 import { places } from './places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from './postgres.js';
+import { inheritAccess } from './restored.js';
 import { requireOwnKeys } from './shared-etcd.js';
 import type { Step } from './steps.js';
 import { shellWord, type System } from './system.js';
@@ -91,6 +92,7 @@ export async function initSteps(
     {
       what: 'start PgBouncer',
       run: async () => {
+        await inheritAccess(system, host, secrets);
         await startBouncer(system, 'database', port, signal);
         await waitForProxy(endpoints, given);
       },

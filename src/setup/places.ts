@@ -47,6 +47,8 @@ export const places = {
   bouncerUsers: '/etc/pgbouncer/userlist.txt',
   /** The rules of pg_hba.conf, for the PgBouncers of a database host. Only a cluster that was taken over has them. */
   bouncerRules: '/etc/pgbouncer/client-rules.conf',
+  /** The site's own auth_hba_file, in a cluster that was restored from a backup. */
+  siteBouncerRules: '/etc/pgbouncer/site-rules.conf',
   /** The number makes systemd read this drop-in before those of the administrator, so that theirs win. */
   bouncerDropIn: '/etc/systemd/system/pgbouncer.service.d/10-pgcm.conf',
 } as const;

@@ -100,10 +100,10 @@ export async function createRoles(
         CREATE ROLE ${role} LOGIN PASSWORD '${password}';
       END IF;
     END $$;`;
-  await sql(
-    system,
-    place,
-    `${PROTECT_PASSWORDS}
+  // With sync-mode=strict, the first host of a cluster would wait for a standby.
+  const run = (statements: string): Promise<string> =>
+    sql(system, place, `SET synchronous_commit = local; ${statements}`);
+  await run(`${PROTECT_PASSWORDS}
     ${create('pgcm_proxy', passwords.proxy)}
     ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
     DO $once$ BEGIN
@@ -117,15 +117,14 @@ export async function createRoles(
     END $once$;
     REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
-    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`,
-  );
-  if (takeover !== undefined) await sql(system, place, CREATE_RULES_FUNCTION);
+    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`);
+  if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);
   // A role `app` of the site must not get a database that it did not have.
   if (takeover?.createsApp === false) return;
   if ((await sql(system, place, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
   // If the role `app` already exists, keep its password: applications may be using it.
-  await sql(system, place, `${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
-  await sql(system, place, 'CREATE DATABASE app OWNER app');
+  await run(`${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
+  await run('CREATE DATABASE app OWNER app');
 }
 
 /** A PostgreSQL on this host. A port alone means that its socket is in the usual folder. */

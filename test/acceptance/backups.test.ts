@@ -54,6 +54,25 @@ describe('backups of installed hosts in S3', () => {
     await sql(hosts, 'app1', `insert into marks values (${(rows += 1)})`);
   }
 
+  /** Makes changes that neither a backup nor the kit has, and waits until the repository knows them. */
+  async function tightenAccess(): Promise<void> {
+    const primary = await primaryOf(hosts);
+    await pgcm('config set sync-mode=strict');
+    const rules = 'host template1 app all reject\\nhost all pgcm_proxy 10.0.0.5/32 reject';
+    await hosts.check(primary, `sed -i '1i ${rules}' ${await asPostgres(primary, 'show hba_file')}`);
+    await asPostgres(primary, 'select pg_reload_conf()');
+    await hosts.check(
+      primary,
+      `sed -i '/^client_tls_sslmode/s/allow/require/' /etc/pgbouncer/pgbouncer.ini.template`,
+    );
+    const config = '/var/lib/pgcm/pgbackrest.conf';
+    const read = `PGBACKREST_CIPHER_PASS=$(sed -n 's/^repo1-cipher-pass=//p' ${config}) pgbackrest --config=${config} repo-get pgcm-site.json`;
+    await eventually(async () => /"strict".*template1.*"require"/.test(await hosts.check(primary, read)), {
+      limit: 60_000,
+      every: 500,
+    });
+  }
+
   it('the setup refuses wrong keys, and keeps the right ones secret', async () => {
     assert.match(await untilWell(hosts, 'pg01'), /makes no backups/);
     const setup = (secret: string): string =>
@@ -140,14 +159,33 @@ describe('backups of installed hosts in S3', () => {
   it('when all hosts are gone, the kit gets the data back', async () => {
     const [kit, expected] = [await pgcm('backup kit'), await sql(hosts, 'app1', ROWS)];
     assert.equal(await pgcm('backup kit >kit; stat --format %a kit'), '600\n');
+    await tightenAccess();
     for (const host of databaseHosts) await hosts.kill(host);
     for (const host of ['new1', 'new2']) await hosts.start(host);
     await hosts.check('new1', 'cat >pgcm-kit.json', { input: kit });
-    const { database } = tokensIn(await pgcm('init --from-backup pgcm-kit.json --force', 'new1'));
+    const said = await pgcm('init --from-backup pgcm-kit.json --force', 'new1');
+    assert.match(said, /commits wait for a standby/);
+    const { database } = tokensIn(said);
     await pgcm(`join 10.0.0.5 --token ${database}`, 'new2');
     assert.equal(await asPostgres('new2', ROWS), expected);
     assert.equal(await sql(hosts, 'new1' as ReadmeHost, ROWS), expected);
     await pgcm('backup now', 'new1');
     await pgcm('backup verify', 'new1');
+  });
+
+  it('the new cluster is as strict as the old one was at its end', async () => {
+    assert.match(await pgcm('config list', 'new1'), /^sync-mode = "strict"/m);
+    for (const host of ['new1', 'new2']) {
+      const login = async (words: string): Promise<string> =>
+        (
+          await hosts.run(
+            host,
+            `psql -Xw -c '' 'host=127.0.0.1 user=app passfile=/etc/pgcm/app.pgpass ${words}'`,
+          )
+        ).stderr;
+      assert.equal(await login('port=5432 dbname=app'), '');
+      assert.match(await login('port=5432 dbname=template1'), /pg_hba.conf rejects/);
+      assert.match(await login('port=6432 dbname=app sslmode=disable'), /SSL required/);
+    }
   });
 });

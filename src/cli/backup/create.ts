@@ -21,18 +21,20 @@ export async function restore(
   state: ServerState,
   signal: AbortSignal,
 ): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
-  const { repository, policy } = await readKit(config['from-backup']);
+  const { repository, policy, secrets } = await readKit(config['from-backup']);
   const target = parseTarget(config.to || 'latest', new Date());
   const source = {
     repository,
     policy,
     target,
     isForced: config.force,
+    hadOuterFiles: (secrets?.place.configFile ?? '') !== '',
     onProgress: progressLines((text) => say(text.trim())),
   };
-  const { control, spec } = await restoreFirstMember(options, state, source, signal);
+  const { control, spec, notes } = await restoreFirstMember(options, state, source, signal);
   const store = new EtcdBackupStore(etcd);
   await store.putRepository(repository, signal);
   await store.putFirstSpec(spec, signal);
+  for (const note of notes) say(note);
   return { system: control.systemIdentifier, timeline: control.timeline, position: control.checkpoint };
 }

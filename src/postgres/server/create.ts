@@ -117,6 +117,17 @@ host   all          all                        all  scram-sha-256
 `;
 }
 
+/** The files of access rules that admit only pgcm itself. */
+export function closedRules(options: ServerOptions): Readonly<Record<string, string>> {
+  const { local, standbyUser } = options;
+  const rules = `# These rules admit only pgcm. To admit clients, run: pgcm config set hba='RULE'
+local  all,replication       ${quoteName(local.user)},pgcm  peer map=pgcm
+host   postgres,replication  ${quoteName(standbyUser)}  all  scram-sha-256
+host   postgres              pgcm_proxy  all  scram-sha-256
+`;
+  return { 'pg_hba.conf': rules, 'pg_ident.conf': systemUsers(options) };
+}
+
 function systemUsers({ local }: ServerOptions): string {
   const { username } = userInfo();
   return `# MAP  SYSTEM-USER  ROLE

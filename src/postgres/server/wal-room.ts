@@ -46,7 +46,10 @@ export class WalRoom {
   async make(spool: WalSpool, { hasOtherPrimary }: ArchiveStanding, signal: AbortSignal): Promise<void> {
     const options = this.#options;
     const { dataDirectory, binDir, local } = options;
-    if ((await this.#space()).free >= FULL) return this.#shrunk.clear();
+    if ((await this.#space()).free >= FULL) {
+      this.#shrunk.clear();
+      return;
+    }
     const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
     const isRunning = (await findPostmaster(dataDirectory)) !== undefined;
     if (isRunning && control.state !== 'in archive recovery') return;

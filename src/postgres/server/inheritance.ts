@@ -1,0 +1,29 @@
+import { join } from 'node:path';
+import { z } from 'zod';
+
+const word = z.string().regex(/^[\w-]+$/);
+
+/** See `BouncerAccess`. */
+export const bouncerAccess = z.object({
+  authType: word.optional(),
+  tlsMode: word.optional(),
+  isLocal: z.boolean().optional(),
+  rules: z.string().optional(),
+});
+
+/**
+ * What a restored first member has got from the old cluster, besides its data. `pgcm create --from-backup` stores it
+ * for `pgcm init`, and for a second run after an interruption.
+ */
+export const inheritance = z.object({
+  /** Omitted if the old cluster had the default. */
+  syncMode: z.enum(['async', 'strict']).optional(),
+  syncStandbys: z.number().int().min(1).optional(),
+  bouncer: bouncerAccess.optional(),
+  /** What the administrator must know. */
+  notes: z.array(z.string()).default([]),
+});
+
+export type Inheritance = z.infer<typeof inheritance>;
+
+export const inheritanceFile = (stateDirectory: string): string => join(stateDirectory, 'inheritance.json');

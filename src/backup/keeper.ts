@@ -1,14 +1,6 @@
-import type {
-  Attempt,
-  BackupPolicy,
-  BackupRequest,
-  BackupState,
-  BackupStore,
-  Job,
-} from '../domain/backup.js';
+import type { BackupPolicy, BackupStore, Job } from '../domain/backup.js';
+import { expiryHold } from '../domain/backup-retention.js';
 import {
-  dueBackup,
-  hasJustFailed,
   isVerifyDue,
   lastSlot,
   mustYield,
@@ -24,12 +16,12 @@ import type { Log } from '../domain/log.js';
 import { running, type Journal } from '../domain/operation.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
-import { sleep, withEither } from '../util/deadline.js';
 import { LogOnce } from '../util/log-once.js';
 import type { Service } from '../util/service-group.js';
 import { WakeUp } from '../util/wake-up.js';
+import { Jobs, type JobKind, type Try } from './jobs.js';
 import type { LocalBackups } from './local.js';
-import type { OnProgress } from './recover.js';
+import { Term } from './term.js';
 
 export interface KeeperOptions {
   readonly member: string;
@@ -45,27 +37,16 @@ export interface KeeperOptions {
   readonly log: Log;
 }
 
-/** How often the primary reports on the archive, and how often it reads the repository, unless a backup is due. */
+/** How often the primary looks at the repository. */
 const INTERVAL: Milliseconds = 60_000;
-const SURVEY_INTERVAL: Milliseconds = 10 * 60_000;
-
-/** WAL that waits this long makes the primary look at the repository, and then counts as a problem by itself. */
-const SUSPICIOUS_BACKLOG: Milliseconds = 20_000;
-const LONGEST_BACKLOG: Milliseconds = 5 * 60_000;
-const BACKLOG_PROBLEM =
-  "it takes the WAL too slowly, or not at all. See the errors of pgBackRest in PostgreSQL's log";
 
 const RETRY: Milliseconds = 5_000;
 
 /** A new primary first lets its clients catch up, and its predecessor archive what it has. */
 const SETTLE_TIME: Milliseconds = 3_000;
 
-interface Running {
-  readonly kind: 'backup' | 'verify';
-  readonly repository: string;
-  readonly abort: AbortController;
-  readonly done: Promise<void>;
-}
+/** After a promotion or an operation, archiving must be in effect within this time. */
+const ARCHIVING_LIMIT: Milliseconds = 60_000;
 
 /** Makes backups on the primary, and verifies them on a standby. Every member runs this service. */
 export class BackupKeeper implements Service {
@@ -73,34 +54,33 @@ export class BackupKeeper implements Service {
   readonly #options: KeeperOptions;
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
+  readonly #jobs: Jobs;
   #configured = '';
-  #job: Running | undefined;
-  /** What this member has found out as the primary of `timeline`. */
-  #term:
-    | {
-        readonly key: string;
-        readonly since: Milliseconds;
-        state?: BackupState;
-        surveyedAt?: Milliseconds;
-        hasNoGaps?: boolean;
-      }
-    | undefined;
-  /** The watch of etcd shows this member's own result only after a moment. */
-  #verified: Attempt | undefined;
+  #role: { readonly key: string; readonly since: Milliseconds; term?: Term } | undefined;
+  /** When archiving last had a good reason not to be in effect. */
+  #excusedAt: Milliseconds = -Infinity;
+  /** The verification that this member's own result has replaced. The watch of etcd shows that only after a moment. */
+  #replaced: string | undefined;
   #seen = '';
 
   constructor(options: KeeperOptions) {
     this.#options = options;
+    this.#jobs = new Jobs({
+      ...options,
+      mayRun: (kind, policy) => this.#mayRun(kind, policy),
+      onEnd: () => this.#wake.now(),
+    });
   }
 
   /** Call this when something has changed in etcd. */
   wake(): void {
     const known = this.#options.shared.coordination;
     if (known?.spec?.backup === undefined) return;
-    if (this.#job !== undefined && !this.#mayRun(this.#job, known)) this.#job.abort.abort();
-    const { requests, state } = newsOf(known);
-    const facts = [known.spec.backup, requests, state?.backups.at(-1)?.label, mustYield(known)];
-    const seen = JSON.stringify([...facts, this.#timeline, this.#isVerifier(known)]);
+    this.#jobs.review();
+    const { requests, state, verified } = newsOf(known);
+    const news = [requests, state?.backups.at(-1)?.label, verified?.last.at];
+    const facts = [known.spec.backup, mustYield(known), expiryHold(known)];
+    const seen = JSON.stringify([news, facts, this.#timeline, this.#isVerifier(known)]);
     if (seen !== this.#seen) this.#wake.now();
     this.#seen = seen;
   }
@@ -125,7 +105,7 @@ export class BackupKeeper implements Service {
       }
       await this.#wake.wait(pause, signal);
     }
-    await this.#job?.done;
+    await this.#jobs.running?.done;
   }
 
   /** The timeline, if this member is the working primary. */
@@ -140,184 +120,76 @@ export class BackupKeeper implements Service {
     return verifier(known, shared.trusted?.primary ?? '') === member;
   }
 
-  #mayRun({ kind, repository }: Pick<Running, 'kind' | 'repository'>, known: Coordination): boolean {
+  #mayRun(kind: JobKind, { repository, keep }: BackupPolicy): boolean {
     const { shared } = this.#options;
     const { primary = '', timeline } = shared.trusted ?? {};
-    if (
-      mustYield(known) ||
-      known.spec?.backup?.repository !== repository ||
-      shared.report(primary)?.primaryOf !== timeline
-    )
+    const known = shared.coordination;
+    const policy = known?.spec?.backup;
+    if (known === undefined || mustYield(known) || shared.report(primary)?.primaryOf !== timeline)
       return false;
-    return kind === 'backup'
-      ? this.#timeline !== undefined && known.spec.backup.isOn
-      : this.#isVerifier(known);
+    // A job that waits for a full repository must make way for the expiry.
+    if (policy?.repository !== repository || policy.keep !== keep) return false;
+    if (kind === 'verify') return this.#isVerifier(known);
+    return (
+      this.#timeline !== undefined && policy.isOn && (kind === 'backup' || expiryHold(known) === undefined)
+    );
   }
 
   /** @returns the time until the next turn */
   async #turn(known: Coordination, policy: BackupPolicy, signal: AbortSignal): Promise<Milliseconds> {
     const local = await this.#options.local();
-    const wanted = `${policy.repository} ${policy.keep}`;
+    const wanted = JSON.stringify([policy.repository, policy.keep, policy.toolOptions]);
     if (wanted !== this.#configured) {
       await local.configure(policy, signal);
-      if (this.#job === undefined) await local.tidy(policy);
+      if (this.#jobs.running === undefined) await local.tidy(policy);
       this.#configured = wanted;
     }
     if (running(known.operations)?.kind !== 'restore') await local.data.dropPrepared();
-    const key = `${this.#options.shared.trusted?.system} ${this.#timeline} ${policy.repository}`;
-    if (this.#term?.key !== key) this.#term = { key, since: monotonic() };
+    const { shared, store, log } = this.#options;
+    const record = shared.trusted;
+    const key = `${record?.system} ${this.#timeline} ${policy.repository} ${policy.isOn}`;
+    if (this.#role?.key !== key) this.#role = { key, since: monotonic() };
+    const role = this.#role;
     if (known.moves.length > 0) return RETRY;
-    const isPrimary = this.#timeline !== undefined;
-    if (isPrimary && monotonic() - this.#term.since < SETTLE_TIME)
-      return SETTLE_TIME - (monotonic() - this.#term.since);
-    if (isPrimary && policy.isOn && !(await local.isArchiving(signal))) return SETTLE_TIME;
-    if (isPrimary && policy.isOn) await this.#asPrimary(local, known, policy, signal);
+    let isSettled = true;
+    if (record !== undefined && this.#timeline !== undefined && policy.isOn) {
+      if (monotonic() - role.since < SETTLE_TIME) return SETTLE_TIME - (monotonic() - role.since);
+      if (mustYield(known)) this.#excusedAt = monotonic();
+      const isExcused = monotonic() - Math.max(role.since, this.#excusedAt) < ARCHIVING_LIMIT;
+      if (isExcused && !(await local.isArchiving(signal))) return SETTLE_TIME;
+      const news = newsOf(known);
+      role.term ??= new Term({ record, local, store, log, jobs: this.#jobs }, policy.repository, news.state);
+      isSettled = await role.term.turn(policy, news, signal);
+    }
     this.#startVerification(local, policy, signal);
     return Math.min(
-      INTERVAL,
+      isSettled ? INTERVAL : RETRY,
       lastSlot(policy, Date.now()) + policy.every - Date.now(),
       policy.verifyEvery || INTERVAL,
     );
-  }
-
-  async #asPrimary(
-    local: LocalBackups,
-    known: Coordination,
-    policy: BackupPolicy,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const [term, timeline, news] = [this.#term, this.#timeline, newsOf(known)];
-    if (term === undefined || timeline === undefined) return;
-    const blank = {
-      repository: policy.repository,
-      backups: [],
-      archivedAt: undefined,
-      problem: '',
-      last: undefined,
-      flushed: '',
-    };
-    const update = (change: Partial<BackupState>): BackupState =>
-      (term.state = { ...(term.state ?? news.state ?? blank), ...change });
-    const flush = openRequest(news, 'archive', update({}).flushed);
-    if (flush !== undefined) {
-      await local.flush(signal);
-      update({ flushed: flush.id });
-    }
-    const request = openRequest(news, 'backup', update({}).last?.request);
-    const due = (): ReturnType<typeof dueBackup> =>
-      hasJustFailed(policy, update({}).last, Date.now())
-        ? undefined
-        : dueBackup(policy, update({}).backups, Date.now());
-    const backlog = await local.backlogAge(signal);
-    const isStale =
-      monotonic() - (term.surveyedAt ?? -Infinity) >= SURVEY_INTERVAL ||
-      update({}).problem !== '' ||
-      backlog > SUSPICIOUS_BACKLOG;
-    let isKnown = true;
-    if (isStale || (this.#job === undefined && due() !== undefined)) {
-      try {
-        const { trusted } = this.#options.shared;
-        if (trusted !== undefined) await local.followUpgrade(trusted, signal);
-        update(await local.survey(policy, signal));
-        if (backlog > LONGEST_BACKLOG) update({ problem: update({}).problem || BACKLOG_PROBLEM });
-        term.surveyedAt = monotonic();
-        if (term.hasNoGaps !== true) await local.fillGaps(timeline, signal);
-        term.hasNoGaps = true;
-      } catch (error) {
-        signal.throwIfAborted();
-        isKnown = false;
-        update({ problem: describeError(error) });
-      }
-    }
-    const state = update({ archivedAt: (await local.archivedAt(signal)) ?? update({}).archivedAt });
-    if (JSON.stringify(state) !== JSON.stringify(news.state))
-      await this.#options.store.putState(state, signal);
-    const type = isKnown ? due() : undefined;
-    if (request === undefined && type === undefined) return;
-    const work = (onProgress: OnProgress, on: AbortSignal): Promise<string> =>
-      local.backUp(
-        request?.isFull === true || type === 'full',
-        (percent) => onProgress('copying the data', percent),
-        on,
-      );
-    this.#start('backup', policy, request, work, signal, (last) => {
-      update({ last: { ...last, request: request?.id ?? update({}).last?.request ?? '' } });
-      term.surveyedAt = -Infinity;
-      return Promise.resolve();
-    });
   }
 
   #startVerification(local: LocalBackups, policy: BackupPolicy, signal: AbortSignal): void {
     const { shared, store } = this.#options;
     const news = newsOf(shared.coordination ?? {});
     const stored = news.verified?.last;
-    if (this.#verified !== undefined && (stored === undefined || stored.at < this.#verified.at)) return;
+    const shown = `${policy.repository} ${stored?.at}`;
+    if (shown === this.#replaced) return;
+    this.#replaced = undefined;
     const request = openRequest(news, 'verify', stored?.request);
     if (request === undefined && !(policy.isOn && isVerifyDue(policy, news, Date.now()))) return;
-    this.#start(
-      'verify',
-      policy,
+    const job: Try = {
+      kind: 'verify',
       request,
-      (onProgress, on) => local.verify(policy, onProgress, on),
-      signal,
-      async (result) => {
+      work: (onProgress, on) => local.verify(policy, onProgress, on),
+      onResult: async (result) => {
         const last = { ...result, request: request?.id ?? stored?.request ?? '' };
         const lastGood = last.problem === '' ? last : news.verified?.lastGood;
-        await store.putVerified({ repository: policy.repository, last, lastGood }, signal);
-        this.#verified = last;
+        const tried = news.state?.backups.at(-1)?.label;
+        await store.putVerified({ repository: policy.repository, last, lastGood, tried }, signal);
+        this.#replaced = shown;
       },
-    );
-  }
-
-  /** An interrupted job has no result, so it is still due afterwards. */
-  #start(
-    kind: Running['kind'],
-    { repository }: BackupPolicy,
-    request: BackupRequest | undefined,
-    work: (onProgress: OnProgress, signal: AbortSignal) => Promise<string>,
-    signal: AbortSignal,
-    onResult: (attempt: Omit<Attempt, 'request'>) => Promise<void>,
-  ): void {
-    const { member, shared, journal, onJob, log } = this.#options;
-    const known = shared.coordination;
-    if (this.#job !== undefined || known === undefined || !this.#mayRun({ kind, repository }, known)) return;
-    const [abort, began] = [new AbortController(), new Date()];
-    const run = async (on: AbortSignal): Promise<void> => {
-      onJob({ kind, step: 'starting', percent: 0 });
-      const result = await work((step, percent) => onJob({ kind, step, percent }), on).then(
-        (label) => ({ label, problem: '' }),
-        // A server that was lost fails the job before etcd shows the loss.
-        async (error: unknown) =>
-          (await sleep(SETTLE_TIME, on)) === 'aborted'
-            ? undefined
-            : { label: '', problem: describeError(error) },
-      );
-      if (result === undefined) return;
-      const elapsed = Date.now() - began.getTime();
-      await onResult({ ...result, member, elapsed, at: new Date().toISOString() });
-      const message =
-        result.problem ||
-        `the backup ${result.label} ${kind === 'backup' ? 'is complete' : 'has passed a restore'}`;
-      log[result.problem === '' ? 'info' : 'warn'](
-        events.backupEnd,
-        { job: kind, elapsed_ms: elapsed },
-        message,
-      );
-      // The routine would push the failovers out of the history.
-      if (request === undefined && result.problem === '') return;
-      const outcome = { result: result.problem === '' ? 'done' : 'stopped', message } as const;
-      const entry = { id: `${kind}-${began.getTime()}`, at: began.toISOString(), by: request?.by ?? '' };
-      await journal.add({ ...entry, kind, text: `${kind} on ${member}`, elapsed, outcome }, signal);
     };
-    const done = withEither(signal, abort.signal, run)
-      .catch((error: unknown) =>
-        log.warn(events.backupError, { error: describeError(error) }, 'pgcm could not record a result'),
-      )
-      .finally(() => {
-        this.#job = undefined;
-        onJob(undefined);
-        this.#wake.now();
-      });
-    this.#job = { kind, repository, abort, done };
+    this.#jobs.attempt(job, policy, signal);
   }
 }

@@ -1,22 +1,43 @@
-import { statfs } from 'node:fs/promises';
+import { readFile, statfs, unlink } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { Backup, BackupPolicy, BackupStore } from '../domain/backup.js';
 import type { Entitlement } from '../domain/entitlement.js';
+import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
+import { parsePosition } from '../domain/wal-position.js';
 import { textOf, withConnection, WRITTEN_TIMELINE, type Row } from '../postgres/client/connection.js';
+import { parentIn } from '../postgres/server/histories.js';
 import { resolved } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { quoteText } from '../postgres/server/settings.js';
+import { historyName } from '../postgres/server/timeline-history.js';
+import { beginOf, isComplete, lastCommitIn, SEGMENT_NAME } from '../postgres/server/wal-segment.js';
+import { runWithDeadline } from '../util/deadline.js';
+import { ifExists } from '../util/if-exists.js';
 import { roundedSize } from '../util/sizes.js';
 import { until } from '../util/until.js';
 import { removeCopy, verify } from './copies.js';
-import { fillGaps } from './gaps.js';
+import { expire } from './expiry.js';
+import { GapWatch } from './gaps.js';
+import { labelZone } from './labels.js';
 import { MemberData } from './member-data.js';
-import { PgBackRest, type OnPercent } from './pgbackrest.js';
+import { PgBackRest, type Contents, type OnPercent } from './pgbackrest.js';
 import type { OnProgress } from './recover.js';
 import { Tasks, type TaskParts } from './tasks.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
+const FILE_LIMIT: Milliseconds = 20_000;
 const CHECKPOINT_LIMIT: Milliseconds = 3_600_000;
+
+const SEGMENT_SIZE = 'SELECT bytes_per_wal_segment AS size FROM pg_control_init()';
+
+export interface Archiver {
+  /** PostgreSQL takes all segments before this position for archived. */
+  readonly position: bigint;
+  /** How long the oldest file has been waiting. */
+  readonly backlog: Milliseconds;
+  readonly problem: string;
+}
 
 /** All that a member does with the repository. Only a cluster with backups loads this code. */
 export class LocalBackups {
@@ -39,24 +60,29 @@ export class LocalBackups {
   }
 
   /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */
-  async followUpgrade({ system, formerSystems }: Entitlement, signal: AbortSignal): Promise<void> {
-    const stored = formerSystems && (await this.#tool.inventory(signal)).database?.system;
-    if (stored !== undefined && stored !== system && formerSystems?.includes(stored) === true)
-      await this.#tool.upgradeStanza(signal);
+  async contents({ system, formerSystems }: Entitlement, signal: AbortSignal): Promise<Contents> {
+    const found = await this.#tool.inventory(signal);
+    const stored = found.database?.system ?? system;
+    if (stored === system) return found;
+    if (formerSystems?.includes(stored) !== true)
+      throw new PgcmError(
+        'conflict',
+        `${this.#options.member} finds the backups of another cluster in it. Is the right disk mounted there?`,
+      );
+    await this.#tool.upgradeStanza(signal);
+    return this.#tool.inventory(signal);
   }
 
-  /** @returns the backups, and a warning if the repository will soon be full */
-  async survey(
+  /** @returns a warning if the repository will soon be full, or '' */
+  async roomProblem(
     { location }: BackupPolicy,
+    backups: readonly Backup[],
     signal: AbortSignal,
-  ): Promise<{ backups: readonly Backup[]; problem: string }> {
-    const { backups: stored } = await this.#tool.inventory(signal);
-    const backups = stored.map(({ timeline: _timeline, end: _end, ...backup }) => backup);
-    if (!location.startsWith('/')) return { backups, problem: '' };
-    const { bavail, bsize } = await statfs(location);
-    const needed = 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0);
-    const problem = `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups`;
-    return { backups, problem: bavail * bsize < needed ? problem : '' };
+  ): Promise<string> {
+    if (!location.startsWith('/')) return '';
+    const { bavail, bsize } = await this.#read(location, (path) => statfs(path), signal);
+    if (bavail * bsize >= 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0)) return '';
+    return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more room, or a lower retention (pgcm backup setup --keep-backups)`;
   }
 
   /** False for a moment after a promotion, and until the restart that turns archive_mode on. */
@@ -65,14 +91,26 @@ export class LocalBackups {
     return textOf(row?.['archive_command']).includes('pgbackrest');
   }
 
-  /** How long the oldest file has been waiting for the archiver. */
-  async backlogAge(signal: AbortSignal): Promise<Milliseconds> {
-    const age = '1000 * extract(epoch FROM now() - min(modification))::float8';
-    const [row] = await this.#ask(
-      `SELECT ${age} AS age FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`,
+  async archiver(signal: AbortSignal): Promise<Archiver> {
+    // In this order, because PostgreSQL marks a segment as ready before the position leaves it.
+    const [wal] = await this.#ask(
+      `SELECT pg_current_wal_flush_lsn()::text AS position, (${SEGMENT_SIZE})`,
       signal,
     );
-    return typeof row?.['age'] === 'number' ? row['age'] : 0;
+    const [waiting] = await this.#ask(
+      `SELECT 1000 * extract(epoch FROM now() - min(modification))::float8 AS age,
+              min(name COLLATE "C") FILTER (WHERE name ~ '^[0-9A-F]{24}[.]ready$') AS first
+       FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`,
+      signal,
+    );
+    const [first, flushed] = [waiting?.['first'], parsePosition(textOf(wal?.['position'])) ?? 0n];
+    const oldest = typeof first === 'string' ? beginOf(first, Number(wal?.['size'])) : flushed;
+    const idle = `PostgreSQL on ${this.#options.member} sends it no WAL. A restart is pending (pgcm restart --pending), or another setting overrides archive_command`;
+    return {
+      position: oldest < flushed ? oldest : flushed,
+      backlog: Number(waiting?.['age'] ?? 0),
+      problem: (await this.isArchiving(signal)) ? '' : idle,
+    };
   }
 
   /** When this primary has last archived a file. */
@@ -96,8 +134,35 @@ export class LocalBackups {
     await until(async () => (await this.#ask(waiting, signal)).length === 0, polling, signal);
   }
 
-  fillGaps(timeline: number, signal: AbortSignal): Promise<readonly string[]> {
-    return fillGaps(this.#options, this.#tool, timeline, signal);
+  /** @param timeline that of this primary */
+  async gapWatch(timeline: number, signal: AbortSignal): Promise<GapWatch> {
+    const pathOf = (name: string): string => join(this.#options.dataDirectory, 'pg_wal', name);
+    const segmentSize = Number((await this.#ask(SEGMENT_SIZE, signal))[0]?.['size']);
+    const text = (path: string): Promise<string> => readFile(path, 'utf8');
+    const history = timeline === 1 ? '' : await this.#read(pathOf(historyName(timeline)), text, signal);
+    const push = async (name: string, on: AbortSignal): Promise<boolean> => {
+      const isWhole = async (path: string): Promise<boolean> =>
+        SEGMENT_NAME.test(name)
+          ? isComplete(path, beginOf(name, segmentSize))
+          : parentIn((await ifExists(text(path))) ?? '') !== undefined;
+      if (!(await this.#read(pathOf(name), isWhole, on))) return false;
+      await this.#tool.push(pathOf(name), on);
+      return true;
+    };
+    const lastCommit = async (name: string, on: AbortSignal): Promise<number | undefined> => {
+      const file = join(this.#options.stateDirectory, 'fetched-segment');
+      try {
+        await this.#tool.fetch(name, file, on);
+        return lastCommitIn(await this.#read(file, (path) => readFile(path), on), beginOf(name, segmentSize));
+      } finally {
+        await ifExists(unlink(file));
+      }
+    };
+    return new GapWatch(this.#tool, { timeline, history, segmentSize, push, lastCommit });
+  }
+
+  expire(surplus: readonly Backup[], signal: AbortSignal): Promise<void> {
+    return expire(this.#tool, surplus, signal);
   }
 
   /** @returns the label of the new backup */
@@ -106,7 +171,11 @@ export class LocalBackups {
     const outdated = `SELECT FROM pg_control_checkpoint() WHERE timeline_id <> ${WRITTEN_TIMELINE}`;
     if ((await this.#ask(outdated, signal)).length > 0)
       await this.#ask('CHECKPOINT', signal, CHECKPOINT_LIMIT);
-    await this.#tool.backUp(isFull, onPercent, signal);
+    // pgBackRest takes the time from PostgreSQL.
+    const [clock] = await this.#ask('SELECT 1000 * extract(epoch FROM now())::float8 AS now', signal);
+    const file = join(this.#options.stateDirectory, 'pgbackrest-zone');
+    const zone = await labelZone(this.#tool, file, Number(clock?.['now']), signal);
+    await this.#tool.backUp(isFull, zone, onPercent, signal);
     return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
   }
 
@@ -127,6 +196,12 @@ export class LocalBackups {
     return scratch === ''
       ? `${await resolved(dataDirectory)}.pgcm-verify`
       : `${scratch}/pgcm-verify-${member}`;
+  }
+
+  #read<T>(path: string, read: (path: string) => Promise<T>, signal: AbortSignal): Promise<T> {
+    return runWithDeadline(`reading ${path} on ${this.#options.member}`, FILE_LIMIT, signal, () =>
+      read(path),
+    );
   }
 
   #ask(sql: string, signal: AbortSignal, limit = FLUSH_LIMIT): Promise<readonly Row[]> {

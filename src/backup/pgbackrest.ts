@@ -14,6 +14,7 @@ import { shellWord } from '../util/shell-word.js';
 import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
 
 const STANZA = '--stanza=pgcm';
+export const BACKUP_FOLDER = 'backup/pgcm';
 
 /** For a command that reads or writes a few small files. */
 const SHORT: Milliseconds = 45_000;
@@ -35,6 +36,15 @@ export interface Inventory {
   readonly backups: readonly Stored[];
   /** The folder with the WAL, and the name of its last segment. */
   readonly archive: { readonly folder: string; readonly last: string } | undefined;
+}
+
+export interface Contents extends Inventory {
+  /** `begin` is the position at which a replay begins. */
+  readonly backups: readonly (Stored & { readonly begin: bigint })[];
+  /** All folders with WAL of this database, the oldest first. The way back from an upgrade adds one. */
+  readonly archives: readonly string[];
+  /** With those from before a major upgrade. */
+  readonly allBackups: readonly Backup[];
 }
 
 export type OnPercent = (percent: number) => void;
@@ -62,32 +72,36 @@ export class PgBackRest {
     return `pgbackrest ${words.join(' ')} ${STANZA} archive-get %f "%p" || exit $(($? == 1 ? 1 : 255))`;
   }
 
-  async inventory(signal: AbortSignal): Promise<Inventory> {
+  async inventory(signal: AbortSignal): Promise<Contents> {
     const { stdout } = await this.#run('read the repository', [STANZA, 'info', '--output=json'], { signal });
     // The system identifier has more digits than a number can hold.
     const [info] = infoSchema.parse(JSON.parse(stdout.replace(/("system-id":)(\d+)/g, '$1"$2"')));
     const failure = info.repo.find(({ status }) => status.code === 99)?.status.message;
     if (failure !== undefined) throw this.#error('read the repository', failure);
     const database = info.db.at(-1);
-    const { id, max } = info.archive.find((one) => one.database.id === database?.id) ?? {};
-    const time = (seconds: number): string => new Date(seconds * 1_000).toISOString();
+    const ids = info.db
+      .filter((one) => one['system-id'] === database?.['system-id'] && one.version === database.version)
+      .map(({ id }) => id);
+    const { id, max } = info.archive.findLast((one) => ids.includes(one.database.id) && one.max) ?? {};
     return {
       database: database && { system: database['system-id'], version: database.version },
       archive:
         id === undefined || !max ? undefined : { folder: `archive/pgcm/${id}`, last: max.slice(0, 24) },
-      backups: info.backup
-        .filter((one) => one.database.id === database?.id)
-        .map(({ label, type, timestamp, info: sizes, archive, lsn }) => ({
-          label,
-          isFull: type === 'full',
-          startedAt: time(timestamp.start),
-          endedAt: time(timestamp.stop + 1),
-          size: sizes.size,
-          storedSize: sizes.repository.delta,
-          timeline: timelineOf(archive.stop),
-          end: parsePosition(lsn.stop) ?? 0n,
-        })),
+      archives: ids.map((one) => `archive/pgcm/${database?.version ?? ''}-${one}`),
+      backups: info.backup.filter((one) => ids.includes(one.database.id)).map(backupIn),
+      allBackups: info.backup.map(backupIn),
     };
+  }
+
+  /** pgBackRest checks a value only for a command that uses it, and merely warns about an unknown option. */
+  async checkOptions(signal: AbortSignal): Promise<void> {
+    const what = 'accept the options from --pgbackrest-option';
+    for (const command of ['archive-push', 'archive-get', 'backup', 'expire', 'restore']) {
+      // With a timeout of its own, the call leaves the file's io-timeout in effect.
+      const { stdout, stderr } = await this.#run(what, [STANZA, 'help', command], { signal, timeout: SHORT });
+      const warning = /WARN: (configuration file contains .*)/.exec(stderr + stdout)?.[1];
+      if (warning !== undefined) throw this.#error(what, `${warning}. Does it need a newer pgBackRest?`);
+    }
   }
 
   /** The entries of a folder in the repository, with the times at which they were stored. */
@@ -105,8 +119,8 @@ export class PgBackRest {
     return status === 0 ? stdout : undefined;
   }
 
-  async put(name: string, signal: AbortSignal): Promise<void> {
-    await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input: 'pgcm\n' });
+  async put(name: string, input: string, signal: AbortSignal): Promise<void> {
+    await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input });
   }
 
   /** Stores a file of pgcm's own. It is encrypted if the repository is. */
@@ -144,14 +158,30 @@ export class PgBackRest {
     await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: 10 * SHORT });
   }
 
-  async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
-    await this.#runLong(
-      'make a backup',
-      ['backup', `--type=${isFull ? 'full' : 'diff'}`],
-      '',
-      onPercent,
+  async fetch(segment: string, path: string, signal: AbortSignal): Promise<void> {
+    await this.#run('read the archive', [STANZA, 'archive-get', segment, path], { signal });
+  }
+
+  /** @param zone the value of TZ, from which pgBackRest makes the label */
+  async backUp(isFull: boolean, zone: string, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
+    const args = ['backup', `--type=${isFull ? 'full' : 'diff'}`, '--no-expire-auto'];
+    await this.#runLong('make a backup', args, '', onPercent, signal, { TZ: zone });
+  }
+
+  /** Deletes all that is older than the last `kept` full backups. */
+  async expire(kept: number, signal: AbortSignal): Promise<void> {
+    const args = [STANZA, 'expire', '--repo1-retention-full-type=count', `--repo1-retention-full=${kept}`];
+    await this.#run('delete old backups', args, { signal, timeout: LONG });
+  }
+
+  /** The manifest goes first: without it, the next expiry or backup takes the backup off the list. */
+  async removeBackup(label: string, signal: AbortSignal): Promise<void> {
+    const folder = `${BACKUP_FOLDER}/${label}`;
+    await this.remove(`${folder}/backup.manifest`, signal);
+    await this.#run(`delete the backup ${label}`, ['repo-rm', '--recurse', folder], {
       signal,
-    );
+      timeout: LONG,
+    });
   }
 
   /** Copies the files of a backup. The caller replays the WAL. */
@@ -191,13 +221,14 @@ export class PgBackRest {
     data: string,
     onPercent: OnPercent,
     signal: AbortSignal,
+    environment: Readonly<Record<string, string>> = {},
   ): Promise<void> {
     const onError = (text: string): void => {
       const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
       if (percent !== undefined) onPercent(Number(percent));
     };
     // There is one line for each file, so only the end is kept.
-    const how = { signal, timeout: LONG, onError, maxOutput: 16_384, keepsEnd: true, data };
+    const how = { signal, timeout: LONG, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
     await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);
   }
 
@@ -272,8 +303,24 @@ const infoSchema = z.tuple([
         timestamp: z.object({ start: z.number(), stop: z.number() }),
         info: z.object({ size: z.number(), repository: z.object({ delta: z.number() }) }),
         archive: z.object({ stop: z.string() }),
-        lsn: z.object({ stop: z.string() }),
+        lsn: z.object({ start: z.string(), stop: z.string() }),
       }),
     ),
   }),
 ]);
+
+function backupIn(found: z.output<typeof infoSchema>[0]['backup'][number]): Contents['backups'][number] {
+  const { label, type, timestamp, info, archive, lsn } = found;
+  const time = (seconds: number): string => new Date(seconds * 1_000).toISOString();
+  return {
+    label,
+    isFull: type === 'full',
+    startedAt: time(timestamp.start),
+    endedAt: time(timestamp.stop + 1),
+    size: info.size,
+    storedSize: info.repository.delta,
+    timeline: timelineOf(archive.stop),
+    begin: parsePosition(lsn.start) ?? 0n,
+    end: parsePosition(lsn.stop) ?? 0n,
+  };
+}

@@ -21,7 +21,7 @@ export interface Route {
   readonly lastAt: Date;
 }
 
-type Source = Pick<PgBackRest, 'inventory' | 'list' | 'history'>;
+type Source = Pick<PgBackRest, 'list' | 'history'> & { inventory(signal: AbortSignal): Promise<Inventory> };
 
 /** @throws PgcmError `refused` if the target cannot be reached */
 export async function findRoute(source: Source, target: Target, signal: AbortSignal): Promise<Route> {

@@ -1,17 +1,14 @@
-import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
-import { NO_ARCHIVE, type BackupStore } from '../domain/backup.js';
+import type { BackupStore } from '../domain/backup.js';
 import { requireRecord, type EntitlementStore } from '../domain/entitlement.js';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import type { Operation, TaskKind } from '../domain/operation.js';
 import { targetFrom } from '../domain/restore-target.js';
 import { keptFolder, restoreFolder } from '../postgres/server/kept-data.js';
 import type { ServerOptions } from '../postgres/server/options.js';
-import { configuredValue } from '../postgres/server/start-settings.js';
 import { markFinished } from '../postgres/server/state-files.js';
 import { retry } from '../util/retry.js';
 import type { MemberData } from './member-data.js';
-import { PgBackRest } from './pgbackrest.js';
+import { Probe } from './probe.js';
 import type { OnProgress } from './recover.js';
 
 export interface TaskParts {
@@ -38,11 +35,9 @@ export class Tasks {
   carryOut(kind: TaskKind, operation: Operation, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
     switch (kind) {
       case 'write-probe':
-        return this.#withProposed(operation, signal, (tool) => this.#writeProbe(tool, operation, signal));
       case 'read-probes':
-        return this.#withProposed(operation, signal, (tool) => this.#readProbes(tool, operation, signal));
       case 'end-probe':
-        return this.#withProposed(operation, signal, (tool) => this.#endProbe(tool, operation, signal));
+        return new Probe(this.#options, this.#parts).carryOut(kind, operation, signal);
       case 'prepare':
         return this.#prepare(operation, onProgress, signal);
       case 'swap':
@@ -50,68 +45,6 @@ export class Tasks {
       case 'discard':
         return this.#data.dropKept();
     }
-  }
-
-  /** The member's own configuration stays as it is until the spec has the new repository. */
-  async #withProposed(
-    { proposal }: Operation,
-    signal: AbortSignal,
-    use: (tool: PgBackRest) => Promise<void>,
-  ): Promise<void> {
-    const { repository = '', keep = '' } = proposal?.backup ?? {};
-    const folder = join(this.#options.stateDirectory, 'proposed-repository');
-    const tool = new PgBackRest(this.#options, folder);
-    try {
-      await tool.configure(await this.#parts.store.repository(repository, signal), { keep });
-      await use(tool);
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
-  }
-
-  async #writeProbe(tool: PgBackRest, { id, flags }: Operation, signal: AbortSignal): Promise<void> {
-    const options = this.#options;
-    const { database } = await tool.inventory(signal);
-    const { system } = requireRecord(await this.#parts.record.read(signal)).record;
-    if (database !== undefined && database.system !== system) {
-      throw new PgcmError(
-        'refused',
-        'the repository has the backups of another cluster. Choose another folder or path',
-      );
-    }
-    const commands = await Promise.all(
-      ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
-    );
-    const isOwn = (command = ''): boolean =>
-      ['', NO_ARCHIVE].includes(command) || command.includes('--stanza=pgcm archive-push');
-    if (!commands.every(isOwn) && !flags.includes('force')) {
-      throw new PgcmError(
-        'refused',
-        'PostgreSQL has a WAL archive already, which would get no more files. To accept this, add --force',
-      );
-    }
-    if ((commands[1] ?? '') !== '')
-      throw new PgcmError(
-        'refused',
-        'archive_library is set, and would override pgBackRest. Remove it first',
-      );
-    await tool.put(probeName(id, options.member), signal);
-  }
-
-  async #readProbes(tool: PgBackRest, { id, todo }: Operation, signal: AbortSignal): Promise<void> {
-    const files = await tool.list('', signal);
-    const unseen = todo.filter((member) => !files.has(probeName(id, member)));
-    if (unseen.length === 0) return;
-    throw new PgcmError(
-      'refused',
-      `the test file of ${unseen.join(' and of ')} is not there. The repository must be shared by all members`,
-    );
-  }
-
-  async #endProbe(tool: PgBackRest, { id, to }: Operation, signal: AbortSignal): Promise<void> {
-    const { member } = this.#options;
-    await tool.remove(probeName(id, member), signal);
-    if (to === member) await tool.createStanza(signal);
   }
 
   async #prepare(operation: Operation, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
@@ -167,5 +100,3 @@ export class Tasks {
       : restoreFolder(this.#options);
   }
 }
-
-const probeName = (operation: string, member: string): string => `pgcm-probe-${operation}-${member}`;

@@ -1,5 +1,6 @@
 import { getuid } from 'node:process';
 import { describePolicy, type BackupPolicy } from '../domain/backup.js';
+import { expiryHold } from '../domain/backup-retention.js';
 import { newsOf } from '../domain/backup-schedule.js';
 import { PgcmError } from '../domain/errors.js';
 import { oneLine } from '../domain/one-line.js';
@@ -87,7 +88,9 @@ async function setup(given: Given): Promise<number> {
     );
   const repository =
     words[0] === undefined && before !== undefined ? before : await repositoryOf(location, config, before);
-  const backup = { ...schedule, location, repository: repository.id, isOn: true };
+  const goesOn = spec.backup?.isOn === true && spec.backup.repository === repository.id;
+  const onSince = goesOn ? spec.backup.onSince : new Date().toISOString();
+  const backup = { ...schedule, location, repository: repository.id, isOn: true, onSince };
   const settings = without(spec.settings, ['archive_mode', 'archive_command']);
   const say = (text: string): unknown => (config.json ? context.stderr : stdout).write(text);
   say(`Backups ${oneLine(describePolicy(backup))}.\n`);
@@ -105,6 +108,8 @@ async function setup(given: Given): Promise<number> {
     inUse.flatMap((one) => one?.backup?.repository ?? []),
     signal,
   );
+  const hold = expiryHold(after);
+  if (status === 0 && hold !== undefined) say(`Note: ${hold}\n`);
   if (status === 0 && !config['dry-run'] && repository !== before) say(KEEP_THE_KIT);
   return status;
 }

@@ -1,4 +1,6 @@
 import type { Repository } from '../domain/backup.js';
+import { describeSurplus } from '../domain/backup-retention.js';
+import { newsOf } from '../domain/backup-schedule.js';
 import { ago } from '../domain/backup-standing.js';
 import { PgcmError } from '../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../domain/restore-target.js';
@@ -87,8 +89,8 @@ The present data is kept until you run: pgcm restore --discard`;
 }
 
 function discard(context: Context, opened: Opened): Promise<number> {
-  const loss =
-    'The data from before each restore is deleted. Afterwards, pgcm restore --undo is not possible.';
+  const surplus = describeSurplus(policyOf(opened.known.spec), newsOf(opened.known).state?.backups ?? []);
+  const loss = `The data from before each restore is deleted. Afterwards, pgcm restore --undo is not possible.${surplus && `\n${surplus}`}`;
   return confirmed(
     context,
     opened,

@@ -1266,6 +1266,12 @@ export const options = {
     commands: ['backup'],
     explain: 'Where a test of a restore puts the data. At first it is beside the data directory.',
   }),
+  'pgbackrest-option': option({
+    kind: list(text({ empty: 'refused' }, 'OPTION'), { empty: 'allowed' }),
+    default: [],
+    commands: ['backup'],
+    explain: 'Sets an option of pgBackRest on all members, such as process-max=8. NAME= removes it.',
+  }),
   encrypt: option({
     kind: boolean(),
     default: false,

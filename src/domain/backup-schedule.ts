@@ -5,6 +5,7 @@ import type {
   BackupPolicy,
   BackupRequest,
   BackupState,
+  Served,
   VerifyState,
 } from './backup.js';
 import type { Coordination } from './coordination.js';
@@ -19,6 +20,13 @@ import type { Milliseconds } from './time.js';
 
 /** The wait after a failure, unless the schedule is tighter. */
 const RETRY_AFTER: Milliseconds = 10 * 60_000;
+
+/** The clocks of two hosts may differ by this much without being wrong. */
+const CLOCK_TOLERANCE: Milliseconds = 60_000;
+
+/** Such a time comes from a wrong clock, or is read by one. It says nothing about an age. */
+export const isFuture = (time: string | undefined, now: number): boolean =>
+  time !== undefined && Date.parse(time) > now + CLOCK_TOLERANCE;
 
 /** The news about the repository that the spec names. */
 export function newsOf({ spec, backups }: Pick<Coordination, 'spec' | 'backups'>): BackupNews {
@@ -44,18 +52,25 @@ export function openRequest(
 export const lastSlot = ({ every, offset }: BackupPolicy, now: number): number =>
   Math.floor((now - offset) / every) * every + offset;
 
+export const servedBy = ({ fullAfter, onSince }: BackupPolicy): Served => ({ fullAfter, onSince });
+
 export function dueBackup(
   policy: BackupPolicy,
   backups: readonly Backup[],
   now: number,
+  served?: Served,
 ): 'full' | 'differential' | undefined {
   // pgBackRest rounds its times down to seconds.
   const began = (backup: Backup | undefined): number =>
-    backup ? Date.parse(backup.startedAt) + 999 : -Infinity;
-  const full = began(backups.findLast(({ isFull }) => isFull));
-  if (full === -Infinity || full < Date.parse(policy.fullAfter ?? '')) return 'full';
+    backup && !isFuture(backup.endedAt, now) ? Date.parse(backup.startedAt) + 999 : -Infinity;
+  const isOpen = (demand: keyof Served, begin: number): boolean => {
+    const time = policy[demand];
+    return time !== undefined && (served === undefined ? begin < Date.parse(time) : served[demand] !== time);
+  };
+  const [full, last] = [began(backups.findLast(({ isFull }) => isFull)), began(backups.at(-1))];
+  if (full === -Infinity || isOpen('fullAfter', full)) return 'full';
   const slot = lastSlot(policy, now);
-  if (began(backups.at(-1)) >= slot) return undefined;
+  if (last >= slot) return isOpen('onSince', last) ? 'differential' : undefined;
   return slot - full >= policy.fullEvery - policy.every ? 'full' : 'differential';
 }
 
@@ -65,17 +80,17 @@ export function isVerifyDue(
   now: number,
 ): boolean {
   if (verifyEvery === 0 || (state?.backups.length ?? 0) === 0) return false;
-  if (verified === undefined) return true;
+  if (verified === undefined || isFuture(verified.last.at, now)) return true;
   // A restore is heavy, so a failed one waits for the next backup, which may be better.
   const since = Date.parse(verified.last.at);
-  const hasNewer = Date.parse(state?.backups.at(-1)?.endedAt ?? '') > since;
+  const { label, endedAt = '' } = state?.backups.at(-1) ?? {};
+  const hasNewer = verified.tried === undefined ? Date.parse(endedAt) > since : verified.tried !== label;
   return now - since >= verifyEvery || (verified.last.problem !== '' && hasNewer);
 }
 
 export function hasJustFailed({ every }: BackupPolicy, last: Attempt | undefined, now: number): boolean {
-  return (
-    last !== undefined && last.problem !== '' && now - Date.parse(last.at) < Math.min(RETRY_AFTER, every)
-  );
+  if (last === undefined || last.problem === '' || isFuture(last.at, now)) return false;
+  return now - Date.parse(last.at) < Math.min(RETRY_AFTER, every);
 }
 
 /** A standby if there is one, so that the primary has no extra load. */

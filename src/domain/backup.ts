@@ -1,3 +1,4 @@
+import { describeToolOptions, type ToolOptions } from './backup-options.js';
 import type { Milliseconds } from './time.js';
 
 export const DAY: Milliseconds = 86_400_000;
@@ -22,6 +23,12 @@ export interface BackupPolicy {
   readonly scratch: string;
   /** The time of the last restore of the cluster. A full backup is due until one has begun after it. */
   readonly fullAfter: string | undefined;
+  /** When backups to this repository were last turned on. A backup is due until one has begun after it. */
+  readonly onSince?: string | undefined;
+  /** True while `keep` comes from a recovery kit, which may be outdated. Nothing expires then. */
+  readonly isKeepUnconfirmed?: boolean | undefined;
+  /** The administrator's options for pgBackRest. They replace pgcm's defaults. */
+  readonly toolOptions?: ToolOptions | undefined;
 }
 
 /** How to reach the backups. Only database hosts may read this. */
@@ -55,6 +62,18 @@ export interface Attempt {
   readonly problem: string;
 }
 
+/** Every time in such a range can be restored. */
+export interface TimeRange {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** The policy's times when the last good backup began. They are only compared as texts, so no clock matters. */
+export interface Served {
+  readonly fullAfter: string | undefined;
+  readonly onSince: string | undefined;
+}
+
 /** What the primary has last seen of the repository. */
 export interface BackupState {
   readonly repository: string;
@@ -66,12 +85,23 @@ export interface BackupState {
   readonly last: Attempt | undefined;
   /** The last request of the kind `archive` that was carried out. */
   readonly flushed: string;
+  /** The oldest comes first. */
+  readonly ranges?: readonly TimeRange[] | undefined;
+  /** The first file that the archive lacks between the newest backup and the present. */
+  readonly gap?: string | undefined;
+  readonly served?: Served | undefined;
+  /** The end of the first backup, even if it has expired. */
+  readonly firstBackupAt?: string | undefined;
+  /** The time on the primary's clock. */
+  readonly writtenAt?: string | undefined;
 }
 
 export interface VerifyState {
   readonly repository: string;
   readonly last: Attempt;
   readonly lastGood: Attempt | undefined;
+  /** The label of the newest backup when the last verification began. */
+  readonly tried?: string | undefined;
 }
 
 export const requestKinds = ['backup', 'verify', 'archive'] as const;
@@ -162,6 +192,8 @@ export function describePolicy({
   verifyEvery,
   keep,
   scratch,
+  isKeepUnconfirmed,
+  toolOptions,
 }: BackupPolicy): string {
   if (!isOn) return `off, with the old ones in ${location}`;
   return [
@@ -169,8 +201,10 @@ export function describePolicy({
     `every ${spanText(every)} from ${new Date(offset).toISOString().slice(11, 16)} UTC`,
     `a full one every ${spanText(fullEvery)}`,
     keep.endsWith('d') ? `kept for ${keep}` : `${keep} full ones kept`,
+    ...(isKeepUnconfirmed === true ? ['which is not confirmed'] : []),
     verifyEvery === 0
       ? 'never verified'
       : `verified every ${spanText(verifyEvery)}${scratch && ` in ${scratch}`}`,
+    ...(toolOptions === undefined ? [] : [`with ${describeToolOptions(toolOptions)}`]),
   ].join(', ');
 }

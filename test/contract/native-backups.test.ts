@@ -8,7 +8,7 @@ import {
   renameSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { BackedUp, ROWS, type Mark } from './native-backed-up.js';
@@ -166,8 +166,11 @@ describe('backups of a native cluster', () => {
         .at(-2) ?? '',
     );
     renameSync(segment, `${site.folder}/segment`);
+    // Otherwise the primary would fill the gap.
+    chmodSync(dirname(segment), 0o500);
     assert.match(await site.pgcm(5, 'backup', 'verify'), /the archive has a gap/);
     assert.match(await site.pgcm(0, 'backup', 'list'), /Problem: the last test of a restore has failed/);
+    chmodSync(dirname(segment), 0o700);
     renameSync(`${site.folder}/segment`, segment);
     assert.ok(site.cluster.members.every(({ data }) => !existsSync(`${data}.pgcm-verify`)));
   });

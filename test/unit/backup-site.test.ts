@@ -29,7 +29,7 @@ class FakeRepository implements HeartbeatFiles {
   readText: HeartbeatFiles['readText'] = (name) => Promise.resolve(this.files.get(name)?.text);
   remove: HeartbeatFiles['remove'] = (name) => Promise.resolve(void this.files.delete(name));
   inventory: HeartbeatFiles['inventory'] = () =>
-    Promise.resolve({ database: undefined, backups: [], archive: undefined });
+    Promise.resolve({ database: undefined, backups: [], archive: undefined, archives: [], allBackups: [] });
 
   writeText(name: string, text: string): Promise<void> {
     if (this.isFull) return Promise.reject(new Error('no space left'));

@@ -71,6 +71,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     'backup-time': '03:00',
     'full-every': '3d',
     'keep-backups': '3',
+    'pgbackrest-option': 'process-max=8',
     'verify-every': '1d',
   },
   ...{

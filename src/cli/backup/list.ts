@@ -1,7 +1,8 @@
 import { describeFinding } from '../../checks/findings/finding.js';
-import { describePolicy, type BackupPolicy } from '../../domain/backup.js';
+import { describePolicy, type BackupPolicy, type TimeRange } from '../../domain/backup.js';
+import { expiryHold } from '../../domain/backup-retention.js';
 import { newsOf } from '../../domain/backup-schedule.js';
-import { backupStanding } from '../../domain/backup-standing.js';
+import { backupStanding, coverageOf } from '../../domain/backup-standing.js';
 import type { Coordination } from '../../domain/coordination.js';
 import { backupState, verifyState } from '../../etcd/stores/backup-records.js';
 import { localTime } from '../operations/time.js';
@@ -12,32 +13,44 @@ const time = (iso: string): string => localTime(new Date(iso));
 
 export function listJson(known: Coordination): string {
   const { state, verified } = newsOf(known);
-  return `{"state":${state ? backupState.serialise(state) : 'null'},"verified":${verified ? verifyState.serialise(verified) : 'null'}}\n`;
+  const hold = JSON.stringify(expiryHold(known) ?? null);
+  return `{"state":${state ? backupState.serialise(state) : 'null'},"verified":${verified ? verifyState.serialise(verified) : 'null'},"expiry_hold":${hold}}\n`;
 }
 
 export function listText(known: Coordination, policy: BackupPolicy, now: number): string {
   const { state, verified } = newsOf(known);
   const backups = state?.backups ?? [];
-  const [first, last] = [backups[0], backups.at(-1)];
+  const { problems, notes } = backupStanding(known, now);
   const rows = backups.map(({ label, isFull, endedAt, size, storedSize }) => [
     ...[label, isFull ? 'full' : 'differential', time(endedAt), roundedSize(size), roundedSize(storedSize)],
   ]);
-  const end = [last?.endedAt ?? '', state?.archivedAt ?? ''].sort().at(-1) ?? '';
   const good = verified?.lastGood;
   const lines = [
     `Backups: ${describePolicy(policy)}`,
     '',
-    ...(first === undefined
+    ...(backups.length === 0
       ? ['There is no backup yet.']
       : [
           ...columns(['BACKUP', 'TYPE', 'ENDED', 'DATA', 'STORED'], rows),
           '',
-          `You can restore to any time from ${time(first.endedAt)} to ${time(end)}.`,
+          ...rangeLines(coverageOf(state).ranges),
         ]),
     good === undefined
       ? 'No restore has been verified yet.'
       : `The last verified restore was at ${time(good.at)} on ${good.member}. It took ${Math.ceil(good.elapsed / 1_000)} s.`,
-    ...backupStanding(known, now).problems.map((problem) => `Problem: ${describeFinding(problem)}`),
+    ...(policy.isOn ? notes : []).map((note) => `Note: ${note}`),
+    ...problems.map((problem) => `Problem: ${describeFinding(problem)}`),
   ];
   return `${lines.join('\n')}\n`;
+}
+
+function rangeLines(ranges: readonly TimeRange[]): readonly string[] {
+  const spans = ranges.map(({ from, to }) => `from ${time(from)} to ${time(to)}`);
+  if (spans.length === 0)
+    return ['No time can be restored, because the archive lacks the WAL of these backups.'];
+  if (spans.length === 1) return spans.map((span) => `You can restore to any time ${span}.`);
+  return [
+    'You can restore to the times in these ranges, but not to those between them:',
+    ...spans.map((span) => `  ${span}`),
+  ];
 }

@@ -1,6 +1,7 @@
 import type { ConfigOf } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import { DAY, type BackupPolicy } from '../../domain/backup.js';
+import { withToolOptions } from '../../domain/backup-options.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parseDuration } from '../../util/durations.js';
@@ -31,6 +32,8 @@ export function scheduleOf(config: ConfigOf<'backup'>, before: Schedule | undefi
     verifyEvery: span('verify-every') ?? before?.verifyEvery ?? 7 * DAY,
     fullAfter: before?.fullAfter,
     keep,
+    isKeepUnconfirmed: config['keep-backups'] === '' ? before?.isKeepUnconfirmed : undefined,
+    toolOptions: withToolOptions(before?.toolOptions, config['pgbackrest-option']),
     scratch,
   };
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { env } from 'node:process';
+import { isDeepStrictEqual } from 'node:util';
 import type { ConfigOf } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import type { Repository } from '../../domain/backup.js';
@@ -40,6 +41,7 @@ export async function repositoryOf(
   if (broken !== undefined)
     throw wrong(`the value for pgBackRest's repo1-${broken[0]} must be one line, without blanks at its ends`);
   const authority = config['s3-ca-file'] === '' ? '' : await read(config['s3-ca-file']);
+  if (before?.authority === authority && isDeepStrictEqual(before.options, options)) return before;
   return { id: randomBytes(4).toString('hex'), options, authority };
 }
 

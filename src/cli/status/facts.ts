@@ -26,10 +26,13 @@ export function mainFacts(status: ClusterStatus): readonly Line[] {
 function backupFacts({ backups, takenAt }: ClusterStatus): readonly Line[] {
   if (backups === undefined) return [];
   const ago = (time: string | undefined): string =>
-    time === undefined ? 'never' : `${age(time, takenAt)} ago`;
-  const { backedUpAt, archivedAt, verifiedAt, jobs } = backups;
+    time === undefined ? 'never' : `${age(time, backups.primaryTime ?? takenAt)} ago`;
+  const { backedUpAt, archivedAt, verifiedAt, ranges, jobs } = backups;
+  const spans = ranges.slice(-3).map(({ from, to }) => `${ago(from)} to ${ago(to)}`);
+  const earlier = ranges.length > spans.length ? '. For earlier ranges, see: pgcm backup list' : '';
   return [
     fact('Backups', `made ${ago(backedUpAt)}, WAL archived ${ago(archivedAt)}, verified ${ago(verifiedAt)}`),
+    ...(ranges.length > 1 ? [fact('Restore', `from ${spans.join(', and from ')}${earlier}`)] : []),
     ...jobs.map((job) => fact('Running', job)),
   ];
 }

@@ -2,6 +2,7 @@ import { isWell, type ClusterStatus } from '../../checks/status.js';
 import type { JournalEntry } from '../../domain/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
 import type { SwitchoverPlan } from '../../domain/switchover.js';
+import { timeRanges } from '../../etcd/stores/backup-records.js';
 import { exitStatus, finding, switchoverReport } from '../../etcd/stores/history-store.js';
 import {
   choice,
@@ -111,6 +112,10 @@ export const clusterStatus = new JsonRecord(
       location: text(2_000, 'The folder, or s3://BUCKET/PATH.'),
       count: count('The number of backups in the repository.'),
       restorable_from: date('The earliest time that can be restored. Missing without a backup.').optional(),
+      ranges: timeRanges,
+      primary_time: date(
+        "The time on the primary's clock. Missing unless this host's is behind it.",
+      ).optional(),
       backed_up_at: date('The end of the last backup. Missing if there is none.').optional(),
       archived_at: date('When the primary last archived WAL. Missing if not known.').optional(),
       verified_at: date('The end of the last verified restore. Missing if there is none.').optional(),

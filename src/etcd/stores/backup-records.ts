@@ -1,7 +1,20 @@
 import { z } from 'zod';
 import { jobKinds, requestKinds } from '../../domain/backup.js';
 import type { BackupRequest, BackupState, Repository, VerifyState } from '../../domain/backup.js';
-import { choice, count, date, duration, flag, id, list, object, openChoice, text } from './json-record.js';
+import { TOOL_VALUE } from '../../domain/backup-options.js';
+import {
+  choice,
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  list,
+  object,
+  openChoice,
+  sparse,
+  text,
+} from './json-record.js';
 import { StoredRecord } from './stored-record.js';
 
 const line = (description: string): z.ZodString =>
@@ -13,7 +26,7 @@ const line = (description: string): z.ZodString =>
 /** A longer list loses entries from its middle. */
 export const MOST_BACKUPS = 100;
 
-export const backupPolicy = object({
+const policyFields = object({
   repository: id('The id of the repository.'),
   location: line('The folder, or s3://BUCKET/PATH.'),
   is_on: flag('False after `pgcm backup off`.'),
@@ -29,7 +42,23 @@ export const backupPolicy = object({
   full_after: date(
     'A full backup is due until one has begun after this time. Omitted until the cluster is restored.',
   ).optional(),
+  on_since: date('When backups were last turned on. Omitted by older releases.').optional(),
+  is_keep_unconfirmed: flag(
+    'True while `keep` comes from a recovery kit. Nothing expires then. Otherwise omitted.',
+  ).optional(),
+  tool_options: z
+    .record(z.string().regex(/^[a-z0-9-]+$/), z.string().regex(TOOL_VALUE))
+    .optional()
+    .meta({ description: 'Further options for pgBackRest. Omitted if there are none.' }),
 });
+
+export const backupPolicy = sparse(policyFields, 'onSince', 'isKeepUnconfirmed', 'toolOptions');
+
+export const timeRanges = list(
+  object({ from: date('The earliest time.'), to: date('The latest time.') }),
+  MOST_BACKUPS,
+  'The times that can be restored. The oldest range comes first.',
+);
 
 export const restored = object({
   id: id('The id of the operation.'),
@@ -71,35 +100,64 @@ const attempt = object({
 export const backupState = new StoredRecord<BackupState>(
   'state of the backups',
   50_000,
-  object({
-    repository: id('The id of the repository.'),
-    backups: list(
-      object({
-        label: text(64, "pgBackRest's label."),
-        is_full: flag('False for a differential backup.'),
-        started_at: date('When it began.'),
-        ended_at: date('When it ended. A restore can go to any later time.'),
-        size_bytes: count('The size of the database.'),
-        stored_size_bytes: count('What this backup adds to the repository.'),
+  sparse(
+    object({
+      repository: id('The id of the repository.'),
+      backups: list(
+        object({
+          label: text(64, "pgBackRest's label."),
+          is_full: flag('False for a differential backup.'),
+          started_at: date('When it began.'),
+          ended_at: date('When it ended.'),
+          size_bytes: count('The size of the database.'),
+          stored_size_bytes: count('What this backup adds to the repository.'),
+        }),
+        MOST_BACKUPS,
+        'The oldest comes first.',
+      ),
+      archived_at: date('When the primary last archived WAL. Omitted if not known.').optional(),
+      problem: text(1_000, 'Why the repository cannot be used, or will soon be full. Otherwise empty.'),
+      last: attempt.optional().meta({ description: 'The last attempt at a backup. Omitted at first.' }),
+      flushed: text(128, 'The id of the last request of the kind `archive` that was carried out.'),
+      ranges: timeRanges.optional().meta({
+        description:
+          'The times that can be restored, the oldest first. Omitted until the archive has been read.',
       }),
-      MOST_BACKUPS,
-      'The oldest comes first.',
-    ),
-    archived_at: date('When the primary last archived WAL. Omitted if not known.').optional(),
-    problem: text(1_000, 'Why the repository cannot be used, or will soon be full. Otherwise empty.'),
-    last: attempt.optional().meta({ description: 'The last attempt at a backup. Omitted at first.' }),
-    flushed: text(128, 'The id of the last request of the kind `archive` that was carried out.'),
-  }),
+      gap: text(
+        64,
+        'The first file that the archive lacks after the newest backup. Omitted if none.',
+      ).optional(),
+      served: object({
+        full_after: date('As in the spec. Omitted if it had none.').optional(),
+        on_since: date('As in the spec. Omitted if it had none.').optional(),
+      })
+        .optional()
+        .meta({ description: 'What the spec asked for when the last good backup began. Omitted at first.' }),
+      first_backup_at: date(
+        'The end of the first backup, even if it has expired. Omitted at first.',
+      ).optional(),
+      written_at: date("The time on the primary's clock. Omitted by older releases.").optional(),
+    }),
+    'ranges',
+    'gap',
+    'served',
+    'firstBackupAt',
+    'writtenAt',
+  ),
 );
 
 export const verifyState = new StoredRecord<VerifyState>(
   'state of the verifications',
   10_000,
-  object({
-    repository: id('The id of the repository.'),
-    last: attempt.meta({ description: 'The last verification.' }),
-    last_good: attempt.optional().meta({ description: 'The last one that passed. Omitted if none has.' }),
-  }),
+  sparse(
+    object({
+      repository: id('The id of the repository.'),
+      last: attempt.meta({ description: 'The last verification.' }),
+      last_good: attempt.optional().meta({ description: 'The last one that passed. Omitted if none has.' }),
+      tried: text(64, 'The newest backup when the last one began. Omitted by older releases.').optional(),
+    }),
+    'tried',
+  ),
 );
 
 export const backupRequest = new StoredRecord<BackupRequest>(

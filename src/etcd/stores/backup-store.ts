@@ -47,8 +47,10 @@ export class EtcdBackupStore implements BackupStore {
   }
 
   putState(state: BackupState, signal: AbortSignal): Promise<void> {
-    const backups = state.backups.filter((_, i) => i === 0 || i > state.backups.length - MOST_BACKUPS);
-    return this.#put(backupKeys.state, backupState, { ...state, backups }, signal);
+    const shortened = <T>(all: readonly T[]): readonly T[] =>
+      all.filter((_, i) => i === 0 || i > all.length - MOST_BACKUPS);
+    const [backups, ranges] = [shortened(state.backups), state.ranges && shortened(state.ranges)];
+    return this.#put(backupKeys.state, backupState, { ...state, backups, ranges }, signal);
   }
 
   putVerified(state: VerifyState, signal: AbortSignal): Promise<void> {

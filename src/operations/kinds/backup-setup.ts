@@ -1,9 +1,11 @@
+import { describeToolOptions } from '../../domain/backup-options.js';
 import { active, end, has, named, orders, present, problems, refuseAbsent, step } from '../planning.js';
 import type { Planner, World } from '../planning.js';
 
 /** `pgcm backup setup`: each member proves that it can use the repository. Then the spec is changed as usual. */
 export const backupSetup: Planner = {
   begin(world) {
+    if (changesRetention(world)) return store(world, '');
     const todo = present(world);
     const text = `testing the repository from ${named(todo)}`;
     return (
@@ -22,16 +24,31 @@ export const backupSetup: Planner = {
   clean(world) {
     const failure = world.operation.failure || problems(world);
     if (failure !== '') return end('refused', failure);
-    const change = {
-      kind: 'configure',
-      phase: 'begin',
-      to: '',
-      todo: [],
-      orders: orders(world, 'look', present(world)),
-    };
-    return { kind: 'step', text: 'every member can write, read and delete in the repository', change };
+    return store(world, 'every member can write, read and delete in the repository');
   },
 };
+
+/** A new retention for the repository in use needs no test. A full repository would fail it, and so stay full. */
+function changesRetention({ spec: { backup: before }, operation }: World): boolean {
+  const after = operation.proposal?.backup;
+  return (
+    before?.isOn === true &&
+    before.repository === after?.repository &&
+    describeToolOptions(before.toolOptions) === describeToolOptions(after.toolOptions) &&
+    (before.keep !== after.keep || before.isKeepUnconfirmed !== after.isKeepUnconfirmed)
+  );
+}
+
+function store(world: World, text: string): ReturnType<Planner['begin']> {
+  const change = {
+    kind: 'configure',
+    phase: 'begin',
+    to: '',
+    todo: [],
+    orders: orders(world, 'look', present(world)),
+  };
+  return { kind: 'step', text, change };
+}
 
 function cleanUp(world: World): ReturnType<Planner['begin']> {
   const failure = problems(world);

@@ -5,7 +5,8 @@ import { Mark, Section, Time } from './parts.js';
 
 export function Backups({ view: { backups, now } }: { readonly view: View }): VNode | null {
   if (backups === undefined) return null;
-  const { location, count, restorableFrom, jobs } = backups;
+  const { location, count, ranges, primaryTime, jobs } = backups;
+  const present = primaryTime === undefined ? now : Date.parse(primaryTime);
   const ages = [
     ['Last backup', backups.backedUpAt],
     ['Last archived WAL', backups.archivedAt],
@@ -17,7 +18,7 @@ export function Backups({ view: { backups, now } }: { readonly view: View }): VN
         {ages.map(([name, time]) => (
           <div key={name}>
             <dt class="quiet">{name}</dt>
-            <dd>{time === undefined ? 'never' : `${formatAge(now - Date.parse(time))} ago`}</dd>
+            <dd>{time === undefined ? 'never' : `${formatAge(present - Date.parse(time))} ago`}</dd>
           </div>
         ))}
       </dl>
@@ -28,12 +29,12 @@ export function Backups({ view: { backups, now } }: { readonly view: View }): VN
       ))}
       <p class="quiet">
         {counted(count, 'backup')} in {location}
-        {restorableFrom !== undefined && (
+        {ranges.map(({ from, to }) => (
           <>
             {' '}
-            · restorable from <Time at={Date.parse(restorableFrom)} />
+            · restorable from <Time at={Date.parse(from)} /> to <Time at={Date.parse(to)} />
           </>
-        )}
+        ))}
       </p>
     </Section>
   );

@@ -1,0 +1,201 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { expire } from '../../src/backup/expiry.js';
+import { scheduleOf } from '../../src/cli/backup/policy.js';
+import type { ConfigOf } from '../../src/config/options.js';
+import {
+  DAY,
+  type Attempt,
+  type Backup,
+  type BackupPolicy,
+  type BackupState,
+} from '../../src/domain/backup.js';
+import { withToolOptions } from '../../src/domain/backup-options.js';
+import { expiryHold, surplusOf } from '../../src/domain/backup-retention.js';
+import { dueBackup, hasJustFailed, isVerifyDue, servedBy } from '../../src/domain/backup-schedule.js';
+import { backupStanding } from '../../src/domain/backup-standing.js';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import type { Operation } from '../../src/domain/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/spec.js';
+
+const on = (day: number): string => new Date(day * DAY).toISOString();
+const policy: BackupPolicy = {
+  ...{ repository: 'r', location: '/backups', isOn: true, every: DAY, offset: 0, fullEvery: 7 * DAY },
+  ...{ verifyEvery: 0, keep: '14d', scratch: '', fullAfter: undefined },
+};
+const backup = (day: number, isFull = true): Backup => ({
+  ...{ label: String(day), isFull, startedAt: on(day), endedAt: on(day), size: 1, storedSize: 1 },
+});
+const daily = (count: number): Backup[] =>
+  Array.from({ length: count }, (_, day) => backup(day, day % 7 === 0));
+const stateWith = (more: Partial<BackupState>): BackupState => ({
+  ...{ repository: 'r', backups: [], archivedAt: undefined, problem: '', last: undefined, flushed: '' },
+  ...more,
+});
+const failure = (day: number): Attempt => ({
+  ...{ request: '', member: 'pg01', at: on(day), elapsed: 1, label: '', problem: 'no' },
+});
+
+describe('the retention', () => {
+  const expired = (keep: string, backups: Backup[], needed?: string) =>
+    surplusOf({ ...policy, keep }, backups, needed).length;
+
+  it('keeps a number of full backups, or the full one that reaches back far enough', () => {
+    assert.deepEqual(
+      ['1', '2', '4', '9'].map((keep) => expired(keep, daily(23))),
+      [21, 14, 0, 0],
+    );
+    assert.deepEqual(
+      [0, 21, 22, 29].map((days) => expired('14d', daily(days))),
+      [0, 0, 7, 14],
+    );
+  });
+
+  it("keeps the last backup of the cluster's own history", () => {
+    assert.equal(expired('1', daily(23), '9'), 7);
+  });
+
+  it('deletes nothing for a jump of the clock, and goes on afterwards', () => {
+    for (const days of [[400], [400, 20], [-400], [-400, 20]])
+      assert.equal(expired('14d', [...daily(21), ...days.map((day) => backup(day))]), 0, String(days));
+    assert.equal(expired('14d', [backup(400), ...daily(22)]), 8);
+    assert.equal(
+      expired(
+        '2d',
+        [0, 7, 14, 21, 28].map((day) => backup(day)),
+      ),
+      1,
+    );
+  });
+
+  it('is held during and after a restore', () => {
+    const spec = { ...EMPTY_SPEC, backup: policy };
+    const restored = { id: 'a', at: on(0), keeper: 'pg01', before: 1 };
+    assert.equal(expiryHold({ spec }), undefined);
+    assert.match(expiryHold({ spec, operations: [{ kind: 'restore' } as Operation] }) ?? '', /restore runs/);
+    assert.match(expiryHold({ spec: { ...spec, restored } }) ?? '', /pgcm restore --discard/);
+  });
+
+  it('from a recovery kit is held until a setup names it', () => {
+    const holdAfter = (keep: string) => {
+      const spans = { 'backup-every': '', 'full-every': '', 'verify-every': '', 'backup-time': '' };
+      const config: Partial<ConfigOf<'backup'>> = { ...spans, 'keep-backups': keep, 'pgbackrest-option': [] };
+      const next = scheduleOf(
+        config as ConfigOf<'backup'>,
+        { ...policy, isKeepUnconfirmed: true },
+        new Date(),
+      );
+      return expiryHold({ spec: { ...EMPTY_SPEC, backup: { ...policy, ...next } } });
+    };
+    assert.match(holdAfter('') ?? '', /pgcm backup setup --keep-backups 14d/);
+    assert.equal(holdAfter('14d'), undefined);
+  });
+
+  it('makes room for the list of backups, but only from the surplus', async () => {
+    const allBackups = [0, 1, 2, 3].map((day) => ({ ...backup(day) }));
+    const calls: string[] = [];
+    const tool = {
+      inventory: () =>
+        Promise.resolve({ database: undefined, archive: undefined, archives: [], backups: [], allBackups }),
+      expire: (kept: number) =>
+        Promise.reject(new Error(`no space after ${calls.push(`keep ${kept}`)} calls`)),
+      removeBackup: (label: string) => Promise.resolve(void calls.push(`remove ${label}`)),
+    };
+    await assert.rejects(expire(tool, allBackups.slice(0, 2), new AbortController().signal), /no space/);
+    assert.deepEqual(calls, ['keep 2', 'remove 0', 'keep 2', 'remove 1', 'keep 2']);
+  });
+});
+
+describe('a wrong clock', () => {
+  it('does not stop backups or verifications with a date in the future', () => {
+    assert.equal(dueBackup(policy, [backup(400)], DAY), 'full');
+    assert.equal(dueBackup(policy, [backup(0), backup(400, false)], DAY), 'differential');
+    assert.equal(dueBackup(policy, [backup(400), backup(1)], DAY), undefined);
+    assert.ok(!hasJustFailed(policy, failure(400), DAY));
+    const verified = { repository: 'r', last: failure(400), lastGood: undefined };
+    const news = { requests: [], state: stateWith({ backups: [backup(0)] }), verified };
+    assert.ok(isVerifyDue({ ...policy, verifyEvery: DAY }, news, DAY));
+  });
+
+  it('gets exactly one backup for a restore, and one for turning backups on', () => {
+    for (const time of [on(-400), on(400)]) {
+      const due = (asking: BackupPolicy) =>
+        [policy, asking].map((one) => dueBackup(asking, [backup(1)], DAY, servedBy(one)));
+      assert.deepEqual(due({ ...policy, fullAfter: time }), ['full', undefined]);
+      assert.deepEqual(due({ ...policy, onSince: time }), ['differential', undefined]);
+    }
+  });
+
+  it('does not repeat a failed verification for ever', () => {
+    const verified = { repository: 'r', last: failure(1), lastGood: undefined, tried: '400' };
+    const isDue = (day: number) =>
+      isVerifyDue(
+        { ...policy, verifyEvery: DAY },
+        { requests: [], state: stateWith({ backups: [backup(day)] }), verified },
+        DAY,
+      );
+    assert.deepEqual([isDue(400), isDue(0)], [false, true]);
+  });
+});
+
+describe('the status of backups', () => {
+  const problems = (
+    day: number,
+    more: Partial<BackupPolicy>,
+    state?: Partial<BackupState>,
+    reports: MemberReport[] = [],
+  ) => {
+    const spec = { ...EMPTY_SPEC, backup: { ...policy, ...more } };
+    const known = { reports, spec, backups: { requests: [], state: state && stateWith(state) } };
+    return backupStanding(known, day * DAY)
+      .problems.map(({ text }) => text)
+      .join('; ');
+  };
+
+  it('has a first backup overdue, even if no primary has ever reported', () => {
+    assert.equal(problems(0.01, { onSince: on(0) }), '');
+    for (const onSince of [on(0), on(400), undefined])
+      assert.match(problems(0.1, { onSince }), /first one is overdue/);
+    const busy = [{ name: 'pg01', job: { kind: 'backup', step: '', percent: 1 } } as MemberReport];
+    assert.equal(problems(1, { onSince: on(0) }, {}, busy), '');
+    assert.match(problems(3, { onSince: on(0) }, {}, busy), /first one is overdue/);
+  });
+
+  it('has a first verification overdue, even if the first backup has expired', () => {
+    const at = (day: number) =>
+      problems(day, { verifyEvery: 7 * DAY }, { backups: [backup(day)], firstBackupAt: on(0) });
+    assert.equal(at(1), '');
+    assert.match(at(8), /first test is overdue/);
+  });
+
+  it('hides no age behind a wrong clock', () => {
+    assert.match(problems(-400, {}, { backups: [backup(0)], writtenAt: on(5) }), /from 5 d ago/);
+    assert.equal(problems(-400, {}, { backups: [backup(5)], writtenAt: on(5) }), '');
+    assert.match(problems(5, {}, { backups: [backup(400)], writtenAt: on(5) }), /in the future/);
+  });
+
+  it('has a gap as a problem, unless an older pgcm has only carried it along', () => {
+    const state = { backups: [backup(0)], gap: 'X', writtenAt: on(0) };
+    assert.match(problems(1, {}, { ...state, archivedAt: on(0) }), /has a gap at X/);
+    assert.equal(problems(1, {}, { ...state, archivedAt: on(1) }), '');
+  });
+});
+
+describe('options for pgBackRest', () => {
+  it('are added, replaced and removed', () => {
+    const changes = ['process-max=8', 'resume=', 'repo1-storage-tag=a=b'];
+    assert.deepEqual(withToolOptions({ 'process-max': '2', resume: 'n' }, changes), {
+      'process-max': '8',
+      'repo1-storage-tag': 'a=b',
+    });
+    assert.equal(withToolOptions({ resume: 'n' }, ['resume=']), undefined);
+  });
+
+  it('are refused if they are secret, unsafe or malformed, and no value is quoted', () => {
+    const names =
+      'archive-push-queue-max archive-queue-max expire-auto repo1-retention-diff repo2-path delta link-all tablespace-map stanza exclude repo1-cipher-pass repo1-s3-token';
+    const malformed = ['sesame', '=sesame', 'resume=y\n[sesame]', 'archive-timeout=0.1', 'proces-max='];
+    for (const change of [...names.split(' ').map((name) => `${name}=sesame`), ...malformed])
+      assert.throws(() => withToolOptions({}, [change]), /--pgbackrest-option: (?!.*sesame)/s, change);
+  });
+});

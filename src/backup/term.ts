@@ -39,6 +39,8 @@ export class Term {
   #verifiedAt: string | undefined;
   /** The gap for which the last backup was made. If that has not closed it, another one would not either. */
   #answeredGap: string | undefined;
+  /** The circumstances of the last backup. After a failure, a new setup or a new gap does not wait for the retry. */
+  #tried = '';
   /** An expiry also removes what an interrupted backup or expiry has left. So it can be due without a surplus. */
   #isExpiryOwed = false;
   #failedExpiry: { readonly at: Milliseconds; readonly keep: string; readonly problem: string } | undefined;
@@ -159,8 +161,9 @@ export class Term {
     const type = dueBackup(policy, backups, Date.now(), served);
     // A differential backup closes a gap too, and pushes no full one out of the retention.
     const isDue = type !== undefined || (gap !== undefined && gap !== this.#answeredGap);
-    if (request === undefined && (!isDue || survey === undefined || hasJustFailed(policy, last, Date.now())))
-      return;
+    const circumstances = JSON.stringify([policy, gap !== undefined]);
+    const mustWait = circumstances === this.#tried && hasJustFailed(policy, last, Date.now());
+    if (request === undefined && (!isDue || survey === undefined || mustWait)) return;
     const isFull = request?.isFull === true || type === 'full';
     const job: Try = {
       kind: 'backup',
@@ -168,6 +171,7 @@ export class Term {
       work: (onProgress, on) =>
         local.backUp(isFull, (percent) => onProgress('copying the data', percent), on),
       onResult: (result) => {
+        this.#tried = circumstances;
         this.#update({ last: { ...result, request: request?.id ?? last?.request ?? '' } });
         if (result.problem !== '') return;
         this.#update({ served: servedBy(policy) });

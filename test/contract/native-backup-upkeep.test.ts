@@ -73,7 +73,7 @@ describe('the upkeep of a backup repository', () => {
     const segment = await archiveSegment();
     await site.pgcm(0, 'failover');
     await archiveSegment();
-    for (const name of [segment, '\\w+\\.history']) rmSync(stored(name) ?? assert.fail(name));
+    for (const name of [segment, '\\d+\\.history']) rmSync(stored(name) ?? assert.fail(name));
     assert.equal(await site.askCopy('latest'), await site.sql(ROWS));
     assert.deepEqual([alarms(), (await labels()).length, (await site.state())?.ranges?.length], [0, 1, 1]);
   });
@@ -99,7 +99,10 @@ describe('the upkeep of a backup repository', () => {
     assert.equal(await site.askCopy('latest'), await site.sql(ROWS));
   });
 
-  it('turning backups on again makes one', async () => {
+  it('turning backups on again makes one, even just after a failure', async () => {
+    chmodSync(join(site.repository, 'backup/pgcm'), 0o500);
+    await site.pgcm(5, 'backup', 'now');
+    chmodSync(join(site.repository, 'backup/pgcm'), 0o700);
     await site.pgcm(0, 'backup', 'off');
     await withNewBackup('backup', 'setup');
   });

@@ -1,6 +1,7 @@
 import type { Milliseconds } from '../domain/time.js';
 import { beginOf, timelineOf } from '../postgres/server/wal-segment.js';
 import { until } from '../util/until.js';
+import { FOLDER, STORED_SEGMENT } from './archive-index.js';
 import type { PgBackRest } from './pgbackrest.js';
 import type { Route } from './route.js';
 
@@ -11,13 +12,13 @@ const UNSETTLED = 32n;
 /** The wait for them ends when none has arrived for this long. */
 const PATIENCE: Milliseconds = 15_000;
 
-type Line = Pick<Route, 'archive' | 'timeline' | 'switches'>;
+type Line = Pick<Route, 'archives' | 'timeline' | 'switches'>;
 
 const larger = (a: bigint, b: bigint): bigint => (a > b ? a : b);
 
 /** A replay reads each segment from the last timeline that has a part in it. */
 export const timelineOfSegment = (
-  { switches, timeline }: Omit<Line, 'archive'>,
+  { switches, timeline }: Omit<Line, 'archives'>,
   begin: bigint,
   size: bigint,
 ): number => switches.find(({ position }) => position >= begin + size)?.timeline ?? timeline;
@@ -71,14 +72,14 @@ async function newestSegments(
     line.switches.some(
       ({ timeline, position }) => timeline === timelineOf(name) && beginOf(name, Number(size)) < position,
     );
-  const folders = [...(await tool.list(line.archive, signal)).keys()].filter(
-    (name) => /^[0-9A-F]{16}$/.test(name) && isOwn(`${name}00000000`),
-  );
+  const folders: (readonly [name: string, path: string])[] = [];
+  for (const archive of line.archives)
+    for (const name of (await tool.list(archive, signal)).keys())
+      if (FOLDER.test(name) && isOwn(`${name}00000000`)) folders.push([name, `${archive}/${name}`]);
   const begins = new Set<bigint>();
-  for (const folder of folders.sort().reverse()) {
-    for (const name of (await tool.list(`${line.archive}/${folder}`, signal)).keys())
-      if (/^[0-9A-F]{24}-[0-9a-f]+(\.\w+)?$/.test(name) && isOwn(name))
-        begins.add(beginOf(name, Number(size)));
+  for (const [, path] of folders.sort(([a], [b]) => (a < b ? 1 : -1))) {
+    for (const name of (await tool.list(path, signal)).keys())
+      if (STORED_SEGMENT.test(name) && isOwn(name)) begins.add(beginOf(name, Number(size)));
     if (begins.size > 2n * UNSETTLED) break;
   }
   return [...begins];

@@ -86,17 +86,16 @@ export class MemberData {
   /**
    * Builds the data of a new cluster's first primary.
    * @param finish gets the running server, and then the stopped data
-   * @returns warnings
    */
   async create(
     route: Route,
     finish: {
       readonly server: (server: SeparateServer) => Promise<void>;
-      readonly data: (folder: string) => Promise<void>;
+      readonly data: (folder: string, warnings: readonly string[]) => Promise<void>;
     },
     onProgress: OnProgress,
     signal: AbortSignal,
-  ): Promise<readonly string[]> {
+  ): Promise<void> {
     const warnings: string[] = [];
     const use: Build['use'] = async (server, on) => {
       warnings.push(...(await closedDatabases(server, on)), ...(await disableSubscriptions(server, on)));
@@ -105,11 +104,10 @@ export class MemberData {
     const build = async (folder: string): Promise<void> => {
       const as = route.highest + TIMELINES_AHEAD;
       await this.#build(folder, { route, as, reserve: FOR_HOST, onProgress, use }, signal);
-      await finish.data(folder);
+      await finish.data(folder, warnings);
       await makeStandby(this.#options, undefined, folder);
     };
     await replaceData(this.#options, 'create', build, signal);
-    return warnings;
   }
 
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */

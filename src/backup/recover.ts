@@ -61,7 +61,7 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
     }
     const hint =
       route.target.kind === 'time'
-        ? 'It has no commit after that time. Choose an earlier one'
+        ? 'It has no commit after that time. For all that it has, use --to latest'
         : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {

@@ -4,7 +4,7 @@ import { describeTarget, type Target } from '../domain/restore-target.js';
 import { parentIn } from '../postgres/server/histories.js';
 import { historyName, parseTimelineHistory } from '../postgres/server/timeline-history.js';
 import { timelineOf } from '../postgres/server/wal-segment.js';
-import type { Inventory, PgBackRest, Stored } from './pgbackrest.js';
+import type { Contents, Inventory, PgBackRest, Stored } from './pgbackrest.js';
 
 /** The way from a backup to the target of a restore. */
 export interface Route {
@@ -15,15 +15,17 @@ export interface Route {
   readonly timeline: number;
   readonly history: string;
   readonly switches: readonly TimelineSwitch[];
-  /** The folder with the WAL, in the repository. */
-  readonly archive: string;
+  /** See `Contents`. */
+  readonly archives: readonly string[];
   /** The highest timeline number in the archive. */
   readonly highest: number;
   /** When the last segment was stored. */
   readonly lastAt: Date;
 }
 
-type Source = Pick<PgBackRest, 'inventory' | 'list' | 'history'>;
+type Source = Pick<PgBackRest, 'list' | 'history'> & {
+  inventory(signal: AbortSignal): Promise<Inventory & Pick<Contents, 'archives'>>;
+};
 
 /** A living cluster. Later timelines in the archive are not its own, but those of a cluster that was made from its backup. */
 export interface Own {
@@ -40,7 +42,7 @@ export async function findRoute(
   signal: AbortSignal,
   own?: Own,
 ): Promise<Route> {
-  const { database, backups, archive } = await source.inventory(signal);
+  const { database, backups, archive, archives } = await source.inventory(signal);
   const [oldest] = backups;
   if (oldest === undefined || archive === undefined) {
     throw new PgcmError('refused', 'the repository has no backup yet. To make one, run: pgcm backup now');
@@ -57,7 +59,7 @@ export async function findRoute(
   const lastAt = [...files].find(([name]) => name.startsWith(archive.last))?.[1] ?? new Date(0);
   const { timeline, history, highest } = await chooseTimeline(
     source,
-    archive,
+    archives,
     target,
     isSame ? own.timeline : Infinity,
     signal,
@@ -81,7 +83,7 @@ export async function findRoute(
     timeline,
     history,
     switches,
-    archive: archive.folder,
+    archives,
     highest,
     lastAt,
   };
@@ -105,12 +107,15 @@ function leadsTo(
  */
 async function chooseTimeline(
   source: Source,
-  { folder }: NonNullable<Inventory['archive']>,
+  archives: readonly string[],
   target: Target,
   latest: number,
   signal: AbortSignal,
 ): Promise<Pick<Route, 'timeline' | 'history' | 'highest'>> {
-  const files = await source.list(folder, signal);
+  const files = new Map<string, { readonly folder: string; readonly storedAt: Date }>();
+  // The first copy of a history file says when its timeline began.
+  for (const folder of archives.toReversed())
+    for (const [name, storedAt] of await source.list(folder, signal)) files.set(name, { folder, storedAt });
   const numbers = [...files.keys()]
     .filter((name) => name.endsWith('.history'))
     .map(timelineOf)
@@ -121,7 +126,8 @@ async function chooseTimeline(
     floor = 1,
   ): Promise<{ timeline: number; history: string } | undefined> => {
     for (const timeline of numbers.filter((one) => one < limit && one > floor)) {
-      const history = (await source.history(folder, historyName(timeline), signal)) ?? '';
+      const name = historyName(timeline);
+      const history = (await source.history(files.get(name)?.folder ?? '', name, signal)) ?? '';
       if (parentIn(history) !== undefined) return { timeline, history };
     }
     return undefined;
@@ -129,7 +135,7 @@ async function chooseTimeline(
   const first = { timeline: 1, history: '' };
   let line = (await newest(latest + 1)) ?? first;
   for (let at = line; target.kind === 'time' && at.timeline > 1;) {
-    if ((files.get(historyName(at.timeline)) ?? 0) <= target.time) break;
+    if ((files.get(historyName(at.timeline))?.storedAt ?? 0) <= target.time) break;
     const before = (await newest(at.timeline)) ?? first;
     const isFailover = at.history.trimEnd().endsWith('no recovery target specified');
     if (!isFailover || parentIn(at.history) !== before.timeline) line = before;

@@ -1,4 +1,5 @@
 import { BackupKeeper, type KeeperOptions } from '../backup/keeper.js';
+import { Presence, type PresenceOptions } from '../backup/presence.js';
 import type { Job } from '../domain/backup.js';
 import type { ArchiveKeeping } from '../domain/archive.js';
 import type { BuiltInManager } from '../domain/cluster.js';
@@ -80,6 +81,7 @@ export interface MemberOptions {
   readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover' | 'pauser'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
+  readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
   readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
@@ -152,6 +154,13 @@ export class Member {
           local: backups,
           onJob,
           log,
+        })
+      : undefined;
+    const presence = isOwn
+      ? new Presence({
+          ...{ ...options.presence, self, log },
+          known: () => shared.coordination,
+          isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
         })
       : undefined;
     const layout = isOwn
@@ -269,7 +278,7 @@ export class Member {
         name: 'carrying out long orders',
         run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
       },
-      ...[layout, runner, chronicle, keeper].filter((service) => service !== undefined),
+      ...[layout, runner, chronicle, keeper, presence].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),

@@ -8,6 +8,7 @@ import { editable } from '../util/editable-text.js';
 import { removeFile } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 import { packageFile } from '../util/package-root.js';
+import { withBouncerAccess } from './bouncer-access.js';
 import { newPassword, readSecrets } from './cluster-secrets.js';
 import { bouncerTemplate } from './configuration.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpoints.js';
@@ -69,9 +70,15 @@ export async function startBouncer(
 }
 
 /** PgBouncer must check the rules of a server that was taken over, even with a template from an earlier cluster. */
-async function writeTemplate(system: System, fresh: string): Promise<void> {
+async function writeTemplate(system: System, usual: string): Promise<void> {
   const path = places.bouncerTemplate;
-  if ((await readSecrets(system))?.takeover === undefined) return system.create(path, fresh, file);
+  const { takeover, bouncer } = (await readSecrets(system)) ?? {};
+  const fresh = bouncer === undefined ? usual : withBouncerAccess(usual, bouncer);
+  if (bouncer?.rules !== undefined) {
+    await system.create(places.siteBouncerRules, bouncer.rules, file);
+    return system.create(path, fresh, file);
+  }
+  if (takeover === undefined && bouncer?.authType !== 'hba') return system.create(path, fresh, file);
   await system.create(places.bouncerRules, bouncerRules([], { aliases: new Map(), interfaces: [] }), file);
   await system.create(path, withClientRules(fresh), file);
   const template = editable(await readAs(system, 'pgcm-proxy', path));

@@ -61,7 +61,7 @@ describe('a restore beside a live server', () => {
     await live.remove();
   });
 
-  const backUp = () => tool.backUp(true, onProgress, never);
+  const backUp = () => tool.backUp(true, 'UTC0', onProgress, never);
   const record = () => ({ system, timeline, highest: timeline });
 
   async function sql(...statements: string[]): Promise<void> {

@@ -124,7 +124,7 @@ describe('the way to a time', () => {
     archive: { folder: 'a', last: '000000060000000000000009' },
   };
   const source = {
-    inventory: () => Promise.resolve(inventory),
+    inventory: () => Promise.resolve({ ...inventory, archives: ['a'] }),
     list: (folder: string) =>
       Promise.resolve(
         new Map(

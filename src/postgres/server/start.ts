@@ -9,6 +9,7 @@ import type { Upstream } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { removeFile } from '../../util/folders.js';
 import { until } from '../../util/until.js';
+import { forgetAcknowledgements } from './backup-archive.js';
 import { readControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
 import { prepareArchive } from './left-wal.js';
@@ -88,6 +89,7 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
+  await forgetAcknowledgements(options);
   await removeFile(join(dataDirectory, 'postmaster.pid'));
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
@@ -112,7 +114,7 @@ async function run(options: ServerOptions, settings: Settings, signal: AbortSign
  * Throws if the data directory has the wrong owner, the wrong permissions or too little free space. PostgreSQL itself
  * would report these problems less clearly, or too late.
  */
-async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
+export async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
   const { uid, mode } = await stat(dataDirectory);
   const problem = `PostgreSQL of ${member} was not started:`;
   if (uid !== geteuid?.()) {

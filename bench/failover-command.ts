@@ -1,5 +1,6 @@
 import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';
+import { withTimeout } from '../src/util/deadline.js';
 import { machineClock } from './clock.js';
 
 /** The result of one run of `pgcm failover`. `started` and `ended` come from machineClock(). */
@@ -53,7 +54,7 @@ export async function runFailover(
       options.onLog?.(line);
     });
   }
-  const stop = AbortSignal.any([options.signal, AbortSignal.timeout(deadlineMs)]);
+  const stop = withTimeout(options.signal, deadlineMs);
   // Interrupt the command as an operator would, so that it rolls back.
   let forced: NodeJS.Timeout | undefined;
   const interrupt = (): void => {

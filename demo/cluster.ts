@@ -9,7 +9,7 @@ import { Client, type ClientConfig } from 'pg';
 import { messageOf, PlaygroundError } from '../playground/errors.js';
 import { sampleView } from '../src/templates/template-names.js';
 import { compileTemplate } from '../src/templates/template.js';
-import { runWithDeadline } from '../src/util/deadline.js';
+import { runWithDeadline, withTimeout } from '../src/util/deadline.js';
 import { packageFile, programFile } from '../src/util/package-root.js';
 import { databaseHosts, MARK, type DatabaseHost } from './names.js';
 import { isFree, Network } from './network.js';
@@ -218,7 +218,7 @@ export class Cluster {
   }
 
   async #askEtcd(request: string, body: object): Promise<void> {
-    const signal = AbortSignal.any([this.#signal, AbortSignal.timeout(5_000)]);
+    const signal = withTimeout(this.#signal, 5_000);
     const answer = await fetch(`${this.#etcd}/v3/${request}`, {
       ...{ method: 'POST', body: JSON.stringify(body), signal },
     });

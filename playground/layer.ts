@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
+import { withTimeout } from '../src/util/deadline.js';
 import { PlaygroundError } from './errors.js';
 import { killGroup, runChecked, toolEnvironment } from './exec.js';
 import { onLine } from './lines.js';
@@ -296,7 +297,7 @@ export async function runBuildScript(
       if (line.startsWith('layer: ')) log(line.slice('layer: '.length));
     });
   }
-  const stop = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
+  const stop = withTimeout(signal, timeoutMs);
   const kill = (): void => killGroup(child, 'SIGKILL');
   stop.addEventListener('abort', kill, { once: true });
   const status = await new Promise<number>((resolve, reject) => {

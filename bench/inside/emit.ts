@@ -1,3 +1,4 @@
+import { withTimeout } from '../../src/util/deadline.js';
 const flushMs = 200;
 
 /**
@@ -33,5 +34,5 @@ export function stopSignal(seconds: number): AbortSignal {
   process.on('SIGTERM', stop).on('SIGINT', stop).on('SIGHUP', stop);
   // Stop if the benchmark has exited. In that case nobody reads this program's stdout, so the next write fails.
   process.stdout.on('error', stop);
-  return AbortSignal.any([controller.signal, AbortSignal.timeout(seconds * 1_000)]);
+  return withTimeout(controller.signal, seconds * 1_000);
 }

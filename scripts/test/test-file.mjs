@@ -45,7 +45,10 @@ export async function runTestFile({ command, file, timeoutMs, mayBeEmpty, signal
   child.stderr.setEncoding('utf8').on('data', print);
 
   const complaints = [];
-  const stop = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
+  // Inside AbortSignal.any, Node 20 may collect an AbortSignal.timeout before it fires.
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), timeoutMs).unref();
+  const stop = AbortSignal.any([signal, late.signal]);
   const ended = new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('close', (code, killedBy) => resolve(code ?? killedBy));
@@ -53,6 +56,7 @@ export async function runTestFile({ command, file, timeoutMs, mayBeEmpty, signal
   const onStop = () => void endGroup(child.pid, ended);
   stop.addEventListener('abort', onStop, { once: true });
   const status = await ended;
+  clearTimeout(timer);
   stop.removeEventListener('abort', onStop);
 
   if (signal.aborted) complaints.push('interrupted');

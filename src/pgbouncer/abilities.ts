@@ -1,7 +1,7 @@
 import type { Bouncer } from '../domain/bouncer.js';
 import { preparedStatementsOf, type PreparedStatements } from '../domain/prepared-statements.js';
 import type { Milliseconds } from '../domain/time.js';
-import { sleep } from '../util/deadline.js';
+import { sleep, withTimeout } from '../util/deadline.js';
 import type { Service } from '../util/service-group.js';
 
 const INTERVAL: Milliseconds = 10_000;
@@ -22,7 +22,7 @@ export class BouncerAbilities implements Service {
 
   /** Never throws. */
   async look(signal: AbortSignal): Promise<void> {
-    const within = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT)]);
+    const within = withTimeout(signal, TIMEOUT);
     const answers = this.#bouncers.map((bouncer) => preparedStatementsOf(bouncer, within));
     this.preparedStatements = await Promise.any(answers).catch(() => this.preparedStatements);
   }

@@ -102,6 +102,14 @@ export async function withEither<T>(
   }
 }
 
+/** Follows `signal`, and is aborted after `ms`. Inside AbortSignal.any, Node 20 may collect an AbortSignal.timeout before it fires. */
+export function withTimeout(signal: AbortSignal, ms: Milliseconds): AbortSignal {
+  const timeout = AbortSignal.timeout(ms);
+  // A signal with a listener is kept.
+  timeout.addEventListener('abort', () => undefined, { once: true });
+  return AbortSignal.any([signal, timeout]);
+}
+
 /** Waits for `ms`, or until the signal is aborted. Never throws. */
 export function sleep(ms: Milliseconds, signal: AbortSignal): Promise<'elapsed' | 'aborted'> {
   if (signal.aborted) return Promise.resolve('aborted');

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it, mock } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
-import { abortError, runWithDeadline, sleep, withEither } from '../../src/util/deadline.js';
+import { abortError, runWithDeadline, sleep, withEither, withTimeout } from '../../src/util/deadline.js';
 
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
@@ -119,4 +121,12 @@ describe('withEither', () => {
       assert.equal(await again, true);
     });
   }
+});
+
+it('withTimeout fires even after a garbage collection', async () => {
+  const signal = withTimeout(live(), 200);
+  await sleep(1, live());
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc()');
+  assert.equal(await sleep(10_000, signal), 'aborted');
 });

@@ -36,7 +36,7 @@ on_host() {
 }
 
 create() { # IP [FROM]
-    mkdir -p "$own/work" "$own/root" "$cgroup"
+    mkdir -p "$own/work" "$own/root" "$cgroup" "$folder/shared"
     if [ $# -gt 1 ]; then
         cp -a "$folder/$2/upper" "$own/upper"
         # Delete the copied machine-id, so that the new host generates its own.
@@ -69,7 +69,7 @@ start() {
         "$folder/build/nspawn/usr/bin/systemd-nspawn" --quiet --boot --directory="$own/root" --machine="$host" \
         --network-namespace-path="/run/netns/$host" --keep-unit --register=no --link-journal=no --resolv-conf=off \
         --timezone=off --console=read-only --capability=CAP_NET_ADMIN --bind-ro="$folder/hosts:/etc/hosts" \
-        --system-call-filter=pidfd_getfd </dev/null >"$own/console" 2>&1 &
+        --bind="$folder/shared:/mnt/shared" --system-call-filter=pidfd_getfd </dev/null >"$own/console" 2>&1 &
     echo $! >"$own/pid"
     until on_host systemctl is-system-running --wait >"$own/state" 2>&1; do
         if ! kill -0 $! 2>/dev/null; then

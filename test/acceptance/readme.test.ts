@@ -4,7 +4,8 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { packageFile } from '../../src/util/package-root.js';
-import { switchOver, untilWell, Writers } from './installed-cluster.js';
+import { commandsOf } from '../support/manual.js';
+import { primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 
 /** The installation commands in the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */
 const commands = [...readFileSync(packageFile('README.md'), 'utf8').matchAll(/^ {4}(\w+)\$ (.+)$/gm)].map(
@@ -52,5 +53,27 @@ describe("the README's installation on Debian hosts", () => {
     await switchOver(hosts, 'pg01');
     await writers.stopAndCheck();
     await untilWell(hosts, 'pg01');
+  });
+
+  it("does so with backups too, and gets a dropped table back with the manual's commands", async () => {
+    const patient = { timeoutMs: 300_000 };
+    const writers = await Writers.start(hosts, ['app1']);
+    await hosts.check(
+      'pg01',
+      'chown postgres /mnt/shared && pgcm backup setup /mnt/shared --verify-every 0 && pgcm backup now',
+      patient,
+    );
+    await sql(hosts, 'app1', 'create table orders as select generate_series(1, 100) as id');
+    await switchOver(hosts, 'pg01');
+    const time = await sql(hosts, 'app1', 'select now()');
+    await sql(hosts, 'app1', 'drop table orders');
+    const input = commandsOf('docs/backups.md', 'Get a dropped table back')
+      .join('\n')
+      .replace(/2030\S+/, `'${time}'`);
+    await hosts.check(await primaryOf(hosts), 'sh -ec "$(cat)"', { ...patient, input });
+    assert.equal(await sql(hosts, 'app1', 'select count(*) from orders'), '100');
+    // This one runs within the restrictions of pgcm's service.
+    await hosts.check('pg01', 'pgcm backup verify', patient);
+    await writers.stopAndCheck();
   });
 });

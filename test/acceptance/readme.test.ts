@@ -57,6 +57,7 @@ describe("the README's installation on Debian hosts", () => {
 
   it("does so with backups too, and gets a dropped table back with the manual's commands", async () => {
     const patient = { timeoutMs: 300_000 };
+    await sql(hosts, 'app1', 'drop table written_on_app1');
     const writers = await Writers.start(hosts, ['app1']);
     await hosts.check(
       'pg01',

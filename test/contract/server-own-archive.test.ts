@@ -156,6 +156,16 @@ describe("the archive of pgcm's backups", () => {
     await stays(() => existsSync(walPath(one, needed)), 1_000);
   });
 
+  it('writes a checkpoint before the waiting WAL fills the disk, so that it can be removed later', async () => {
+    await moveToDisk('data/pg_wal');
+    breakRepository();
+    const first = await fillSegment(one.member);
+    for (let i = 0; i < 11; i += 1) await fillSegment(one.member);
+    await eventually(
+      async () => String(await one.member.ask('SELECT redo_wal_file FROM pg_control_checkpoint()')) > first,
+    );
+  });
+
   for (const [folders, isBusy] of [
     [['data', 'state'], true],
     [['data/pg_wal'], true],

@@ -92,6 +92,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
     );
     const { timeline, isPrimary } = now;
     if (timeline === undefined || !isPrimary) return;
+    await this.#room.anticipate(signal);
     if (this.#histories.timeline !== timeline) this.#histories = { timeline, attempts: 0, dueAt: 0 };
     const check = this.#histories;
     if (monotonic() < check.dueAt) return;

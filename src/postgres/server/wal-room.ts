@@ -25,7 +25,7 @@ const FULL = 64 * 1024 ** 2;
 const WANTED_SHARE = 1 / 3;
 
 const SHRINK_LIMIT: Milliseconds = 60_000;
-const RESTARTPOINT_LIMIT: Milliseconds = 600_000;
+const CHECKPOINT_LIMIT: Milliseconds = 600_000;
 
 /**
  * PostgreSQL removes archived WAL only at a checkpoint, and a member with a full disk never gets to one. So pgcm archives
@@ -40,6 +40,22 @@ export class WalRoom {
   constructor(options: ServerOptions) {
     this.#options = options;
     this.#status = new ArchiveStatus(options.dataDirectory);
+  }
+
+  /** The WAL since the last checkpoint can never be removed. So a primary writes one before that WAL fills the disk. */
+  async anticipate(signal: AbortSignal): Promise<void> {
+    const { dataDirectory, binDir, local } = this.#options;
+    const waiting = segmentsIn(await this.#status.names('ready'));
+    if (waiting.length < 2 || (await findPostmaster(dataDirectory)) === undefined) return;
+    const { redo, segmentSize } = await readControlFile(
+      dataDirectory,
+      { binDir, timeout: local.timeout },
+      signal,
+    );
+    const recent = waiting.filter((name) => beginOf(name, segmentSize) > redo);
+    const { free } = await this.#space();
+    // Without any room, a checkpoint would crash PostgreSQL.
+    if (free > segmentSize && free < recent.length * segmentSize) await this.#checkpoint(signal);
   }
 
   /** Does nothing unless the disk of pg_wal is full. PostgreSQL must not be started or promoted meanwhile. */
@@ -70,7 +86,8 @@ export class WalRoom {
       await ifExists(unlink(join(this.#status.wal, name)));
       await this.#status.unmark(name);
     }
-    if ((await this.#space()).lacking > 0) await (isRunning ? this.#restartpoint(signal) : this.#shrink());
+    // A standby would wait for checkpoint_timeout before it gives up the WAL that it has replayed.
+    if ((await this.#space()).lacking > 0) await (isRunning ? this.#checkpoint(signal) : this.#shrink());
   }
 
   async #space(): Promise<{ readonly free: number; readonly lacking: number }> {
@@ -138,10 +155,9 @@ export class WalRoom {
     await exec('xargs', ['--null', '--max-args=1', 'fallocate', '--dig-holes'], how);
   }
 
-  /** A standby would wait for checkpoint_timeout before it gives up the WAL that it has replayed. */
-  async #restartpoint(signal: AbortSignal): Promise<void> {
+  async #checkpoint(signal: AbortSignal): Promise<void> {
     try {
-      await withConnection(this.#options.local, RESTARTPOINT_LIMIT, signal, (session) =>
+      await withConnection(this.#options.local, CHECKPOINT_LIMIT, signal, (session) =>
         session.query('CHECKPOINT'),
       );
     } catch (error) {

@@ -64,8 +64,13 @@ export async function restoreFirstMember(
       await requireSilence(tool, options.member, signal);
     }
     const { site, rules } = await readSite(tool, source, signal);
-    const data = async (folder: string): Promise<void> => {
-      const notes = [...(await configureFirst(options, folder, rules, signal)), ...syncNotes(site)];
+    const data = async (folder: string, warnings: readonly string[]): Promise<void> => {
+      const notes = [
+        ...(await configureFirst(options, folder, rules, signal)),
+        ...syncNotes(site),
+        ...warnings,
+        keepNote(source.policy),
+      ];
       await replaceDurably(
         inheritanceFile(stateDirectory),
         JSON.stringify(inheritance.parse({ ...site, notes })),
@@ -114,6 +119,9 @@ async function prepareRoles(
   );
 }
 
+const keepNote = ({ keep }: BackupPolicy): string =>
+  `No backup expires until you confirm or change the retention from the kit. Run: pgcm backup setup --keep-backups ${keep}`;
+
 function syncNotes(site: Site | undefined): readonly string[] {
   if (site === undefined)
     return [
@@ -135,6 +143,6 @@ async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spe
     revision: revision + 1,
     settings: own,
     hba,
-    backup: { ...backup, isOn: true, fullAfter: new Date().toISOString() },
+    backup: { ...backup, isOn: true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() },
   };
 }

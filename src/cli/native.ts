@@ -30,6 +30,8 @@ import { storedSettings } from '../postgres/server/spec-files.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
 import { lastOrder, markUpgrade, rememberOrder, upgradeMark } from '../postgres/server/state-files.js';
 import { disconnectStandbys } from '../postgres/server/disconnect.js';
+import { finishExchange } from '../postgres/server/disk/exchange.js';
+import { allLimits } from '../postgres/server/disk/limits.js';
 import { makeFolder, replaceDurably } from '../postgres/server/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../postgres/server/options.js';
 import { askStandby } from '../postgres/server/primary-wal.js';
@@ -116,6 +118,7 @@ export async function nativeOptions(
     askStandby: (member, signal) => askStandby(options, member, signal),
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
+    disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
     probes: new PostgresLoginProbes(local),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),

@@ -2,6 +2,7 @@ import { isWell, type ClusterStatus } from '../../checks/status.js';
 import type { JournalEntry } from '../../domain/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
 import type { SwitchoverPlan } from '../../domain/switchover.js';
+import { timeRanges } from '../../etcd/stores/backup-records.js';
 import { exitStatus, finding, switchoverReport } from '../../etcd/stores/history-store.js';
 import {
   choice,
@@ -61,6 +62,11 @@ export const clusterStatus = new JsonRecord(
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'Information for the administrator. Notes are not problems.'),
+    limits: list(
+      text(2_000, ''),
+      500,
+      "The commands that a member's disks or host rule out. Missing if not known.",
+    ).optional(),
     route: object({
       address: text(64, 'The address of the server to which clients are sent.'),
       revision: revision('The revision of the route in etcd.'),
@@ -111,6 +117,10 @@ export const clusterStatus = new JsonRecord(
       location: text(2_000, 'The folder, or s3://BUCKET/PATH.'),
       count: count('The number of backups in the repository.'),
       restorable_from: date('The earliest time that can be restored. Missing without a backup.').optional(),
+      ranges: timeRanges,
+      primary_time: date(
+        "The time on the primary's clock. Missing unless this host's is behind it.",
+      ).optional(),
       backed_up_at: date('The end of the last backup. Missing if there is none.').optional(),
       archived_at: date('When the primary last archived WAL. Missing if not known.').optional(),
       verified_at: date('The end of the last verified restore. Missing if there is none.').optional(),

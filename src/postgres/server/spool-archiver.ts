@@ -1,8 +1,9 @@
-import { copyFile, open, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { copyFile, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ArchiveStanding } from '../../domain/archive.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { moveTree, removeFile } from '../../util/folders.js';
 import { withConnection, WRITTEN_TIMELINE } from '../client/connection.js';
 import { archiveReader, runArchiveCommand } from './archive.js';
 import { ARCHIVING, Pauses } from './archive-pauses.js';
@@ -136,7 +137,7 @@ export class SpoolArchiver {
       const file = await open(temporary, 'r+');
       await file.sync().finally(() => file.close());
       await status.unmark(name);
-      await rename(temporary, join(status.wal, name));
+      await moveTree(temporary, join(status.wal, name));
       await syncFolder(status.wal);
       await status.mark([name], 'ready');
       // A reload wakes the archiver.
@@ -173,7 +174,7 @@ export class SpoolArchiver {
 async function markAsOnlyReady(spool: WalSpool, name: string): Promise<void> {
   const status = spool.path('archive_status');
   await makeFolder(status);
-  for (const other of await readdir(status)) await rm(join(status, other));
+  for (const other of await readdir(status)) await removeFile(join(status, other));
   await writeFile(join(status, `${name}.ready`), '');
 }
 

@@ -14,6 +14,7 @@ import { basename, dirname, join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { PgBackRest } from '../../src/backup/pgbackrest.js';
 import { ARCHIVE_COMMAND } from '../../src/domain/backup.js';
+import { runArchiveCommand } from '../../src/postgres/server/archive.js';
 import { PostgresConfigurator } from '../../src/postgres/server/configurator.js';
 import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, readyOn, walPath } from './archiving-members.js';
@@ -139,6 +140,16 @@ describe("the archive of pgcm's backups", () => {
     assert.deepEqual(names.map(isStored), [false, true]);
     cluster.keep(one);
     await gets(...names);
+  });
+
+  it('takes a file from a folder with any name', async () => {
+    const command = String(await one.member.ask('SHOW archive_command'));
+    const [name, folder] = [await fillSegment(one.member), join(one.member.folder, "it's 100%p")];
+    await cluster.isIdle(one);
+    await useRepository('second');
+    symlinkSync(walPath(one), folder);
+    await runArchiveCommand(one.member.options, command, { folder, name }, never);
+    assert.ok(isStored(name));
   });
 
   it('keeps the WAL that a slot needs, even on a full disk', async () => {

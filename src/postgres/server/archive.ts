@@ -31,7 +31,8 @@ export async function runArchiveCommand(
 ): Promise<void> {
   // The error message leaves the command out, because a command can contain a password.
   const how = { signal, timeout: COMMAND_LIMIT, what: 'archive_command' };
-  await execOk('env', inShell(options, directCommand(options, command), name, folder, name), how);
+  const direct = directCommand(options, command, join(folder, name));
+  await execOk('env', inShell(options, direct, name, folder, name), how);
 }
 
 /** Fetches a file from the archive. Returns undefined if restore_command fails. */

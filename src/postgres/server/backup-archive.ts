@@ -38,8 +38,11 @@ export function isOwnArchive(options: ServerOptions, archiveCommand: string | un
 }
 
 /** What pgcm runs in place of `archiveCommand`. Only PostgreSQL's archiver may use the background process. */
-export function directCommand(options: ServerOptions, archiveCommand: string): string {
-  return isOwnArchive(options, archiveCommand) ? pushCommand(options) : archiveCommand;
+export function directCommand(options: ServerOptions, archiveCommand: string, path: string): string {
+  // pgBackRest needs the whole path, even if it has blanks.
+  return isOwnArchive(options, archiveCommand)
+    ? pushCommand(options).replace(/%p$/, () => word(path))
+    : archiveCommand;
 }
 
 /**

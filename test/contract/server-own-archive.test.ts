@@ -14,6 +14,7 @@ import { basename, dirname, join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { PgBackRest } from '../../src/backup/pgbackrest.js';
 import { ARCHIVE_COMMAND } from '../../src/domain/backup.js';
+import { runArchiveCommand } from '../../src/postgres/server/archive.js';
 import { PostgresConfigurator } from '../../src/postgres/server/configurator.js';
 import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, readyOn, walPath } from './archiving-members.js';
@@ -141,6 +142,16 @@ describe("the archive of pgcm's backups", () => {
     await gets(...names);
   });
 
+  it('takes a file from a folder with any name', async () => {
+    const command = String(await one.member.ask('SHOW archive_command'));
+    const [name, folder] = [await fillSegment(one.member), join(one.member.folder, "it's 100%p")];
+    await cluster.isIdle(one);
+    await useRepository('second');
+    symlinkSync(walPath(one), folder);
+    await runArchiveCommand(one.member.options, command, { folder, name }, never);
+    assert.ok(isStored(name));
+  });
+
   it('keeps the WAL that a slot needs, even on a full disk', async () => {
     await moveToDisk('data/pg_wal');
     breakRepository();
@@ -154,6 +165,16 @@ describe("the archive of pgcm's backups", () => {
     mendRepository();
     await eventually(() => !existsSync(walPath(one, old)), { limit: 40_000 });
     await stays(() => existsSync(walPath(one, needed)), 1_000);
+  });
+
+  it('writes a checkpoint before the waiting WAL fills the disk, so that it can be removed later', async () => {
+    await moveToDisk('data/pg_wal');
+    breakRepository();
+    const first = await fillSegment(one.member);
+    for (let i = 0; i < 11; i += 1) await fillSegment(one.member);
+    await eventually(
+      async () => String(await one.member.ask('SELECT redo_wal_file FROM pg_control_checkpoint()')) > first,
+    );
   });
 
   for (const [folders, isBusy] of [

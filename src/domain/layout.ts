@@ -1,5 +1,5 @@
-/** The commands that depend on a member's disks. `copy-from` means a rebuild or a join of another member. */
-export const layoutUses = ['rebuild', 'copy-from', 'restore', 'upgrade'] as const;
+/** The commands that depend on a member's disks. `copy-source` means a rebuild or a join of another member. */
+export const layoutUses = ['rebuild', 'copy-source', 'restore', 'upgrade'] as const;
 
 export type LayoutUse = (typeof layoutUses)[number];
 

@@ -58,7 +58,10 @@ export async function ask(
 
 function lineOf(known: Coordination, kind: BackupRequest['kind']): string {
   const { name = '', job } = known.reports.find((one) => one.job?.kind === kind) ?? {};
-  if (job !== undefined) return jobLine(name, job);
+  // A backup waits long for its WAL, so say what holds that up.
+  const problem = newsOf(known).state?.problem ?? '';
+  if (job !== undefined)
+    return jobLine(name, job) + (problem && `. The repository has a problem: ${problem}`);
   if (mustYield(known)) return 'waiting until an operation, a switchover or maintenance has ended';
   return known.reports.some(({ primaryOf }) => primaryOf > 0)
     ? ''

@@ -25,7 +25,7 @@ export const rebuild: Planner = {
     const refusal =
       whyNot(world, member) ??
       refuseLayout(world, 'rebuild', [member]) ??
-      refuseLayout(world, 'copy-from', has(world, 'use-backup') ? [] : [world.primary]) ??
+      refuseLayout(world, 'copy-source', has(world, 'use-backup') ? [] : [world.primary]) ??
       refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
     if (!has(world, 'dry-run')) return step('spare', '', { spared: member });

@@ -41,7 +41,7 @@ export const restore: Planner = {
     // The other members may need a copy of the restored data.
     const unfit =
       refuseLayout(world, 'restore', members) ??
-      (members.length > 1 ? refuseLayout(world, 'copy-from', [to]) : undefined);
+      (members.length > 1 ? refuseLayout(world, 'copy-source', [to]) : undefined);
     if (unfit !== undefined) return unfit;
     const text =
       has(world, 'undo') || has(world, 'dry-run')

@@ -42,7 +42,7 @@ async function layoutLimits({ dataDirectory }: ServerOptions): Promise<readonly 
       ? 'no other member can be copied from this one'
       : 'a repair copies all data instead of using pg_rewind';
     limits.push({
-      prevents: isInData ? ['copy-from'] : [],
+      prevents: isInData ? ['copy-source'] : [],
       text: `${effect}, because PostgreSQL cannot read ${LOST_AND_FOUND}. Run there: chown postgres ${closed.map(shellWord).join(' ')}`,
     });
   }

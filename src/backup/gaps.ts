@@ -79,8 +79,9 @@ export class GapWatch {
   /**
    * @param archived the position up to which PostgreSQL had archived everything before this call. Later segments arrive
    * in any order.
+   * @param isBehind whether there is a backlog. Then the last segment is older than its file.
    */
-  async look(found: Found, archived: bigint, signal: AbortSignal): Promise<Coverage> {
+  async look(found: Found, archived: bigint, signal: AbortSignal, isBehind = false): Promise<Coverage> {
     const frontier = Number(archived / BigInt(this.#wal.segmentSize));
     let own = await this.#survey(found, signal);
     let [problem, isFilling] = ['', false];
@@ -102,7 +103,9 @@ export class GapWatch {
     const lostHistory =
       timeline === 1 || this.#index.histories.has(timeline) ? undefined : historyName(timeline);
     return {
-      ranges: this.#index.isComplete ? await this.#ranges(this.#line, found, frontier, signal) : undefined,
+      ranges: this.#index.isComplete
+        ? await this.#ranges(this.#line, found, isBehind ? Infinity : frontier, signal)
+        : undefined,
       gap: stop === undefined || isAwaited ? lostHistory : this.#nameOf(stop),
       newest: own.newest,
       isSettled: this.#index.isComplete && !isAwaited && !isFilling,

@@ -1,6 +1,7 @@
 import type { BackupPolicy, BackupStore, Job } from '../domain/backup.js';
 import { expiryHold } from '../domain/backup-retention.js';
 import {
+  backupToRepeat,
   isVerifyDue,
   lastSlot,
   mustYield,
@@ -178,14 +179,15 @@ export class BackupKeeper implements Service {
     this.#replaced = undefined;
     const request = openRequest(news, 'verify', stored?.request);
     if (request === undefined && !(policy.isOn && isVerifyDue(policy, news, Date.now()))) return;
+    const label = backupToRepeat(news)?.label;
     const job: Try = {
       kind: 'verify',
       request,
-      work: (onProgress, on) => local.verify(policy, onProgress, on),
+      work: (onProgress, on) => local.verify(policy, label, onProgress, on),
       onResult: async (result) => {
         const last = { ...result, request: request?.id ?? stored?.request ?? '' };
         const lastGood = last.problem === '' ? last : news.verified?.lastGood;
-        const tried = news.state?.backups.at(-1)?.label;
+        const tried = label ?? news.state?.backups.at(-1)?.label;
         await store.putVerified({ repository: policy.repository, last, lastGood, tried }, signal);
         this.#replaced = shown;
       },

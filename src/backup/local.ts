@@ -180,9 +180,14 @@ export class LocalBackups {
     return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
   }
 
-  async verify(policy: BackupPolicy, onProgress: OnProgress, signal: AbortSignal): Promise<string> {
+  async verify(
+    policy: BackupPolicy,
+    newest: string | undefined,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<string> {
     return verify(
-      { options: this.#options, tool: this.#tool, record: this.#record, policy, onProgress },
+      { options: this.#options, tool: this.#tool, record: this.#record, policy, newest, onProgress },
       signal,
     );
   }

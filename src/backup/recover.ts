@@ -171,7 +171,7 @@ function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint):
   return new PgcmError(
     code,
     `the archive has a gap: the replay ends at ${at}, but the cluster has written WAL beyond ${formatPosition(last)}. ` +
-      `To restore what is there, use --to ${at}. If the cluster still runs, protect its present data with: pgcm backup now`,
+      `To restore what is there, use --to ${at}. If the cluster still runs, find out why WAL is missing, and then run: pgcm backup now`,
   );
 }
 

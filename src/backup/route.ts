@@ -33,6 +33,8 @@ export interface Own {
   readonly system: string;
   /** Whether backups from before a major upgrade will do. They have another system identifier, and other timelines. */
   readonly takesFormer?: boolean;
+  /** The label of a backup to prefer to all later ones. */
+  readonly newest?: string | undefined;
 }
 
 /** @throws PgcmError `refused` if the target cannot be reached */
@@ -65,7 +67,9 @@ export async function findRoute(
     signal,
   );
   const switches = timeline === 1 ? [] : parseTimelineHistory(history, timeline, 'the archive');
-  const [best, ...older] = backups.filter((one) => leadsTo(one, target, timeline, switches)).reverse();
+  const usable = backups.filter((one) => leadsTo(one, target, timeline, switches)).reverse();
+  const preferred = usable.findIndex(({ label }) => label === own?.newest);
+  const [best, ...older] = usable.slice(Math.max(0, preferred));
   // The time of a file is rounded down to seconds.
   const isLate = target.kind === 'time' && target.time.getTime() >= lastAt.getTime() + 1_000;
   if (best === undefined || isLate) {

@@ -11,6 +11,8 @@ import type { Coverage, GapWatch } from './gaps.js';
 import type { Jobs, Try } from './jobs.js';
 import type { LocalBackups } from './local.js';
 
+const USUAL_BACKLOG: Milliseconds = 5_000;
+
 /** WAL that waits this long counts as a problem by itself. */
 const LONGEST_BACKLOG: Milliseconds = 5 * 60_000;
 const BACKLOG_PROBLEM =
@@ -105,7 +107,12 @@ export class Term {
     const archiver = await local.archiver(signal);
     try {
       const contents = await local.contents(record, signal);
-      const coverage = await watch.look(contents, archiver.position, signal);
+      const coverage = await watch.look(
+        contents,
+        archiver.position,
+        signal,
+        archiver.backlog > USUAL_BACKLOG,
+      );
       const { gap, ranges = this.#state.ranges } = coverage;
       if (gap !== undefined && gap !== this.#state.gap)
         log.warn(events.backupError, { error: `${gap} is missing` }, 'the WAL archive has a gap');
@@ -175,6 +182,7 @@ export class Term {
         this.#update({ last: { ...result, request: request?.id ?? last?.request ?? '' } });
         if (result.problem !== '') return;
         this.#update({ served: servedBy(policy) });
+        if (request !== undefined || type !== undefined) this.#update({ regular: result.label });
         [this.#answeredGap, this.#isExpiryOwed] = [gap, true];
       },
     };

@@ -24,6 +24,8 @@ export interface Verification {
   readonly tool: PgBackRest;
   readonly policy: Pick<BackupPolicy, 'scratch' | 'isOn'>;
   readonly record: Pick<EntitlementStore, 'read'>;
+  /** See `Own`. */
+  readonly newest?: string | undefined;
   readonly onProgress: OnProgress;
 }
 
@@ -87,11 +89,11 @@ async function positionOf({ local }: ServerOptions, signal: AbortSignal): Promis
   return parsePosition(textOf(row?.['position']));
 }
 
-async function ownRoute({ tool, record, policy }: Verification, signal: AbortSignal): Promise<Route> {
+async function ownRoute({ tool, record, policy, newest }: Verification, signal: AbortSignal): Promise<Route> {
   const own = requireRecord(await record.read(signal)).record;
   let route!: Route;
   const isOwn = async (): Promise<boolean> => {
-    route = await findRoute(tool, { kind: 'end' }, signal, own);
+    route = await findRoute(tool, { kind: 'end' }, signal, { ...own, newest });
     return !policy.isOn || route.timeline === own.timeline;
   };
   if (await until(isOwn, { what: 'waiting for the archiver', every: 500, limit: HISTORY_LIMIT }, signal))

@@ -74,6 +74,17 @@ export function dueBackup(
   return slot - full >= policy.fullEvery - policy.every ? 'full' : 'differential';
 }
 
+/**
+ * The backup with which a failed verification is repeated. The one that pgcm makes for a gap would pass, and so end the
+ * alarm before anybody has seen that WAL gets lost.
+ */
+export function backupToRepeat({
+  state,
+  verified,
+}: Pick<BackupNews, 'state' | 'verified'>): Backup | undefined {
+  return verified?.last.problem ? state?.backups.find(({ label }) => label === state.regular) : undefined;
+}
+
 export function isVerifyDue(
   { verifyEvery }: BackupPolicy,
   { state, verified }: BackupNews,
@@ -83,7 +94,7 @@ export function isVerifyDue(
   if (verified === undefined || isFuture(verified.last.at, now)) return true;
   // A restore is heavy, so a failed one waits for the next backup, which may be better.
   const since = Date.parse(verified.last.at);
-  const { label, endedAt = '' } = state?.backups.at(-1) ?? {};
+  const { label, endedAt = '' } = backupToRepeat({ state, verified }) ?? state?.backups.at(-1) ?? {};
   const hasNewer = verified.tried === undefined ? Date.parse(endedAt) > since : verified.tried !== label;
   return now - since >= verifyEvery || (verified.last.problem !== '' && hasNewer);
 }

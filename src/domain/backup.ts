@@ -89,6 +89,8 @@ export interface BackupState {
   readonly ranges?: readonly TimeRange[] | undefined;
   /** The first file that the archive lacks between the newest backup and the present. */
   readonly gap?: string | undefined;
+  /** The label of the last backup that the schedule or an administrator has asked for, and not only a gap. */
+  readonly regular?: string | undefined;
   readonly served?: Served | undefined;
   /** The end of the first backup, even if it has expired. */
   readonly firstBackupAt?: string | undefined;
@@ -100,7 +102,7 @@ export interface VerifyState {
   readonly repository: string;
   readonly last: Attempt;
   readonly lastGood: Attempt | undefined;
-  /** The label of the newest backup when the last verification began. */
+  /** The label of the backup that was to be verified last. */
   readonly tried?: string | undefined;
 }
 

@@ -78,6 +78,8 @@ describe('an upgrade from the released package, host by host, while clients writ
       readFileSync(packageFile('dist/pgcm/build.json'), 'utf8'),
     );
     await untilWell(cluster(), host);
+    // The release had neither bubblewrap, nor a unit that lets it run.
+    assert.doesNotMatch((await cluster().run(host, 'pgcm status --verbose')).stdout, /^Limit /m);
     const now = await processes(host);
     assert.notEqual(now.proxy, before.proxy);
     assert.equal(now.servers, before.servers);

@@ -91,7 +91,8 @@ class Archive {
       () => this.now,
     );
     return {
-      look: (waiting: number) => watch.look(this, inside(waiting), new AbortController().signal),
+      look: (waiting: number, isBehind = false) =>
+        watch.look(this, inside(waiting), new AbortController().signal, isBehind),
       distrust: () => watch.distrust(),
     };
   }
@@ -166,6 +167,7 @@ describe('a gap in the archive', () => {
     const archive = new Archive().wal(1, 1, 4).backup(1, 2);
     archive.store(nameOf(1, 5), 9_999);
     assert.deepEqual(timesOf(await archive.watch(1).look(9)), [[2, 4]]);
+    assert.deepEqual(timesOf(await archive.watch(1).look(6, true)), [[2, 4]]);
   });
 
   it('in a line that a restore has left shows in the ranges, and matters again after an undo', async () => {

@@ -12,7 +12,13 @@ import {
 } from '../../src/domain/backup.js';
 import { withToolOptions } from '../../src/domain/backup-options.js';
 import { expiryHold, surplusOf } from '../../src/domain/backup-retention.js';
-import { dueBackup, hasJustFailed, isVerifyDue, servedBy } from '../../src/domain/backup-schedule.js';
+import {
+  backupToRepeat,
+  dueBackup,
+  hasJustFailed,
+  isVerifyDue,
+  servedBy,
+} from '../../src/domain/backup-schedule.js';
 import { backupStanding } from '../../src/domain/backup-standing.js';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import type { Operation } from '../../src/domain/operation.js';
@@ -198,4 +204,23 @@ describe('options for pgBackRest', () => {
     for (const change of [...names.split(' ').map((name) => `${name}=sesame`), ...malformed])
       assert.throws(() => withToolOptions({}, [change]), /--pgbackrest-option: (?!.*sesame)/s, change);
   });
+});
+
+it('a failed verification is not cleared by the backup that pgcm makes for a gap', () => {
+  const verified = { repository: 'r', last: failure(1), lastGood: undefined, tried: '0' };
+  const next = (regular: string) => {
+    const news = {
+      requests: [],
+      state: stateWith({ backups: [backup(0), backup(1, false)], regular }),
+      verified,
+    };
+    return [backupToRepeat(news)?.label, isVerifyDue({ ...policy, verifyEvery: DAY }, news, DAY)];
+  };
+  assert.deepEqual(
+    [next('0'), next('1')],
+    [
+      ['0', false],
+      ['1', true],
+    ],
+  );
 });

@@ -127,6 +127,10 @@ export const backupState = new StoredRecord<BackupState>(
         64,
         'The first file that the archive lacks after the newest backup. Omitted if none.',
       ).optional(),
+      regular: text(
+        64,
+        'The last backup that was not made only because of a gap. Omitted at first.',
+      ).optional(),
       served: object({
         full_after: date('As in the spec. Omitted if it had none.').optional(),
         on_since: date('As in the spec. Omitted if it had none.').optional(),
@@ -140,6 +144,7 @@ export const backupState = new StoredRecord<BackupState>(
     }),
     'ranges',
     'gap',
+    'regular',
     'served',
     'firstBackupAt',
     'writtenAt',
@@ -154,7 +159,10 @@ export const verifyState = new StoredRecord<VerifyState>(
       repository: id('The id of the repository.'),
       last: attempt.meta({ description: 'The last verification.' }),
       last_good: attempt.optional().meta({ description: 'The last one that passed. Omitted if none has.' }),
-      tried: text(64, 'The newest backup when the last one began. Omitted by older releases.').optional(),
+      tried: text(
+        64,
+        'The backup that the last one was meant to restore. Omitted by older releases.',
+      ).optional(),
     }),
     'tried',
   ),

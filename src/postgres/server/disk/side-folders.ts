@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ServerOptions } from '../options.js';
-import { canBuildBeside, exists, INSIDE, outerFoldersOf, resolved } from './layout.js';
+import { canBuildBeside, exists, INSIDE, outerFoldersOf, resolved, type OuterFolders } from './layout.js';
 
 /**
  * The folders in which pgcm builds new data, and keeps old data. They must be on the file system of the data directory:
@@ -48,5 +48,11 @@ export async function sideFolders({ dataDirectory }: Place, pattern: RegExp): Pr
 export async function preciousFolders(place: Place, except = ''): Promise<readonly string[]> {
   const aside = [...(await sideFolders(place, KEPT)), ...(await sideFolders(place, FORMER_VERSION))];
   const all = [await resolved(place.dataDirectory), ...aside.filter((data) => data !== except)];
-  return [...all, ...(await Promise.all(all.map(outerFoldersOf))).flatMap((outer) => [...outer.values()])];
+  // Any user may restore from a kit. Data that is closed to that user is safe from it.
+  const outerOf = (data: string): Promise<OuterFolders> =>
+    outerFoldersOf(data).catch((error: unknown) => {
+      if (error instanceof Error && 'code' in error && error.code === 'EACCES') return new Map();
+      throw error;
+    });
+  return [...all, ...(await Promise.all(all.map(outerOf))).flatMap((outer) => [...outer.values()])];
 }

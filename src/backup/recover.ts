@@ -61,7 +61,7 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
     }
     const hint =
       route.target.kind === 'time'
-        ? 'It has no commit after that time. For all that it has, use --to latest'
+        ? 'That line of history has no later commit. Choose an earlier time, or latest. See: pgcm backup list'
         : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {

@@ -72,20 +72,24 @@ function restoreCluster(context: Context, opened: Opened, target: Target): Promi
       : describeTarget(target);
   const loss = `The whole cluster goes back to ${when}. All databases lose every commit after that, including those made during the restore.
 The present data is kept until you run: pgcm restore --discard`;
+  const again =
+    opened.known.spec?.restored === undefined
+      ? ''
+      : '\nAfterwards, --undo no longer leads to the data from before the last restore or undo. Only a restore to its time does.';
   const wish = {
     kind: 'restore',
     summary: `restore to ${describeTarget(target)}`,
     target: targetText(target),
     flags: [],
   };
-  return confirmed(context, opened, wish, loss);
+  return confirmed(context, opened, wish, loss + again);
 }
 
 function undo(context: Context, opened: Opened): Promise<number> {
   const { restored } = opened.known.spec ?? {};
   if (restored === undefined)
     throw new PgcmError('refused', 'there is no restore to undo, or its old data was discarded');
-  const loss = `The cluster returns to the data that it had before the restore at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
+  const loss = `The cluster returns to the data that it had before the restore or undo at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
 The present data is kept until you run: pgcm restore --discard`;
   return confirmed(
     context,

@@ -48,7 +48,7 @@ export async function ask(
       if (line !== shown && line !== '') (config.json ? stderr : stdout).write(`  ${line}\n`);
       shown = line || shown;
     }
-    stderr.write('The work goes on. For its result, run: pgcm backup list\n');
+    if (kind !== 'archive') stderr.write('The work goes on. For its result, run: pgcm backup list\n');
     throw signal.reason;
   } finally {
     ended.abort();

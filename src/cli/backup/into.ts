@@ -61,7 +61,7 @@ export async function restoreInto(
 
 Connect:      ${as}psql -h ${shellWord(folder)} -p ${server.local.port} DATABASE
 Get a table:  ${as}pg_dump -h ${shellWord(folder)} -p ${server.local.port} -t TABLE DATABASE
-Afterwards:   ${as}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop && rm -r ${shellWord(folder)}
+Afterwards:   ${as}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop; rm -r ${shellWord(folder)}
 `;
     stdout.write(config.json ? `${JSON.stringify(facts)}\n` : text);
     return 0;

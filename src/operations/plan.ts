@@ -41,6 +41,8 @@ export function plan(world: World): Next {
   const hasBegun = operation.phase !== '';
   // Clients that wait for an upgrade must first get a primary again.
   if (operation.isCancelled && !holdsClients(operation) && operation.phase !== 'undone') {
+    if (operation.kind === 'restore' && operation.phase === 'prepare')
+      return end('cancelled', 'the cluster keeps its present data');
     return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
   }
   if (maintenance) {

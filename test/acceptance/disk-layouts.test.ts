@@ -223,8 +223,10 @@ class Site {
     await delay(after);
     this.story.push(`${host}, after ${Math.round(after)} ms: ${how}`);
     const supervise = 'kill -KILL $(cat /run/node/services/pgcm-supervise/pid)';
-    if (how === 'cancel' || how === 'switch over')
-      await this.pgcm(host, how === 'cancel' ? 'cancel' : 'failover');
+    const id = how === 'cancel' && /pgcm operations (\w+)/.exec((await this.pgcm(host, 'status'))[1])?.[1];
+    if (id) await this.pgcm(host, 'cancel', id);
+    // Only an operation can be cancelled.
+    else if (how === 'cancel' || how === 'switch over') await this.pgcm(host, 'failover');
     else if (how === 'kill the command')
       await this.shell(host, `kill -${signal} $(cat /tmp/${word}.pid) || true`);
     else if (how === 'kill pgcm') await this.shell(host, supervise);

@@ -4,6 +4,7 @@ import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { DataControlFile } from '../postgres/server/control-file.js';
 import { outerFoldersOf } from '../postgres/server/disk/layout.js';
+import { removeUnfitHistories } from '../postgres/server/histories.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import type { Settings } from '../postgres/server/settings.js';
 import { configuredValue, startArguments, startSettings } from '../postgres/server/start-settings.js';
@@ -42,6 +43,8 @@ export async function trialStart(
     join(folder, 'pg_control'),
     join(folder, 'key'),
   ];
+  // Kept data may have fetched the history of the restore, as a standby. Every start removes that.
+  await removeUnfitHistories(data, control);
   await copyFile(controlFile, controlCopy);
   // With a copy of the control file, the data stays that of a stopped primary. A replay after a crash needs the real one.
   const redirects = new Map(control.state === 'shut down' ? [[controlFile, controlCopy]] : []);

@@ -40,7 +40,7 @@ export class SpoolArchiver {
     const spool = await WalSpool.of(options);
     if (spool === undefined) return false;
     const sorted = await sortSpool(options, spool, standing?.timeline);
-    const name = await this.#choose(spool, sorted);
+    const name = await this.#choose(spool, sorted, signal);
     // During a rewind, the configuration files can be those of the source.
     if (name === undefined || (await unfinishedWork(options)) !== undefined) return false;
     try {
@@ -70,7 +70,11 @@ export class SpoolArchiver {
     return (await (await archiveReader(options, 'for-spool', signal))?.(name, signal)) !== undefined;
   }
 
-  async #choose(spool: WalSpool, { wanted, placeholders }: SortedSpool): Promise<string | undefined> {
+  async #choose(
+    spool: WalSpool,
+    { wanted, placeholders }: SortedSpool,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
     for (const name of this.#failures.keys()) if (!wanted.includes(name)) this.#failures.delete(name);
     // A placeholder must never be the newest history file in the archive, so it waits for the next number. Files move
     // from pg_wal to the spool. Looking at the two in that order misses none.
@@ -79,8 +83,14 @@ export class SpoolArchiver {
     const pending = placeholders.length === 0 ? [] : [...ready, ...(await spool.names())];
     const waits = (name: string): boolean =>
       placeholders.includes(name) && pending.includes(historyName(timelineOf(name) + 1));
-    const rank = (name: string): number =>
-      2 * (this.#failures.get(name) ?? 0) + (name.endsWith('.history') ? 0 : 1);
+    // pgcm's own restores name their timeline. So WAL need not wait for the dozens of placeholders after a restore.
+    const isWalFirst =
+      placeholders.length > 0 &&
+      wanted.length > placeholders.length &&
+      isOwnArchive(this.#options, await configuredValue(this.#options, 'archive_command', signal));
+    const order = (name: string): number =>
+      isWalFirst && placeholders.includes(name) ? 2 : name.endsWith('.history') ? 0 : 1;
+    const rank = (name: string): number => 3 * (this.#failures.get(name) ?? 0) + order(name);
     return wanted.filter((name) => !waits(name)).sort((a, b) => rank(a) - rank(b))[0];
   }
 

@@ -9,7 +9,7 @@ export const LOST_AND_FOUND = 'lost+found';
 export const WAL = 'pg_wal';
 
 /** What PostgreSQL keeps in the folder of its WAL. */
-export const OF_WAL = /^([0-9A-F]{8}|xlogtemp\.|RECOVERY|archive_status$|summaries$)/;
+export const OF_WAL = /^([0-9A-F]{8}|xlogtemp\.|pgcm_|RECOVERY|archive_status$|summaries$)/;
 
 /** The name of a subfolder that pgcm has made for a tablespace or for WAL. */
 export const PLACE_NAME = /^pgcm-\d+$/;

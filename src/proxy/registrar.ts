@@ -48,6 +48,7 @@ const BATCH_DELAY: Milliseconds = 100;
 const LONGEST_DELAY: Milliseconds = 500;
 
 const LOOK_INTERVAL: Milliseconds = 10_000;
+const RETRY_INTERVAL: Milliseconds = 250;
 
 /** Publishes the state of this proxy in etcd. Writes to etcd only when the state has changed. */
 export class Registrar implements Service {
@@ -83,7 +84,7 @@ export class Registrar implements Service {
   }
 
   async #inspectForever(signal: AbortSignal): Promise<void> {
-    const { bouncers, follows, timeout, pauses, routes, lookInterval = LOOK_INTERVAL } = this.#options;
+    const { bouncers, follows, timeout, pauses, lookInterval = LOOK_INTERVAL } = this.#options;
     while (!signal.aborted) {
       // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the
       // meantime.
@@ -94,8 +95,7 @@ export class Registrar implements Service {
       }
       const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
       // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
-      // The proxy keeps trying to send the primary's address to such a PgBouncer. So inspect again after each attempt.
-      await (works ? sleep(lookInterval, signal) : routes.states.changed(lookInterval, signal));
+      await sleep(works ? lookInterval : RETRY_INTERVAL, signal);
     }
   }
 

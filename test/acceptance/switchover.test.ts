@@ -121,6 +121,11 @@ describe('pgcm failover on a real cluster', () => {
         limit: 60_000,
         what: 'the restarted PgBouncer answers',
       });
+      // The proxy reports on its PgBouncer too, through etcd.
+      const dryRun = ['pgcm', 'failover', '--dry-run', '--config-file', '/etc/pgcm/config.toml'];
+      await eventually(async () => (await cluster.run('client01', ...dryRun)).status === 0, {
+        what: 'a switchover is possible again',
+      });
     });
   });
 

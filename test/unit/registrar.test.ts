@@ -90,8 +90,8 @@ describe('the registration of a proxy', () => {
     bouncer.stop();
     await start(20);
     const error = (): string | undefined => told.at(-1)?.bouncers[0]?.error;
+    // The route applier may not have noticed the short restart, so nothing tells the registrar.
     bouncer.start();
-    states.set({ kind: 'waiting' });
     await eventually(() => error() === '');
   });
 

@@ -1,5 +1,6 @@
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { Agent, createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { connect, type AddressInfo, type TcpNetConnectOpts } from 'node:net';
+import { Duplex } from 'node:stream';
 import type { PatroniConfig } from '../../src/cluster/patroni/patroni.js';
 
 /** A member of the fake cluster. Tests change its fields. */
@@ -20,6 +21,36 @@ export interface FakeMember {
 }
 
 type Reply = readonly [status: number, body: string];
+
+/** The servers of all running fakes, by port. */
+const listening = new Map<number, Server>();
+
+// HTTP requests reach these servers through memory, because virtual time does not wait for data on a socket.
+Object.assign(Agent.prototype, {
+  createConnection(options: TcpNetConnectOpts): Duplex {
+    const server = options.host === '127.0.0.1' ? listening.get(options.port) : undefined;
+    if (server === undefined) return connect(options);
+    const near: Duplex = endOfConnection(() => far);
+    const far: Duplex = endOfConnection(() => near);
+    server.emit('connection', far);
+    return near;
+  },
+});
+
+function endOfConnection(other: () => Duplex): Duplex {
+  const deliver = (data: unknown, done: () => void): void => {
+    setImmediate(() => {
+      other().push(data);
+      done();
+    });
+  };
+  return new Duplex({
+    read: () => undefined,
+    write: (data, _encoding, done) => deliver(data, done),
+    final: (done) => deliver(null, done),
+    destroy: (error, done) => deliver(null, () => done(error)),
+  });
+}
 
 /**
  * A fake of the REST API of Patroni 3 and Patroni 4. At first, pg01 is the leader, and pg02 and pg03 are asynchronous
@@ -65,7 +96,7 @@ export class FakePatroni {
    * fake clears the field `scheduled`.
    */
   onSwitchover: (candidate: string) => void | Promise<void> = (candidate) => this.promote(candidate);
-  readonly #servers: Server[] = [];
+  readonly #servers = new Map<number, Server>();
 
   constructor(names: readonly string[] = ['pg01', 'pg02', 'pg03']) {
     this.members = names.map((name, index) => ({
@@ -85,14 +116,17 @@ export class FakePatroni {
   async start(): Promise<void> {
     for (const member of this.members) {
       const server = createServer((request, response) => void this.#serve(member, request, response));
-      this.#servers.push(server);
       await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-      member.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+      const { port } = server.address() as AddressInfo;
+      this.#servers.set(port, server);
+      listening.set(port, server);
+      member.url = `http://127.0.0.1:${port}`;
     }
   }
 
   async stop(): Promise<void> {
-    for (const server of this.#servers) {
+    for (const [port, server] of this.#servers) {
+      listening.delete(port);
       server.closeAllConnections();
       await new Promise((resolve) => server.close(resolve));
     }
@@ -142,7 +176,7 @@ export class FakePatroni {
     if (reply === 'half') {
       response.writeHead(200, { 'content-length': '1000' });
       response.write('{"state": "run');
-      response.socket?.destroySoon();
+      response.socket?.end();
       return;
     }
     const date = new Date(Date.now() + this.clock).toUTCString();

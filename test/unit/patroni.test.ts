@@ -9,6 +9,9 @@ import { FakeLog } from '../fakes/log.js';
 import { FakePatroni } from '../fakes/patroni.js';
 import { eventually } from '../support/eventually.js';
 import { firstAttempts } from '../support/first-attempts.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+export const needsRealTime = 'one test tries a TLS handshake on a real socket';
 
 const never = new AbortController().signal;
 const id = '3e0ab1de-7d4c-4e4f-8e0b-00000000000a';
@@ -16,6 +19,8 @@ const isCode = (code: ErrorCode, text: RegExp) => (error: unknown) =>
   hasCode(error, code) && text.test(describeError(error));
 
 describe('Patroni', () => {
+  useVirtualTime();
+
   let fake: FakePatroni;
   let manager: Patroni;
   beforeEach(async () => {
@@ -302,18 +307,6 @@ describe('Patroni', () => {
     assert.deepEqual(fake.changes, []);
   });
 
-  it('uses TLS for a URL that begins with HTTPS in capital letters', async () => {
-    const rest = new Rest({
-      login: { user: 'operator', password: 'secret' },
-      ...{ isEncrypted: true, tls: () => Promise.resolve(undefined), timeout: 10_000 },
-    });
-    const url = `${fake.member('pg01').url.replace('http', 'HTTPS')}/switchover`;
-    // The fake does not speak TLS, so the handshake fails.
-    await assert.rejects(rest.change('POST', url, {}, 10_000, never), (error) =>
-      /EPROTO/.test(describeError(error)),
-    );
-  });
-
   describe('obstacles to a switchover', () => {
     const kinds = async (): Promise<readonly string[]> =>
       (await manager.inspect(never)).obstacles.map(({ kind, weight = 'forbids' }) => `${weight} ${kind}`);
@@ -363,4 +356,19 @@ describe('Patroni', () => {
       );
     });
   });
+});
+
+it('the client for Patroni uses TLS for a URL that begins with HTTPS in capital letters', async (t) => {
+  const fake = new FakePatroni();
+  await fake.start();
+  t.after(() => fake.stop());
+  const rest = new Rest({
+    login: { user: 'operator', password: 'secret' },
+    ...{ isEncrypted: true, tls: () => Promise.resolve(undefined), timeout: 10_000 },
+  });
+  const url = `${fake.member('pg01').url.replace('http', 'HTTPS')}/switchover`;
+  // The fake does not speak TLS, so the handshake fails.
+  await assert.rejects(rest.change('POST', url, {}, 10_000, never), (error) =>
+    /EPROTO/.test(describeError(error)),
+  );
 });

@@ -3,6 +3,9 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { clusterStatus } from '../../src/checks/status.js';
 import { RemoteSite } from '../fakes/remote-site.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 

@@ -4,6 +4,9 @@ import { parseAddress, type Address } from '../../src/domain/address.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import { Addresses } from '../../src/cluster/addresses.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('the addresses of the members', () => {
   const never = new AbortController().signal;

@@ -16,6 +16,9 @@ import { newTemplate } from '../../src/setup/bouncer.js';
 import { places } from '../../src/setup/places.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 

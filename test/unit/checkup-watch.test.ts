@@ -9,6 +9,9 @@ import {
 } from '../../src/member/observing/checkup-watch.js';
 import { checkupWith, memberReport, slotWith } from '../fakes/checkup.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 type Monitor = NonNullable<CheckupWatchOptions['local']>['postgres'];
 

@@ -9,6 +9,9 @@ import { FakeLock } from '../fakes/lock.js';
 import { healthyTopology } from '../fakes/manager.js';
 import { FakePauseRequests } from '../fakes/pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const DEAD = 'dead-run';

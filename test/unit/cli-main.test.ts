@@ -11,6 +11,8 @@ import type { Readable } from 'node:stream';
 import { temporaryFile } from '../support/config.js';
 import { eventually } from '../support/eventually.js';
 
+export const needsRealTime = 'the tests run pgcm as a child process';
+
 /** The entry point of pgcm, the program under test. Each test starts pgcm in a separate process. */
 const main = fileURLToPath(new URL('../../src/main.js', import.meta.url));
 

@@ -9,6 +9,9 @@ import { ClientList, type ClientRole } from '../../src/proxy/client-list.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('the userlist.txt of PgBouncer', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-clients-'));

@@ -2,6 +2,9 @@ import { describe } from 'node:test';
 import { clusterManagerContract, type ManagedCluster } from '../contract/cluster-manager-contract.js';
 import { FakeManager, PolledManager } from '../fakes/manager.js';
 import { firstAttempts } from '../support/first-attempts.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /** All hosts of this cluster use the same fake cluster manager. */
 function clusterOf(manager: FakeManager): ManagedCluster {

@@ -5,6 +5,9 @@ import { monotonic } from '../../src/util/clock.js';
 import { ClusterPoller } from '../../src/cluster/pacemaker/cluster-poller.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const view = viewOf(healthyTopology());
 
@@ -33,12 +36,7 @@ describe('the code that polls the cluster manager', () => {
     poller.hint('clients-wait');
     await running;
     const pauses = looks.slice(1).map(({ began }, index) => began - (looks[index]?.ended ?? 0));
-    // Allow 59 ms: compared with the monotonic() clock, a timer can fire 1 ms early.
-    for (const pause of pauses.slice(1))
-      assert.ok(
-        pause >= 59,
-        `a poll takes 60 ms, so each pause must last at least 60 ms, but the pauses were ${pauses.join(', ')} ms`,
-      );
+    assert.deepEqual(pauses.slice(1), [60, 60]);
   });
 
   it('stops polling for 2 s when the primary is about to move', async () => {
@@ -52,7 +50,7 @@ describe('the code that polls the cluster manager', () => {
     await eventually(() => began.some((at) => at > restsFrom + 100));
     const next = began.find((at) => at > restsFrom + 100);
     assert.ok(
-      next !== undefined && next - restsFrom >= 1_999,
+      next !== undefined && next - restsFrom === 2_000,
       `the next poll must begin 2 s after the hint: hint at ${restsFrom}, poll at ${String(next)}`,
     );
     // A second hint must not postpone the polls again.

@@ -5,6 +5,9 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { abortError, runWithDeadline, sleep, withEither, withTimeout } from '../../src/util/deadline.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+export const needsRealTime = 'one test checks the garbage collection of the real AbortSignal.timeout';
 
 const never = <T>(): Promise<T> => new Promise<T>(() => undefined);
 const live = (): AbortSignal => new AbortController().signal;
@@ -13,6 +16,8 @@ const live = (): AbortSignal => new AbortController().signal;
 const isAborted = (signal: AbortSignal | undefined): boolean => signal?.aborted === true;
 
 describe('runWithDeadline', () => {
+  useVirtualTime();
+
   it('returns the result, and removes its listeners from the signal', async () => {
     const signal = live();
     assert.equal(await runWithDeadline('x', 60_000, signal, () => Promise.resolve(5)), 5);
@@ -84,6 +89,8 @@ describe('runWithDeadline', () => {
 });
 
 describe('sleep', () => {
+  useVirtualTime();
+
   it('returns `elapsed` when the time is over', async () => {
     const signal = live();
     assert.equal(await sleep(1, signal), 'elapsed');
@@ -100,6 +107,8 @@ describe('sleep', () => {
 });
 
 describe('withEither', () => {
+  useVirtualTime();
+
   it('returns the result, and removes its listeners from both signals', async () => {
     const [one, other] = [live(), live()];
     assert.equal(await withEither(one, other, () => Promise.resolve(5)), 5);

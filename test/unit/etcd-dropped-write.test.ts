@@ -6,6 +6,9 @@ import { memberFailure } from '../../src/etcd/client/failure.js';
 import type { Member } from '../../src/etcd/client/member.js';
 import { Members } from '../../src/etcd/client/members.js';
 import { FakeLog } from '../fakes/log.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const url = 'http://127.0.0.1:1';

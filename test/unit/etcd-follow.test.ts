@@ -3,7 +3,11 @@ import { it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Etcd } from '../../src/etcd/client/client.js';
 import { follow } from '../../src/etcd/client/watch.js';
+import { untilAborted } from '../../src/util/deadline.js';
 import { FakeLog } from '../fakes/log.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const at = (modRevision: bigint) => ({
   key: '/k',
@@ -35,7 +39,7 @@ it('follow() reports a state once, if a poll overtakes a change that the watch h
   const seen: bigint[] = [];
   const options = { range: { key: '/k' }, pollInterval: 1, getTimeout: 1_000, log: new FakeLog() };
   const following = follow(etcd, options, ({ revision }) => seen.push(revision), stop.signal);
-  while (!polled.signal.aborted) await nextTurn();
+  await untilAborted(polled.signal);
   await nextTurn();
   stop.abort();
   await following;

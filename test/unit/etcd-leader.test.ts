@@ -6,6 +6,9 @@ import { MemberFailure } from '../../src/etcd/client/failure.js';
 import { moveLeader } from '../../src/etcd/client/leader.js';
 import type { Member } from '../../src/etcd/client/member.js';
 import { FakeLog } from '../fakes/log.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const DENIED = 'etcdserver: permission denied';
 

@@ -4,6 +4,9 @@ import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { sleep } from '../../src/util/deadline.js';
 import { Lease, type LeaseCalls } from '../../src/etcd/client/lease.js';
 import { eventually } from '../support/eventually.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const forever = new AbortController().signal;
 
@@ -59,10 +62,7 @@ describe('a lease', () => {
     const lease = await Lease.grant(etcd, 3, forever);
     const took = await lostAfter(lease, start);
     // If the TTL were counted from etcd's reply, the lease would be lost after 4.2 s.
-    assert.ok(
-      took >= 2_690 && took < 4_000,
-      `the lease of 3 s must be lost after 2.7 s, but was lost after ${took} ms`,
-    );
+    assert.equal(took, 2_700);
     const reason: unknown = lease.lost.reason;
     assert.ok(hasCode(reason, 'lock-lost'));
     assert.match(
@@ -83,29 +83,22 @@ describe('a lease', () => {
     await eventually(() => sent > 0);
     const took = await lostAfter(lease, sent);
     // If the TTL were counted from etcd's reply, the lease would be lost after 7.4 s.
-    assert.ok(
-      took >= 5_390 && took < 7_300,
-      `the lease of 6 s must be lost after 5.4 s, but was lost after ${took} ms`,
-    );
+    assert.equal(took, 5_400);
   });
 
   it('is lost immediately if etcd says that the lease has ended', async () => {
     const etcd = new FakeLeases(() => Promise.resolve(0));
-    const start = performance.now();
     const lease = await Lease.grant(etcd, 6, forever);
+    const start = performance.now();
     const took = await lostAfter(lease, start);
-    assert.ok(
-      took < 5_000,
-      `the lease was lost after ${took} ms; it must be lost at the first keep-alive (after 2 s)`,
-    );
+    assert.equal(took, 2_000, 'the lease must be lost at the first keep-alive');
     assert.match(String(lease.lost.reason), /etcd says that the lease has ended/);
   });
 
   it('is lost at its deadline, even if the expiry timer cannot fire because the event loop is blocked', async () => {
     const etcd = new FakeLeases(fails);
     const lease = await Lease.grant(etcd, 1, forever);
-    const start = performance.now();
-    while (performance.now() - start < 950);
+    blockFor(950);
     assert.ok(lease.lost.aborted);
     assert.match(String(lease.lost.reason), /did not run for 900ms/);
   });
@@ -114,22 +107,23 @@ describe('a lease', () => {
     const etcd = new FakeLeases(() => new Promise(() => undefined));
     const lease = await Lease.grant(etcd, 1, forever);
     const { lost } = lease;
-    const start = performance.now();
-    while (performance.now() - start < 950);
+    blockFor(950);
     await eventually(() => lost.aborted);
     assert.match(String(lost.reason), /did not run for 900ms/);
   });
 
-  it('tells its listeners that it is lost, even if the expiry timer fires slightly early', async () => {
+  it('tells its listeners that it is lost, even if the expiry timer fires slightly early', async (t) => {
     // Timers count whole milliseconds, so a timer can fire a little early. Then the lease must start another timer.
     const etcd = new FakeLeases(() => new Promise(() => undefined));
-    let lost = 0;
-    for (let i = 0; i < 300; i += 1) {
-      const lease = await Lease.grant(etcd, 1, forever);
-      lease.lost.addEventListener('abort', () => (lost += 1), { once: true });
-      for (const end = performance.now() + 0.137; performance.now() < end;);
-    }
-    await eventually(() => lost === 300, { limit: 5_000, every: 50 });
+    const lease = await Lease.grant(etcd, 1, forever);
+    const { lost } = lease;
+    // The timer is set for 1 ms after the deadline, so it now fires 0.5 ms before it.
+    const now = performance.now.bind(performance);
+    t.mock.method(performance, 'now', () => now() - 1.5);
+    await sleep(901, forever);
+    assert.ok(!lost.aborted, 'the timer has fired before the deadline');
+    await sleep(1, forever);
+    assert.ok(lost.aborted);
   });
 
   it('is lost with the reason "no reply has arrived" if a keep-alive hangs', async () => {

@@ -2,6 +2,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { EtcdLockView, type LockViewCalls } from '../../src/etcd/stores/lock-view.js';
 import { monotonic } from '../../src/util/clock.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const forever = new AbortController().signal;
 

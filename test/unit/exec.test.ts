@@ -9,6 +9,8 @@ import { describeError, hasCode } from '../../src/domain/errors.js';
 import { exec, execOk } from '../../src/util/exec.js';
 import { eventually } from '../support/eventually.js';
 
+export const needsRealTime = 'the tests run child processes that must time out';
+
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-exec-'));
 after(() => rmSync(folder, { recursive: true }));
 const usual = { signal: new AbortController().signal, timeout: 60_000 };

@@ -7,6 +7,9 @@ import type { SwitchoverContext } from '../../src/switchover/context.js';
 import type { Step } from '../../src/switchover/pipeline.js';
 import { heldSteps, type HoldPoint } from '../faults/hold.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-hold-'));
 after(() => rmSync(folder, { recursive: true }));

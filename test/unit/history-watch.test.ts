@@ -9,6 +9,9 @@ import { HistoryWatch } from '../../src/member/observing/history-watch.js';
 import { reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /** A fake of the switchover history in etcd. Each new report increases the etcd revision by 1. */
 class FakeFeed implements HistoryFeed {

@@ -12,6 +12,9 @@ import type { VerifiedRoute } from '../../src/proxy/route-applier.js';
 import { Latest } from '../../src/util/latest.js';
 import { FakeLog, type LogLine } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const old = parseAddress('10.77.0.11');
 const next = parseAddress('10.77.0.12');
@@ -331,7 +334,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(() => pauses.orders.length === 1);
     const left = (pauses.orders[0]?.endsAt ?? 0) - performance.now();
     assert.ok(
-      left <= 400 - 100 + 20,
+      left === 400 - (performance.now() - begun),
       `hold-timeout is 400 ms, and ${performance.now() - begun} ms have passed, but the hold lasts another ${left} ms`,
     );
   });
@@ -356,7 +359,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     pause.set({ kind: 'running' });
     findings.set(next, { kind: 'gone', why: 'refused' });
     await eventually(() => pauses.orders.length === 1);
-    assert.ok((pauses.orders[0]?.endsAt ?? 0) - performance.now() > 59_850);
+    assert.ok((pauses.orders[0]?.endsAt ?? 0) - performance.now() >= 59_995);
   });
 
   it('probes immediately after a call of probeNow(), without waiting for the next interval', async () => {

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { monotonic } from '../../src/util/clock.js';
 import { untilIdle } from '../../src/util/idle.js';
+import { eventually } from '../support/eventually.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /** Keeps the event loop busy for `turns` iterations of `ms` milliseconds each. */
 function work(turns: number, ms: number): { readonly left: () => number } {
   let left = turns;
   const turn = (): void => {
-    for (const end = monotonic() + ms; monotonic() < end;);
+    blockFor(ms);
     left -= 1;
     if (left > 0) setImmediate(turn);
   };
@@ -26,5 +29,6 @@ describe('waiting until a process is idle', () => {
     const other = work(30, 20);
     await untilIdle(60);
     assert.ok(other.left() > 0, 'the wait must end at its time limit, and not when all work is done');
+    await eventually(() => other.left() === 0);
   });
 });

@@ -7,6 +7,9 @@ import { Janitor, UNNAMED } from '../../src/member/api/janitor.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const held = (id: string | undefined): FoundLock => ({
   holder: id === undefined ? undefined : { id, host: 'h', pid: 1, since: '' },

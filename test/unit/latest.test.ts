@@ -3,6 +3,9 @@ import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { anyChanged, Latest } from '../../src/util/latest.js';
 import { WakeUp } from '../../src/util/wake-up.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const live = (): AbortSignal => new AbortController().signal;
 

@@ -15,6 +15,9 @@ import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const standby: View = {
   ...{ maintenance: false, record: 'good', local: 'standby', isConfirmed: false, isCutOff: false },

@@ -1,8 +1,18 @@
 import assert from 'node:assert/strict';
-import { createServer, type AddressInfo, type Server } from 'node:net';
+import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { HostWatch } from '../../src/member/observing/host-watch.js';
 import { eventually } from '../support/eventually.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime({ limit: 90_000 });
+
+/** Simulates a host that is down: from now on, no attempt to connect gets an answer. */
+function loseAllPackets(): void {
+  mock.method(Socket.prototype, 'connect', function (this: Socket) {
+    return this;
+  });
+}
 
 describe('watching the host of the primary', () => {
   let server: Server;
@@ -32,8 +42,8 @@ describe('watching the host of the primary', () => {
     await eventually(() => watch.state === 'answers');
     await new Promise((resolve) => server.close(resolve));
     await eventually(() => watch.state === 'refuses');
-    // Simulates a host that is down: a TCP connection to this broadcast address never gets an answer from any host.
-    watch.watch({ host: '255.255.255.255', port });
+    loseAllPackets();
+    watch.watch({ host: '127.0.0.2', port });
     assert.equal(watch.state, 'unknown');
     await eventually(() => watch.isQuiet);
     await eventually(() => watch.state === 'silent');
@@ -44,10 +54,10 @@ describe('watching the host of the primary', () => {
   });
 
   it('resets the state of the host to "unknown" after the local pgcm process was frozen', async () => {
-    watch.watch({ host: '255.255.255.255', port });
+    loseAllPackets();
+    watch.watch({ host: '127.0.0.2', port });
     await eventually(() => watch.state === 'silent');
-    const now = performance.now.bind(performance);
-    mock.method(performance, 'now', () => now() + 60_000);
+    blockFor(60_000);
     await eventually(() => frozen.length > 0);
     assert.equal(watch.state, 'unknown');
     assert.ok((frozen[0] ?? 0) >= 60_000);

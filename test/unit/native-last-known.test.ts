@@ -15,6 +15,9 @@ import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
 import { LastKnownFile } from '../../src/postgres/sync/last-known-file.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const pg01 = { name: 'pg01', address: parseAddress('10.0.0.1'), port: 5432 };

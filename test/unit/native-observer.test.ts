@@ -14,6 +14,9 @@ import type { HostState } from '../../src/member/observing/host-watch.js';
 import type { LocalRole } from '../../src/domain/local-role.js';
 import { monotonic } from '../../src/util/clock.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const silent: LocalRole = { kind: 'silent', error: new Error('no answer') };
@@ -330,7 +333,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
       host.writes({ ...record, entitled, highest: 4, claim: { member: 'pg00', timeline: 4 } });
       let decision = await host.decides();
       assert.equal(decision, 'claimed');
-      while (decision === 'claimed') decision = await host.decides();
+      await eventually(async () => (decision = await host.decides()) !== 'claimed');
       assert.equal(decision, 'lost');
     });
 

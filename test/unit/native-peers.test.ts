@@ -5,6 +5,9 @@ import { SecondOpinion } from '../../src/member/observing/second-opinion.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import { sleep } from '../../src/util/deadline.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 

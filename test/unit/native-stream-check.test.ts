@@ -3,6 +3,9 @@ import { StreamCheck } from '../../src/member/observing/stream-check.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Comparison } from '../../src/domain/server.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const upstream = { name: 'pg01', address: parseAddress('10.0.0.1'), port: 5432 };
 const record = {

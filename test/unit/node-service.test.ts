@@ -18,6 +18,9 @@ import { FakeManager, healthyTopology, member, viewOf } from '../fakes/manager.j
 import { FakeNode, inspection, mandate } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { FakeRoutes } from '../fakes/routes.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const database = { host: '10.77.0.11', port: 5432, paused: false };
 

@@ -11,6 +11,9 @@ import { FakeHistory, reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /**
  * A rejoin restarts the old primary as a standby. In these tests, "this node" is the old primary pg01, whose PostgreSQL

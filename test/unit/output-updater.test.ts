@@ -12,6 +12,9 @@ import { FakeOutput } from '../fakes/output.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { FakeViews } from '../fakes/views.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const FIRST = '10.77.0.11';
 const SECOND = '10.77.0.12';

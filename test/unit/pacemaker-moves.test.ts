@@ -6,6 +6,9 @@ import { parseConstraints } from '../../src/cluster/pacemaker/constraints.js';
 import { moveXml, Moves, switchoverOf, type MoveTools } from '../../src/cluster/pacemaker/moves.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { packageFile } from '../../src/util/package-root.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const first = '3e0ab1de-7d4c-4e4f-8e0b-000000000001';
@@ -69,8 +72,8 @@ describe('the code that asks Pacemaker to move the primary', () => {
     );
     const lifetime = (preference?.end ?? 0) - before;
     assert.ok(
-      lifetime > 9.9 * 60_000 && lifetime < 10.1 * 60_000,
-      `the constraint must expire after 10 minutes, but expires after ${lifetime} ms`,
+      lifetime > 10 * 60_000 - 1_000 && lifetime <= 10 * 60_000 + 1_000,
+      `the constraint must last 10 minutes, to the second, but lasts ${lifetime} ms`,
     );
   });
 

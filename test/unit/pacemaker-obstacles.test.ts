@@ -9,6 +9,9 @@ import { obstaclesOf } from '../../src/cluster/pacemaker/obstacles.js';
 import { hasCode } from '../../src/domain/errors.js';
 import type { Obstacle } from '../../src/domain/inspection.js';
 import { packageFile } from '../../src/util/package-root.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, it } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
+import { afterEach, beforeEach, describe, it, mock } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { View } from '../../src/member/control/decide.js';
 import type { DirectedParts } from '../../src/member/control/director.js';
 import type { LocalView } from '../../src/member/observing/local-view.js';
@@ -13,6 +13,8 @@ import { monotonic } from '../../src/util/clock.js';
 import { untilAborted } from '../../src/util/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+
+export const needsRealTime = 'the orders of the resource agent come through a real socket';
 
 /**
  * The resource agent forwards each action of Pacemaker to `pgcm supervise` through a socket. Here the socket is real,
@@ -75,6 +77,15 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     return answer;
   };
 
+  /** Like `ask`, but returns as soon as pgcm works on the action. */
+  const begin = async (action: string): Promise<{ readonly answer: Promise<string> }> => {
+    const take = mock.method(orders, 'take');
+    const answer = ask(action);
+    await eventually(() => take.mock.callCount() > 0);
+    take.mock.restore();
+    return { answer };
+  };
+
   const report = (local: Partial<LocalView>): void =>
     orders.onReport({ ...primary, ...local }, 'doing', undefined);
 
@@ -99,10 +110,9 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   it('the action "start" outlasts a slow disk, but fails at any other problem', async () => {
     const stopped = { ...primary, state: 'stopped' } as const;
     const start = async (isTimeout: boolean): Promise<string> => {
-      const answer = ask('start');
-      await setTimeout(100);
+      const { answer } = await begin('start');
       orders.onReport(stopped, 'doing', 'no answer within 2s', isTimeout);
-      await setTimeout(100);
+      await nextTurn();
       report({ state: 'standby' });
       return await answer;
     };
@@ -115,8 +125,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     const silent = { state: 'starting', timeline: 0, isKnown: false } as const;
     observer.unansweredSince = monotonic();
     report(silent);
-    const answer = ask('monitor');
-    await setTimeout(100);
+    const { answer } = await begin('monitor');
     report(silent);
     report({});
     assert.match(await answer, /^8\n/);

@@ -14,6 +14,8 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
+export const needsRealTime = 'the tests run daemons that talk through real sockets';
+
 /** Returns the default configuration, overridden by `flags`. */
 async function configWith(flags: Partial<Record<OptionName, string>>): Promise<Config> {
   const entries = Object.entries(flags).map(([name, value]) => [name as OptionName, [value]] as const);

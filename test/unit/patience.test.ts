@@ -4,6 +4,9 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { describe, it } from 'node:test';
 import { monotonic } from '../../src/util/clock.js';
 import { patientTimer } from '../../src/util/patience.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+export const needsRealTime = 'one test needs an answer that waits in a real socket';
 
 /** Blocks the process, as if it was frozen or got no CPU time. */
 function holdUp(ms: number): void {
@@ -12,22 +15,25 @@ function holdUp(ms: number): void {
 }
 
 describe('a timeout for answers from other hosts', () => {
+  useVirtualTime();
+
   it('fires at its deadline, and not before', async () => {
     const start = monotonic();
     await new Promise<void>((resolve) => patientTimer(40, resolve));
-    const took = monotonic() - start;
-    assert.ok(took >= 38 && took < 2_000, `the timer was set to 40 ms, but fired after ${took} ms`);
+    assert.equal(monotonic() - start, 40);
   });
 
   it('does not fire after it was cancelled, even if its deadline has passed', async () => {
     let came = 0;
     const takeBack = patientTimer(20, () => came++);
-    holdUp(40);
+    blockFor(40);
     takeBack();
     await new Promise((resolve) => setTimeout(resolve, 40));
     assert.equal(came, 0);
   });
+});
 
+describe('a timeout for an answer on a real socket', () => {
   it('does not fire until the process has read the answers that arrived while it was blocked', async () => {
     const server = createServer((socket) => socket.write('here'));
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));

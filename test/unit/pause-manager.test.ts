@@ -10,6 +10,9 @@ import type { PauseReason } from '../../src/pgbouncer/pausing/active-pauses.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const old = parseAddress('10.77.0.11');
@@ -400,15 +403,11 @@ describe('the pause manager', () => {
     bouncers[0].waiting = [{ ...row, clientsWaiting: 3, longestWait: 40 }];
     await eventually(() => pauses.status.value.clientsWaiting === 3);
     bouncers[0].freeze();
-    const seen = performance.now();
     setTimeout(() => bouncers[0].thaw(), 60);
     await pauses.release('request:a', never);
     const { clientsWaiting, longestWait } = pauses.status.value;
     assert.equal(clientsWaiting, 0);
-    assert.ok(
-      longestWait >= 40 && longestWait <= 41 + performance.now() - seen + 60,
-      `the longest wait was at least 40 ms, but ${longestWait} ms are reported`,
-    );
+    assert.ok(longestWait >= 40 && longestWait <= 40 + 5 + 60, `a wait of ${longestWait} ms is reported`);
   });
 
   describe('a hold: a pause that begins when the primary is lost, and does not wait for open transactions', () => {

@@ -10,6 +10,9 @@ import { monotonic } from '../../src/util/clock.js';
 import { FakeLog } from '../fakes/log.js';
 import { inspection } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 class FakePostgres implements Pick<
   Postgres,
@@ -259,13 +262,6 @@ describe('the PostgreSQL monitor', () => {
     patient.expectPromotion();
     await patient.run(done.signal);
     const turns = began.slice(1).map((at, index) => at - (began[index] ?? 0));
-    // After each check, the monitor sleeps twice as long as the check took. A timer may fire 1 ms early. So the check
-    // can be 1 ms too short, which shortens the sleep by 2 ms. The sleep's own timer can lose another 1 ms. In total,
-    // allow 4 ms.
-    for (const turn of turns)
-      assert.ok(
-        turn >= 3 * took - 4,
-        `a check and the sleep after it must take ${3 * took} ms together, but the checks began ${turns.join(', ')} ms apart`,
-      );
+    assert.deepEqual(turns, [3 * took, 3 * took, 3 * took]);
   });
 });

@@ -2,6 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { run } from '../fakes/switchover-run.js';
 import { FakeCluster, hang } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /** Simulates a promotion: the new primary accepts writes at once, but its address appears in etcd 100 ms later. */
 function publishedLate(cluster: FakeCluster, onPublish: () => void): void {
@@ -31,7 +34,7 @@ describe('the wait for the new primary', () => {
     const { status, message } = await run(cluster);
     assert.equal(status, 0, message);
     assert.ok(
-      performance.now() - started < 1_000,
+      performance.now() - started < 500,
       'the switchover must not wait until the hanging probe times out',
     );
   });

@@ -11,6 +11,9 @@ import { FakeLog } from '../fakes/log.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeViews } from '../fakes/views.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const FIRST = '10.0.0.1';
 const SECOND = '10.0.0.2';

@@ -4,6 +4,9 @@ import { Outage } from '../../src/proxy/outage.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 it("PgBouncer's limits for a wait are lifted during an upgrade, also after a RELOAD, and then return", async () => {
   const [bouncer, stop, { signal }] = [new FakeBouncer(), new AbortController(), new AbortController()];

@@ -15,6 +15,9 @@ import { FakeProxyRegistry } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const OLD = '10.0.0.1';
 const NEW = '10.0.0.2';
@@ -235,7 +238,7 @@ describe('a proxy during a switchover', () => {
     requests.put(request({ duration: 200, phase: 'release', release: 99n }));
     await eventually(() => !bouncer.paused);
     const took = performance.now() - begun;
-    assert.ok(took >= 195 && took < 1_000, `the pause must end after 200 ms, but ended after ${took} ms`);
+    assert.ok(took >= 200 && took <= 205, `the pause must end after 200 ms, but ended after ${took} ms`);
     await eventually(() => state()?.pause.kind !== 'paused');
   });
 

@@ -9,6 +9,9 @@ import { FakeLog } from '../fakes/log.js';
 import { PolledManager, healthyTopology, member } from '../fakes/manager.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { eventually, stays } from '../support/eventually.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /**
  * What the words in these tests mean:
@@ -56,6 +59,13 @@ describe('the publisher of the route', () => {
   beforeEach(() => {
     manager = new PolledManager();
     routes = new FakeRoutes();
+    // The publisher uses the clock to tell whether a view is newer than a reading. So a reading must take some time.
+    const follow = routes.follow.bind(routes);
+    routes.follow = (onReading, signal) =>
+      follow((reading) => {
+        onReading(reading);
+        blockFor(1);
+      }, signal);
     log = new FakeLog();
     role = { promotedSince: undefined, settle: () => (role.promotedSince = undefined) };
     record = { exists: false, claimedByUs: false, confirmsUs: false };

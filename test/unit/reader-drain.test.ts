@@ -12,6 +12,9 @@ import type { System } from '../../src/setup/system.js';
 import { FakeLog } from '../fakes/log.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const FOREVER = 600_000;
 const stillWanted = (): Promise<void> => Promise.resolve();

@@ -10,6 +10,9 @@ import { untilAborted } from '../../src/util/deadline.js';
 import { Latest } from '../../src/util/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const calm: PauseStatus = { reasons: [], clientsWaiting: 0, longestWait: 0 };
 const holding: PauseStatus = { reasons: ['request:1'], clientsWaiting: 0, longestWait: 0 };

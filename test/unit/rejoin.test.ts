@@ -13,6 +13,9 @@ import { Rejoin } from '../../src/member/api/rejoin.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager, healthyTopology, member } from '../fakes/manager.js';
 import { inspection } from '../fakes/node.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /**
  * Returns evidence that a rejoin is safe. The old primary was shut down on timeline 3. The new primary is on

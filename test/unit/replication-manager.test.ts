@@ -9,6 +9,9 @@ import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const confirmed: Entitlement = {
   ...{ system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 },

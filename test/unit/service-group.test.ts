@@ -4,6 +4,9 @@ import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { abortError } from '../../src/util/deadline.js';
 import { runServices, type Service } from '../../src/util/service-group.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const aborted = (signal: AbortSignal): Promise<void> =>
   new Promise((resolve) => {

@@ -2,6 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../src/util/deadline.js';
 import { SharedQuestions } from '../../src/util/shared-questions.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 

@@ -9,6 +9,8 @@ import { events } from '../../src/domain/events.js';
 import { SocketCutter } from '../../src/util/socket-cutter.js';
 import { FakeLog } from '../fakes/log.js';
 
+export const needsRealTime = 'the tests run child processes that must time out';
+
 const address = parseAddress('10.77.0.11');
 const never = new AbortController().signal;
 

@@ -9,6 +9,9 @@ import { Latest } from '../../src/util/latest.js';
 import { FakeLog } from '../fakes/log.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const [PRIMARY, SECOND, THIRD] = [parseAddress('10.77.0.11'), '10.77.0.12', '10.77.0.13'];
 

@@ -13,6 +13,9 @@ import { FakeManager, healthyTopology } from '../fakes/manager.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies } from '../fakes/topologies.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const absent = (): Promise<never> => Promise.reject(new PgcmError('unavailable', 'nothing runs here'));
 

@@ -9,6 +9,9 @@ import type { SwitchoverContext } from '../../src/switchover/context.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('a switchover from pg01 to pg02 while a member is down', () => {
   let cluster: FakeCluster;

@@ -6,6 +6,9 @@ import { runPipeline } from '../../src/switchover/pipeline.js';
 import { FakeLog } from '../fakes/log.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('pgcm does not repeat the defects of its predecessor, pgsql-cluster-manager', () => {
   it('each clean-up step gets its full timeout, even if the switchover itself has timed out', async () => {

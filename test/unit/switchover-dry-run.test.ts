@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { UnloggedTables } from '../../src/domain/checkup.js';
 import type { SwitchoverContext } from '../../src/switchover/context.js';
 import { describeDryRun, dryRun } from '../../src/switchover/dry-run.js';
@@ -8,10 +9,15 @@ import { runSwitchover, switchoverSteps } from '../../src/switchover/switchover.
 import { reportOf } from '../fakes/history.js';
 import { never, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('a dry run', () => {
   it('lists the steps and the expected pause, and changes nothing', async () => {
     const cluster = new FakeCluster();
+    // The history counts only switchovers whose pause took some time.
+    cluster.faults.set('migrate', () => delay(10));
     await run(cluster);
     const before = cluster.deeds.length;
     const plan = await dryRun(cluster.context(), switchoverSteps, never);

@@ -4,6 +4,9 @@ import type { Member } from '../../src/domain/topology.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('a switchover in a cluster that hands over', () => {
   let cluster: FakeCluster;

@@ -4,6 +4,9 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('a switchover in a cluster with proxies', () => {
   it('if a proxy cannot pause, the switchover aborts at once, resumes the clients, and says what to do next', async () => {
@@ -12,7 +15,7 @@ describe('a switchover in a cluster with proxies', () => {
     const startedAt = performance.now();
     const outcome = await run(cluster, cluster.context({ pauseTimeout: 5_000 }));
     assert.ok(
-      performance.now() - startedAt < 2_000,
+      performance.now() - startedAt < 100,
       'the switchover must end at the first failure, and must not wait for pause-timeout',
     );
     assert.equal(outcome.status, 4, outcome.message);

@@ -7,6 +7,9 @@ import { describeReport } from '../../src/switchover/report.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 function transaction(age: number, state = 'active'): OpenTransaction {
   return {

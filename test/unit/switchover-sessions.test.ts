@@ -11,6 +11,9 @@ import { healthyFacts } from '../fakes/facts.js';
 import { run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const SESSION = 4711;
 

@@ -4,6 +4,9 @@ import { PgcmError } from '../../src/domain/errors.js';
 import type { SwitchoverReport } from '../../src/domain/switchover.js';
 import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /**
  * In these tests, `pgcm supervise` runs on separate hosts (ops1 and ops2) instead of the database hosts. Patroni

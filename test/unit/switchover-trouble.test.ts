@@ -7,6 +7,9 @@ import { events } from '../../src/domain/events.js';
 import { describeReport } from '../../src/switchover/report.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('a switchover with problems', () => {
   const blocker = {
@@ -45,6 +48,8 @@ describe('a switchover with problems', () => {
   it('runs without --force even if there is no history to estimate the pause from, and prints the time limit of the pause', async () => {
     const cluster = new FakeCluster();
     cluster.earlier = [];
+    // The history counts only switchovers whose pause took some time.
+    cluster.faults.set('migrate', () => delay(10));
     const first = await run(cluster);
     assert.equal(first.status, 0, first.message);
     assert.match(
@@ -113,7 +118,7 @@ describe('a switchover with problems', () => {
       const outcome = await run(new FakeCluster(), new FakeCluster().context({ to: 'pg09' }));
       assert.equal(outcome.status, 3, outcome.message);
       assert.ok(
-        outcome.elapsed < 1_000,
+        outcome.elapsed === 0,
         `the switchover must not wait for a member that does not exist, but took ${outcome.elapsed} ms`,
       );
     });
@@ -198,6 +203,7 @@ describe('a switchover with problems', () => {
 
   it('stores a report with the duration of each step and of the pause', async () => {
     const cluster = new FakeCluster();
+    cluster.faults.set('migrate', () => delay(10));
     await run(cluster);
     const [report] = cluster.reports;
     assert.deepEqual(
@@ -216,7 +222,7 @@ describe('a switchover with problems', () => {
         'unlock',
       ],
     );
-    assert.ok(report.pause > 0);
+    assert.equal(report.pause, 10);
     assert.deepEqual([report.from?.name, report.to?.name], ['pg01', 'pg02']);
   });
 });

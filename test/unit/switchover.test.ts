@@ -4,6 +4,9 @@ import { PgcmError } from '../../src/domain/errors.js';
 import type { NodeInspection } from '../../src/domain/inspection.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 /** Rewrites the inspection result of the primary so that both standbys appear synchronous. */
 function withTwoSynchronous(found: NodeInspection): NodeInspection {

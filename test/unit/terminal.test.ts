@@ -11,6 +11,9 @@ import { untilAborted } from '../../src/util/deadline.js';
 import { Interrupted } from '../../src/util/interrupt.js';
 import { FakeTerminal } from '../fakes/terminal.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const linesOf = (...texts: readonly string[]): readonly Line[] => texts.map((text) => ({ text }));

@@ -11,6 +11,9 @@ import { inspection } from '../fakes/node.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies, topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const identifier = topologyOf().systemIdentifier;
 const primary = (name: string, early = false): WantedRoute => ({ kind: 'primary', name, early });

@@ -7,6 +7,9 @@ import { Latest } from '../../src/util/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const lost = topologyOf('pg01', { primary: { state: 'lost', name: 'pg01', since: '2026-01-01T00:00:00Z' } });
 

@@ -2,6 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { retry } from '../../src/util/retry.js';
 import { until } from '../../src/util/until.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const never = new AbortController().signal;
 const polling = { what: 'waiting', every: 1 };

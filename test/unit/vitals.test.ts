@@ -3,6 +3,9 @@ import { describe, it } from 'node:test';
 import { sdNotify } from '../../src/util/sd-notify.js';
 import { Vitals } from '../../src/util/vitals.js';
 import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('the check for stuck loops in a daemon', () => {
   it('reports a stuck loop, and clears the report when the loop runs again', async () => {
@@ -12,7 +15,7 @@ describe('the check for stuck loops in a daemon', () => {
     turn();
     assert.equal(vitals.stuck, undefined);
     await eventually(() => vitals.stuck !== undefined);
-    assert.match(String(vitals.stuck), /^the loop "publishing" is stuck: it has not run for \d+ms$/);
+    assert.match(String(vitals.stuck), /^the loop "publishing" is stuck: it has not run for 405ms$/);
     turn();
     assert.equal(vitals.stuck, undefined);
     assert.deepEqual(

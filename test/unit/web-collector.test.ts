@@ -9,6 +9,9 @@ import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
 import { eventually, stays } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 describe('the data of the web page', () => {
   let cluster: WatchedCluster;

@@ -7,6 +7,8 @@ import { FakeLog } from '../fakes/log.js';
 import { temporaryFile } from '../support/config.js';
 import { eventually, stays } from '../support/eventually.js';
 
+export const needsRealTime = 'the tests talk to a child process';
+
 /** Sends its process id once, and then stays silent. */
 const PROGRAM = `process.on('message', ({ marker }) => {
   require('node:fs').writeFileSync(marker, '');

@@ -13,6 +13,8 @@ import { problemsOf } from '../support/config.js';
 import { eventually } from '../support/eventually.js';
 import { servePage, type PageServer } from '../support/page-server.js';
 
+export const needsRealTime = 'the tests talk to a real HTTP server';
+
 const blocker = describeTransaction({
   ...{ pid: 7, user: 'app', database: 'shop', application: 'a: b', address: '::1', age: 61_500 },
   ...{ state: 'idle in transaction (aborted)', query: "UPDATE cards\nSET number = '4111 1111'" },

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import {
   appendFileSync,
   chmodSync,
@@ -15,6 +15,19 @@ import type { DataProcess } from '../../src/postgres/server/processes.js';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { NativeMember, type Place } from './native-member.js';
+import { dataTemplate } from './postgres-data.js';
+
+/** SQL that creates a test table and the replication role. The role gets the privileges listed in docs/pacemaker.md. */
+const ROLES = [
+  'CREATE ROLE replicator LOGIN REPLICATION;',
+  'GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean) TO replicator;',
+  'GRANT EXECUTE ON FUNCTION pg_stat_file(text, boolean) TO replicator;',
+  'GRANT EXECUTE ON FUNCTION pg_read_binary_file(text) TO replicator;',
+  'GRANT EXECUTE ON FUNCTION pg_read_binary_file(text, bigint, bigint, boolean) TO replicator;',
+  'CREATE TABLE t (who text);',
+];
+
+const createData = dataTemplate({ initdb: ['--wal-segsize=1'], sql: ROLES });
 
 export const AGENT = packageFile('agent', 'postgresql');
 
@@ -42,8 +55,6 @@ export interface Outcome {
 export interface AgentPlace extends Place {
   /** All members, as in the option cluster-members. */
   readonly all: readonly string[];
-  /** The member starts with a copy of this data directory. */
-  readonly template: string;
 }
 
 /**
@@ -55,7 +66,7 @@ export class AgentMember extends NativeMember {
   parameters: Parameters = {};
   readonly #count: number;
 
-  constructor({ all, template, ...place }: AgentPlace) {
+  constructor({ all, ...place }: AgentPlace) {
     super({
       ...place,
       settings: {
@@ -68,8 +79,11 @@ export class AgentMember extends NativeMember {
       },
     });
     this.#count = all.length;
-    execFileSync('cp', ['-a', template, this.data]);
-    appendFileSync(join(this.data, 'postgresql.conf'), `unix_socket_directories = '${this.folder}'\n`);
+    createData(this.data);
+    const settings = `shared_buffers = 16MB\nmax_wal_size = 64MB\nunix_socket_directories = '${this.folder}'\n`;
+    appendFileSync(join(this.data, 'postgresql.conf'), settings);
+    const access = 'local all all trust\nhost all,replication all 127.0.0.0/8 trust\n';
+    writeFileSync(join(this.data, 'pg_hba.conf'), access);
     this.#makeTools(all);
   }
 

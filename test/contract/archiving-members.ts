@@ -51,7 +51,7 @@ export class ArchivingMembers {
   async promote(one: ManagedMember, timeline: number): Promise<void> {
     await one.server.promote(timeline, never);
     this.confirm(one, timeline);
-    await this.#members.removeBarrier(one.member);
+    await one.member.removeBarrier();
   }
 
   confirm(primary: ManagedMember, timeline: number): void {

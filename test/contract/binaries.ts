@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { repository } from '../../playground/paths.js';
 import { chooseRelease, postgresPlaces } from '../../playground/release.js';
@@ -14,6 +14,15 @@ const [chosen = ''] = addedVersions;
  */
 export const BINARIES =
   chosen === '' ? postgresPlaces(chooseRelease(undefined, {})).programs : `/usr/lib/postgresql/${chosen}/bin`;
+
+/** Creates a folder with links to the programs in `binaries`, in which `postgres` is this shell script. */
+export function wrapPostgres(folder: string, binaries: string, script: string): void {
+  mkdirSync(folder);
+  for (const name of readdirSync(binaries)) {
+    if (name !== 'postgres') symlinkSync(join(binaries, name), join(folder, name));
+  }
+  writeFileSync(join(folder, 'postgres'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+}
 
 /** `new` is the backport that the README installs on Debian 12. `old` is Debian 12's own version, 1.18. */
 export type PgBouncerVersion = 'new' | 'old';

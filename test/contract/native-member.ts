@@ -1,21 +1,12 @@
 import { execFileSync, spawn } from 'node:child_process';
-import {
-  appendFileSync,
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Client } from 'pg';
+import type { Client } from 'pg';
 import { findProcesses, sendSignal, type DataProcess } from '../../src/postgres/server/processes.js';
 import { programFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
-import { BINARIES } from './binaries.js';
+import { BINARIES, wrapPostgres } from './binaries.js';
+import { askOnce, clientOf } from './postgres-client.js';
 import { serverFolder, serverIdentity } from './server-process.js';
 
 /** All members can use the same ports, because each member has its own address. */
@@ -103,17 +94,10 @@ export class NativeMember {
 
   /** Creates this member's bin directory, with a `postgres` wrapper that sets listen_addresses. */
   #makePrograms(place: string, binaries: string): void {
-    const folder = join(this.folder, place);
-    mkdirSync(folder);
-    for (const name of readdirSync(binaries)) {
-      if (name !== 'postgres') symlinkSync(join(binaries, name), join(folder, name));
-    }
-    const text = `#!/bin/sh
-# Set listen_addresses only for a normal start (first argument -D). Single-user mode (--single) needs no address.
-[ "$1" != -D ] || set -- "$@" -c listen_addresses=${this.address}
-exec ${binaries}/postgres "$@"
-`;
-    writeFileSync(join(folder, 'postgres'), text, { mode: 0o755 });
+    // Only a normal start begins with -D. Single-user mode (--single) needs no address.
+    const script = `[ "$1" != -D ] || set -- "$@" -c listen_addresses=${this.address}
+exec ${binaries}/postgres "$@"`;
+    wrapPostgres(join(this.folder, place), binaries, script);
   }
 
   #writeConfig(etcd: readonly string[], more: Readonly<Record<string, unknown>>): void {
@@ -231,24 +215,13 @@ exec ${binaries}/postgres "$@"
   }
 
   client(timeout = 10_000): Client {
-    const client = new Client({
-      ...{ host: this.folder, port: POSTGRES_PORT, user: 'postgres', database: 'postgres', ssl: false },
-      ...{ connectionTimeoutMillis: timeout, query_timeout: timeout },
-    });
-    client.on('error', () => undefined);
-    return client;
+    const limits = { connectionTimeoutMillis: timeout, query_timeout: timeout };
+    return clientOf({ host: this.folder, port: POSTGRES_PORT, ...limits });
   }
 
   /** Runs a query on this member. @returns the first value of the first row */
-  async ask(sql: string): Promise<unknown> {
-    const client = this.client();
-    try {
-      await client.connect();
-      const { rows } = await client.query<Record<string, unknown>>(sql);
-      return Object.values(rows[0] ?? {})[0];
-    } finally {
-      await client.end();
-    }
+  ask(sql: string): Promise<unknown> {
+    return askOnce(this.client(), sql);
   }
 
   /** Whether this member is the primary or a standby. Returns undefined if PostgreSQL does not answer. */

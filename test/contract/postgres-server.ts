@@ -1,10 +1,11 @@
-import { execFileSync } from 'node:child_process';
-import { appendFileSync, existsSync } from 'node:fs';
+import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Client } from 'pg';
-import { eventually } from '../support/eventually.js';
-import { BINARIES } from './binaries.js';
-import { freePort, serverFolder, serverIdentity, ServerProcess } from './server-process.js';
+import type { Client } from 'pg';
+import { askOnce, clientOf, untilItAnswers } from './postgres-client.js';
+import { dataTemplate, postgresProgram, runProgram } from './postgres-data.js';
+import { freePort, serverFolder, ServerProcess } from './server-process.js';
+
+const createData = dataTemplate();
 
 export interface PostgresServer {
   readonly port: number;
@@ -43,10 +44,10 @@ export async function startPostgres({
   const folder = serverFolder('pg');
   const data = join(folder.path, 'data');
   if (standbyOf === undefined) {
-    execFileSync('cp', ['-a', emptyData(), data]);
+    createData(data);
   } else {
     const source = `host=${standbyOf.folder} port=${standbyOf.port} user=postgres application_name=standby`;
-    run('pg_basebackup', '-D', data, '-d', source, '-R', '-c', 'fast', '-X', 'stream', '--no-sync');
+    runProgram('pg_basebackup', ['-D', data, '-d', source, '-R', '-c', 'fast', '-X', 'stream', '--no-sync']);
   }
   const port = await freePort();
   const all: Readonly<Record<string, string>> = {
@@ -59,11 +60,10 @@ export async function startPostgres({
   };
   const lines = Object.entries(all).map(([name, value]) => `${name} = '${value}'\n`);
   appendFileSync(join(data, 'postgresql.conf'), lines.join(''));
-  const server = new ServerProcess(binary('postgres'), ['-D', data]);
+  const server = new ServerProcess(postgresProgram('postgres'), ['-D', data]);
+  const socket = { host: folder.path, port };
   const connect = async (database = 'postgres'): Promise<Client> => {
-    const client = new Client({ host: folder.path, port, user: 'postgres', database, ssl: false });
-    // Some tests stop the server before they close this client. Ignore the resulting connection error.
-    client.on('error', () => undefined);
+    const client = clientOf({ ...socket, database });
     await client.connect();
     return client;
   };
@@ -72,26 +72,11 @@ export async function startPostgres({
     folder.remove();
   };
   try {
-    await eventually(async () => {
-      if (!server.running)
-        throw new Error(`PostgreSQL exited before it accepted connections. Its output:\n${server.output}`);
-      return connect().then(
-        (client) => client.end().then(() => true),
-        () => false,
-      );
-    });
+    await untilItAnswers(server, socket);
   } catch (error) {
     await stop();
     throw error;
   }
-  const promote = async (): Promise<void> => {
-    const client = await connect();
-    try {
-      await client.query('SELECT pg_promote()');
-    } finally {
-      await client.end();
-    }
-  };
   return {
     port,
     folder: folder.path,
@@ -101,33 +86,7 @@ export async function startPostgres({
     connect,
     signal: (name) => server.signal(name),
     end: (name) => server.end(name),
-    promote,
+    promote: async () => void (await askOnce(clientOf(socket), 'SELECT pg_promote()')),
     stop,
   };
-}
-
-let empty: string | undefined;
-
-/**
- * Returns a data directory that initdb creates on the first call. Each new primary gets a copy of this directory,
- * because copying is ten times faster than initdb. As a side effect, all primaries in one test file have the same
- * system identifier.
- */
-function emptyData(): string {
-  if (empty !== undefined) return empty;
-  const folder = serverFolder('empty');
-  process.once('exit', () => folder.remove());
-  const data = join(folder.path, 'data');
-  const access = ['-U', 'postgres', '-A', 'trust'];
-  run('initdb', '-D', data, ...access, '--no-sync', '--no-instructions', '-E', 'UTF8', '--locale=C');
-  return (empty = data);
-}
-
-function run(name: string, ...args: string[]): void {
-  execFileSync(binary(name), args, { ...serverIdentity(), cwd: '/', stdio: ['ignore', 'ignore', 'pipe'] });
-}
-
-function binary(name: string): string {
-  const path = join(BINARIES, name);
-  return existsSync(path) ? path : name;
 }

@@ -7,24 +7,24 @@ import { rewind } from '../../src/postgres/server/rewind.js';
 import { makeStandby } from '../../src/postgres/server/settings.js';
 import { unfinishedWork } from '../../src/postgres/server/state-files.js';
 import type { Member } from './server-member.js';
-import { diverge, disconnect, hasStreamingStandby, Pairs, startAsStandbyOf } from './server-pair.js';
+import { diverge, disconnect, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
 
 describe('whether a standby can stream from the primary', () => {
-  let pairs: Pairs;
+  let members: Members;
   let old: Member;
   let next: Member;
   before(async () => {
-    pairs = await Pairs.prepare();
+    members = await Members.prepare();
   });
-  after(() => pairs.remove());
+  after(() => members.remove());
   beforeEach(async () => {
-    ({ old, next } = await pairs.start());
+    ({ old, next } = await members.startPair());
   });
-  afterEach(() => Promise.all([old.remove(), next.remove()]));
+  afterEach(() => members.removeAll());
 
   /** Asserts that the standby needs a rewind or a new copy before it can stream from the primary. */
   const differs = (comparison: Comparison, why: RegExp): void => {

@@ -1,11 +1,11 @@
 import { appendFileSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Client } from 'pg';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Upstream } from '../../src/domain/server.js';
 import type { ServerOptions } from '../../src/postgres/server/options.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
+import { askOnce, clientOf, untilItAnswers } from './postgres-client.js';
 import { freePort, serverFolder, ServerProcess } from './server-process.js';
 
 const PASSWORD = `it's "secret" \\`;
@@ -65,13 +65,7 @@ export class Member {
       ...settings.flatMap((setting) => ['-c', setting]),
     ]);
     this.#server = server;
-    await eventually(async () => {
-      if (!server.running) throw new Error(`PostgreSQL exited: ${server.output}`);
-      return this.ask('SELECT true').then(
-        () => true,
-        () => false,
-      );
-    });
+    await untilItAnswers(server, this.#socket);
   }
 
   /** Stops PostgreSQL. SIGINT is a fast shutdown. SIGQUIT is an immediate shutdown, which simulates a crash. */
@@ -79,31 +73,32 @@ export class Member {
     await this.#server?.end(signal);
   }
 
-  /**
-   * Promotes this member, and clears synchronous_standby_names. pgcm configures every standby with a value that no
-   * synchronous standby can satisfy. If that value stayed, all commits would hang after the promotion.
-   */
+  /** Promotes this member, and lets it commit. */
   async promote(): Promise<void> {
     await this.ask('SELECT pg_promote()');
     writeFileSync(join(this.options.dataDirectory, 'standby.signal'), '');
-    await this.ask("ALTER SYSTEM SET synchronous_standby_names = ''");
-    await this.ask('SELECT pg_reload_conf()');
-    await eventually(async () => (await this.ask('SHOW synchronous_standby_names')) === '');
+    await this.removeBarrier();
     await this.ask('CHECKPOINT');
   }
 
+  /**
+   * Removes the barrier, a value of synchronous_standby_names that makes all commits wait. In a real cluster, pgcm does
+   * this on a newly promoted primary, as soon as the promotion is recorded in etcd.
+   */
+  async removeBarrier(): Promise<void> {
+    await this.ask("ALTER SYSTEM SET synchronous_standby_names = ''");
+    await this.ask('SELECT pg_reload_conf()');
+    await eventually(async () => (await this.ask('SHOW synchronous_standby_names')) === '');
+  }
+
   /** Runs an SQL statement. @returns the first column of the first row */
-  async ask(sql: string, user = 'postgres'): Promise<unknown> {
+  ask(sql: string, user = 'postgres'): Promise<unknown> {
+    return askOnce(clientOf({ ...this.#socket, user }), sql);
+  }
+
+  get #socket() {
     const { socketDir: host, port } = this.options.local;
-    const client = new Client({ host, port, user, database: 'postgres', ssl: false });
-    client.on('error', () => undefined);
-    try {
-      await client.connect();
-      const { rows } = await client.query<Record<string, unknown>>(sql);
-      return Object.values(rows[0] ?? {})[0];
-    } finally {
-      await client.end();
-    }
+    return { host, port };
   }
 
   /** Waits until this standby has replayed all WAL that the primary had flushed when this function was called. */

@@ -1,13 +1,13 @@
 import { spawnSync } from 'node:child_process';
-import { chmodSync, cpSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { copy } from '../../src/postgres/server/copy.js';
 import { create } from '../../src/postgres/server/create.js';
-import type { ServerOptions } from '../../src/postgres/server/options.js';
 import { PostgresServer } from '../../src/postgres/server/server.js';
+import { makeStandby } from '../../src/postgres/server/settings.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
-import { BINARIES } from './binaries.js';
+import { BINARIES, wrapPostgres } from './binaries.js';
+import { copyData } from './postgres-data.js';
 import { Member } from './server-member.js';
 
 const never = new AbortController().signal;
@@ -17,17 +17,19 @@ export interface ManagedMember {
   readonly server: PostgresServer;
 }
 
-/** A test fixture that creates cluster members. Each has a real PostgreSQL, controlled by `PostgresServer`. */
+/** Members with a real PostgreSQL and the data of `pgcm create`, but without etcd or a daemon. */
 export class Members {
   readonly log = new FakeLog();
   readonly #template: Member;
   readonly #programs: string;
-  #members: ManagedMember[] = [];
+  readonly #members: Member[] = [];
+  readonly #servers: PostgresServer[] = [];
 
   private constructor(template: Member) {
     this.#template = template;
     this.#programs = join(template.folder, 'programs');
-    this.#makePrograms();
+    // With this wrapper, the kernel kills PostgreSQL when the test process exits.
+    wrapPostgres(this.#programs, BINARIES, `exec setpriv --pdeathsig KILL ${BINARIES}/postgres "$@"`);
   }
 
   static async prepare(): Promise<Members> {
@@ -37,49 +39,41 @@ export class Members {
   }
 
   /**
-   * Creates a folder with the PostgreSQL binaries for these tests. In this folder, `postgres` is a wrapper script. With
-   * this wrapper, the kernel kills PostgreSQL when the test process exits. Otherwise PostgreSQL would outlive the test.
-   */
-  #makePrograms(): void {
-    mkdirSync(this.#programs);
-    for (const name of readdirSync(BINARIES)) {
-      if (name !== 'postgres') symlinkSync(join(BINARIES, name), join(this.#programs, name));
-    }
-    const postgres = join(this.#programs, 'postgres');
-    writeFileSync(postgres, `#!/bin/sh\nexec setpriv --pdeathsig KILL ${BINARIES}/postgres "$@"\n`);
-    chmodSync(postgres, 0o755);
-  }
-
-  /**
-   * Adds a member, but does not start its PostgreSQL.
+   * Adds a member whose PostgreSQL is controlled by `PostgresServer`, but does not start it.
    * If `source` is given, the new member gets a copy of the source's data. Otherwise it gets a freshly initialized data
    * directory.
    */
   async add(name: string, source?: Member): Promise<ManagedMember> {
+    const member = await this.#make(name, source);
+    const server = new PostgresServer({ ...member.options, binDir: this.#programs }, this.log);
+    this.#servers.push(server);
+    return { member, server };
+  }
+
+  /** Starts two members that the test controls itself: pg01 (`old`) is the primary, and pg02 (`next`) streams from it. */
+  async startPair(): Promise<{ readonly old: Member; readonly next: Member }> {
+    const old = await this.#make('pg01');
+    await old.start();
+    await old.promote();
+    await old.ask(`SELECT pg_create_physical_replication_slot('pg02')`);
+    await old.ask('CREATE TABLE t AS SELECT generate_series(1, 1000) AS n');
+    const next = await this.#make('pg02', old);
+    await next.start();
+    await next.catchesUpWith(old);
+    return { old, next };
+  }
+
+  async #make(name: string, source?: Member): Promise<Member> {
     const member = await Member.make(name);
-    const options: ServerOptions = { ...member.options, binDir: this.#programs };
-    const added = { member, server: new PostgresServer(options, this.log) };
-    this.#members.push(added);
+    this.#members.push(member);
     if (source === undefined) {
-      cpSync(this.#template.options.dataDirectory, options.dataDirectory, { recursive: true });
-      // PostgreSQL refuses a world-readable data directory, and cpSync in Node.js 24 does not copy folder permissions.
-      chmodSync(options.dataDirectory, 0o700);
+      copyData(this.#template.options.dataDirectory, member.options.dataDirectory);
       member.configure(`port = ${member.upstream.port}\nunix_socket_directories = '${member.folder}'`);
       member.configure('shared_buffers = 16MB');
     } else {
-      await copy(options, source.upstream, () => undefined, never);
+      await copy(member.options, source.upstream, () => undefined, never);
     }
-    return added;
-  }
-
-  /**
-   * Removes the barrier, a value of synchronous_standby_names that makes all commits wait. In a real cluster, pgcm does
-   * this on a newly promoted primary, as soon as the promotion is recorded in etcd.
-   */
-  async removeBarrier(member: Member): Promise<void> {
-    await member.ask("ALTER SYSTEM SET synchronous_standby_names = ''");
-    await member.ask('SELECT pg_reload_conf()');
-    await eventually(async () => (await member.ask('SHOW synchronous_standby_names')) === '');
+    return member;
   }
 
   /** Runs a helper process that starts PostgreSQL and then kills itself. @returns the pid of the helper */
@@ -96,17 +90,40 @@ export class Members {
   }
 
   async removeAll(): Promise<void> {
-    const all = this.#members;
-    this.#members = [];
     this.log.lines.length = 0;
-    for (const { member, server } of all) {
-      await server.stop('immediate', never);
-      await member.remove();
-    }
+    for (const server of this.#servers.splice(0)) await server.stop('immediate', never);
+    await Promise.all(this.#members.splice(0).map((member) => member.remove()));
   }
 
   async remove(): Promise<void> {
     await this.removeAll();
     await this.#template.remove();
   }
+}
+
+/**
+ * Makes pg01 (`old`) write WAL that pg02 (`next`) does not receive. Then simulates a crash of pg01, and promotes pg02.
+ */
+export async function diverge(old: Member, next: Member): Promise<void> {
+  await disconnect(next);
+  await old.ask('INSERT INTO t SELECT -1 FROM generate_series(1, 10000)');
+  await old.end('SIGQUIT');
+  await next.promote();
+  await next.ask(`SELECT pg_create_physical_replication_slot('pg01', true)`);
+}
+
+export async function startAsStandbyOf(primary: Member, member: Member): Promise<void> {
+  await makeStandby(member.options, primary.upstream);
+  await member.start();
+}
+
+export async function hasStreamingStandby(primary: Member): Promise<void> {
+  const sql = `SELECT coalesce(bool_or(state = 'streaming'), false) FROM pg_stat_replication`;
+  await eventually(async () => (await primary.ask(sql)) === true, { what: 'the standby streams' });
+}
+
+export async function disconnect(standby: Member): Promise<void> {
+  await standby.ask("ALTER SYSTEM SET primary_conninfo = ''");
+  await standby.ask('SELECT pg_reload_conf()');
+  await eventually(async () => (await standby.ask('SELECT count(*)::int FROM pg_stat_wal_receiver')) === 0);
 }

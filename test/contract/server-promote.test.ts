@@ -102,7 +102,7 @@ describe('promoting the local PostgreSQL', () => {
   /** Makes pg01 the primary on timeline 2, with pg02 as its standby. */
   const pair = async (): Promise<ManagedMember> => {
     await one.server.promote(2, never);
-    await members.removeBarrier(one.member);
+    await one.member.removeBarrier();
     await one.member.ask(`SELECT pg_create_physical_replication_slot('pg02', true)`);
     await one.member.ask('CREATE TABLE t AS SELECT generate_series(1, 10000) AS n');
     const two = await members.add('pg02', one.member);
@@ -123,7 +123,7 @@ describe('promoting the local PostgreSQL', () => {
     void commit.then(() => (isDone = true));
     await eventually(async () => (await one.member.ask(COMMITS_THAT_WAIT)) === 1);
     assert.equal(isDone, false);
-    await members.removeBarrier(one.member);
+    await one.member.removeBarrier();
     await commit;
     await client.end();
   });
@@ -158,7 +158,7 @@ describe('promoting the local PostgreSQL', () => {
     const pid = await three.member.ask('SELECT pg_postmaster_start_time()::text');
     await one.server.stop('immediate', never);
     await two.server.promote(6, never);
-    await members.removeBarrier(two.member);
+    await two.member.removeBarrier();
     await two.member.ask(`SELECT pg_create_physical_replication_slot('pg03', true)`);
     await two.member.ask(`SELECT pg_create_physical_replication_slot('pg01', true)`);
     await three.server.follow(two.member.upstream, never);
@@ -229,7 +229,7 @@ describe('promoting the local PostgreSQL', () => {
       assert.deepEqual(archive.calls(), earlier);
       // pgcm would log a warning if it had given up waiting.
       assert.deepEqual(members.log.lines, []);
-      await members.removeBarrier(one.member);
+      await one.member.removeBarrier();
       await resumes(one, command, timeline);
     }
   });
@@ -303,7 +303,7 @@ describe('promoting the local PostgreSQL', () => {
   it('after a promotion, pgcm waits until commits are possible, and then makes the checkpoint that pg_rewind needs', async () => {
     const timeline = 'SELECT timeline_id FROM pg_control_checkpoint()';
     await one.server.promote(3, never);
-    await members.removeBarrier(one.member);
+    await one.member.removeBarrier();
     await eventually(async () => (await one.member.ask(timeline)) === 3);
     assert.deepEqual(members.log.lines, []);
   });

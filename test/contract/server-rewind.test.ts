@@ -11,25 +11,25 @@ import { writeSettings } from '../../src/postgres/server/settings.js';
 import { unfinishedWork } from '../../src/postgres/server/state-files.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
-import { diverge, hasStreamingStandby, Pairs, startAsStandbyOf } from './server-pair.js';
+import { diverge, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
 
 describe('rewinding a crashed primary, whose last WAL never reached the new primary', () => {
-  let pairs: Pairs;
+  let members: Members;
   let old: Member;
   let next: Member;
   before(async () => {
-    pairs = await Pairs.prepare();
+    members = await Members.prepare();
   });
-  after(() => pairs.remove());
+  after(() => members.remove());
   beforeEach(async () => {
-    ({ old, next } = await pairs.start());
+    ({ old, next } = await members.startPair());
     await diverge(old, next);
   });
-  afterEach(() => Promise.all([old.remove(), next.remove()]));
+  afterEach(() => members.removeAll());
 
   for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
     it(`the rewound server streams from the new primary, and keeps its own configuration (shutdown signal: ${signal})`, async () => {

@@ -13,7 +13,7 @@ import { keepSlots } from '../../src/postgres/server/slots.js';
 import { readPrimaryHistory } from '../../src/postgres/server/timeline-history.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
-import { diverge, Pairs } from './server-pair.js';
+import { diverge, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -36,19 +36,19 @@ const OWNER_SETTINGS = [
 ];
 
 describe('an ordinary role that owns the database postgres', () => {
-  let pairs: Pairs;
+  let members: Members;
   let primary: Member;
   let standby: Member;
   before(async () => {
-    pairs = await Pairs.prepare();
+    members = await Members.prepare();
   });
-  after(() => pairs.remove());
+  after(() => members.remove());
   beforeEach(async () => {
-    ({ old: primary, next: standby } = await pairs.start());
+    ({ old: primary, next: standby } = await members.startPair());
     await primary.ask('CREATE ROLE app LOGIN');
     await primary.ask('ALTER DATABASE postgres OWNER TO app');
   });
-  afterEach(() => Promise.all([primary.remove(), standby.remove()]));
+  afterEach(() => members.removeAll());
 
   const asApp = (member: Member, ...statements: readonly string[]): Promise<unknown> =>
     member.ask(`DO $app$ BEGIN SET ROLE app; ${statements.join('; ')}; END $app$`);

@@ -217,7 +217,7 @@ describe('starting and stopping the local PostgreSQL', () => {
     member.configure(`archive_mode = on\narchive_command = 'test -e ${archive} && cp %p ${archive}/%f'`);
     await server.start(undefined, never);
     await server.promote(2, never);
-    await members.removeBarrier(member);
+    await member.removeBarrier();
     const file = String(await member.ask('SELECT pg_walfile_name(pg_current_wal_lsn())'));
     await member.ask('SELECT pg_switch_wal()');
     await server.stop('immediate', never);
@@ -238,7 +238,7 @@ describe('starting and stopping the local PostgreSQL', () => {
   it('a fast shutdown of the primary does not wait for a frozen standby', async () => {
     await server.start(undefined, never);
     await server.promote(2, never);
-    await members.removeBarrier(member);
+    await member.removeBarrier();
     await member.ask(`SELECT pg_create_physical_replication_slot('pg02', true)`);
     const standby = await members.add('pg02', member);
     await standby.server.start(member.upstream, never);

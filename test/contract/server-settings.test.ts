@@ -44,7 +44,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
     await primary.server.start(undefined, never);
     await answers(primary.member);
     await primary.server.promote(timeline, never);
-    await members.removeBarrier(primary.member);
+    await primary.member.removeBarrier();
   }
   async function startStandby(): Promise<void> {
     await standby.server.start(primary.member.upstream, never);
@@ -163,7 +163,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
 
   it('a new primary holds back commits, even if somebody has just removed the barrier', async () => {
     await startStandby();
-    await members.removeBarrier(standby.member);
+    await standby.member.removeBarrier();
     await standby.server.promote(3, never);
     assert.match(String(await standby.member.ask('SHOW synchronous_standby_names')), /pgcm_barrier/);
   });

@@ -7,7 +7,7 @@ import { XminRelease } from '../../src/postgres/server/slot-xmin.js';
 import { keepSlots } from '../../src/postgres/server/slots.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
-import { hasStreamingStandby, Pairs, startAsStandbyOf } from './server-pair.js';
+import { hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -15,14 +15,14 @@ const never = new AbortController().signal;
 const members = ['pg01', 'pg02'];
 
 describe('what replication slots may hold back', () => {
-  let pairs: Pairs;
+  let fixture: Members;
   let pg01: Member;
   let pg02: Member;
   before(async () => {
-    pairs = await Pairs.prepare();
-    ({ old: pg01, next: pg02 } = await pairs.start());
+    fixture = await Members.prepare();
+    ({ old: pg01, next: pg02 } = await fixture.startPair());
   });
-  after(() => Promise.all([pairs.remove(), pg01.remove(), pg02.remove()]));
+  after(() => fixture.remove());
 
   describe('the limit for WAL', () => {
     const file = (member: Member): string => join(member.options.dataDirectory, 'postgresql.conf');

@@ -4,22 +4,22 @@ import { keepSlots } from '../../src/postgres/server/slots.js';
 import { unsafeSettings } from '../../src/postgres/server/unsafe-settings.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
-import { Pairs } from './server-pair.js';
+import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
 
 describe('the replication slots of a member', () => {
-  let pairs: Pairs;
+  let fixture: Members;
   let primary: Member;
   let standby: Member;
   before(async () => {
-    pairs = await Pairs.prepare();
-    const { old, next } = await pairs.start();
+    fixture = await Members.prepare();
+    const { old, next } = await fixture.startPair();
     [primary, standby] = [old, next];
   });
-  after(() => Promise.all([pairs.remove(), primary.remove(), standby.remove()]));
+  after(() => fixture.remove());
 
   const slotsOf = (member: Member): Promise<unknown> =>
     member.ask(`SELECT string_agg(slot_name, ',' ORDER BY slot_name) FROM pg_replication_slots`);

@@ -1,0 +1,32 @@
+import { Client, type ClientConfig } from 'pg';
+import { eventually } from '../support/eventually.js';
+import type { ServerProcess } from './server-process.js';
+
+/** A client that is not connected yet. By default, it is the superuser in the database `postgres`. */
+export function clientOf(config: ClientConfig): Client {
+  const client = new Client({ user: 'postgres', database: 'postgres', ssl: false, ...config });
+  // Some tests stop the server before they close this client. Ignore the resulting connection error.
+  client.on('error', () => undefined);
+  return client;
+}
+
+/** Connects the client, runs one statement, and disconnects. @returns the first column of the first row */
+export async function askOnce(client: Client, sql: string): Promise<unknown> {
+  try {
+    await client.connect();
+    const { rows } = await client.query<Record<string, unknown>>(sql);
+    return Object.values(rows[0] ?? {})[0];
+  } finally {
+    await client.end();
+  }
+}
+
+/** Waits until a PostgreSQL that is starting answers queries. */
+export async function untilItAnswers(server: ServerProcess, config: ClientConfig): Promise<void> {
+  const answers = async (): Promise<boolean> => {
+    if (!server.running)
+      throw new Error(`PostgreSQL exited before it accepted connections. Its output:\n${server.output}`);
+    return (await askOnce(clientOf(config), 'SELECT true').catch(() => false)) === true;
+  };
+  await eventually(answers, { what: 'PostgreSQL accepts connections' });
+}

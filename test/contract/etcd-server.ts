@@ -4,7 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import type { Etcd } from '../../src/etcd/client/client.js';
 import { eventually } from '../support/eventually.js';
+import { forever, openClient } from './etcd-support.js';
 import { freePort } from './server-process.js';
 
 /** PEM files, for the etcd members and for etcdctl. */
@@ -32,6 +34,7 @@ export class EtcdServers {
   readonly members: readonly EtcdMember[];
   readonly #folder: string;
   readonly #tls: ServerTls | undefined;
+  #reader: Etcd | undefined;
 
   /** Starts the members, and waits until they answer. The test must call `stop()` in its `after` hook. */
   static async start({ members: count = 1, tls }: EtcdServersOptions = {}): Promise<EtcdServers> {
@@ -82,10 +85,24 @@ export class EtcdServers {
       every: 50,
       what: 'etcd has a quorum and answers a read request',
     });
+    // A client that has seen etcd down would wait before it connects again.
+    this.#closeReader();
   }
 
   async killAll(): Promise<void> {
+    this.#closeReader();
     await Promise.all(this.members.map((member) => member.kill()));
+  }
+
+  /** Reads a key without the cost of starting etcdctl, for polling. Works only without TLS and authentication. */
+  async get(key: string): Promise<Buffer | undefined> {
+    this.#reader ??= openClient(this, { timeout: 10_000 });
+    return (await this.#reader.get(key, forever)).kv?.value;
+  }
+
+  #closeReader(): void {
+    this.#reader?.close();
+    this.#reader = undefined;
   }
 
   /** Whether etcd has a quorum, and answers a linearizable read. */

@@ -14,12 +14,19 @@ export function closeClients(): void {
   for (const etcd of opened.splice(0)) etcd.close();
 }
 
-export function connect(
+export function connect(...args: Parameters<typeof openClient>): Etcd {
+  const etcd = openClient(...args);
+  opened.push(etcd);
+  return etcd;
+}
+
+/** Like connect(), but the caller must close the client. */
+export function openClient(
   servers: Pick<EtcdServers, 'endpoints'>,
   options: Partial<EtcdOptions> = {},
   log = new FakeLog(),
 ): Etcd {
-  const etcd = createEtcd(
+  return createEtcd(
     {
       endpoints: servers.endpoints,
       namespace: '',
@@ -31,8 +38,6 @@ export function connect(
     },
     log,
   );
-  opened.push(etcd);
-  return etcd;
 }
 
 export function routesOf(etcd: Etcd, log = new FakeLog(), pollInterval = 60_000): EtcdRouteStore {

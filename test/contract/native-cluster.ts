@@ -116,15 +116,15 @@ export class NativeCluster {
 
   /** Reads the entitlement record (who may be promoted) from etcd. Returns undefined if there is none. */
   async record(): Promise<Entitlement | undefined> {
-    const text = await this.etcd.etcdctl(['get', keys.entitlement, '--print-value-only']);
-    return text === '' ? undefined : entitlement.parse(Buffer.from(text.trim()), keys.entitlement);
+    const value = await this.etcd.get(keys.entitlement);
+    return value && entitlement.parse(value, keys.entitlement);
   }
 
   /** Returns the status report that `pgcm supervise` on the given member has written to etcd. */
   async report({ name }: NativeMember): Promise<MemberReport | undefined> {
     const key = `${keys.coordination}reports/${name}`;
-    const text = await this.etcd.etcdctl(['get', key, '--print-value-only']);
-    return text === '' ? undefined : memberReport.parse(Buffer.from(text.trim()), key);
+    const value = await this.etcd.get(key);
+    return value && memberReport.parse(value, key);
   }
 
   /**

@@ -86,7 +86,9 @@ export async function startPostgres({
     connect,
     signal: (name) => server.signal(name),
     end: (name) => server.end(name),
-    promote: async () => void (await askOnce(clientOf(socket), 'SELECT pg_promote()')),
+    promote: async () => {
+      await askOnce(clientOf(socket), 'SELECT pg_promote()');
+    },
     stop,
   };
 }

@@ -36,7 +36,8 @@ export async function lastSegment(
   signal: AbortSignal,
 ): Promise<bigint> {
   const known = larger(written, line.switches.at(-1)?.position ?? 0n);
-  return (await newestSegments(tool, line, size, signal)).reduce(larger, known - (known % size) - size);
+  const begins = (await newestSegments(tool, line, size, signal)).map(({ begin }) => begin);
+  return begins.reduce(larger, known - (known % size) - size);
 }
 
 /** Gives the archiver time to store the segments from `first` to `last`. The replay then finds any that are missing. */
@@ -48,7 +49,10 @@ export async function untilArchived(
   signal: AbortSignal,
 ): Promise<void> {
   const missing = async (): Promise<bigint> => {
-    const begins = await newestSegments(tool, line, size, signal);
+    // After a restore, the old timeline has a segment at the fork too. It is no substitute for that of the new one.
+    const begins = (await newestSegments(tool, line, size, signal)).flatMap(({ timeline, begin }) =>
+      timeline === timelineOfSegment(line, begin, size) ? [begin] : [],
+    );
     const top = begins.filter((one) => one <= last).reduce(larger, 0n);
     const from = larger(first - (first % size), top - UNSETTLED * size);
     return (last - from) / size + 1n - BigInt(begins.filter((one) => one >= from && one <= last).length);
@@ -60,13 +64,13 @@ export async function untilArchived(
   }
 }
 
-/** The begins of the line's segments in the archive's last folders. */
+/** The line's segments in the archive's last folders. */
 async function newestSegments(
   tool: Pick<PgBackRest, 'list'>,
   line: Line,
   size: bigint,
   signal: AbortSignal,
-): Promise<readonly bigint[]> {
+): Promise<readonly { readonly timeline: number; readonly begin: bigint }[]> {
   const isOwn = (name: string): boolean =>
     timelineOf(name) === line.timeline ||
     line.switches.some(
@@ -76,11 +80,11 @@ async function newestSegments(
   for (const archive of line.archives)
     for (const name of (await tool.list(archive, signal)).keys())
       if (FOLDER.test(name) && isOwn(`${name}00000000`)) folders.push([name, `${archive}/${name}`]);
-  const begins = new Set<bigint>();
+  const names = new Set<string>();
   for (const [, path] of folders.sort(([a], [b]) => (a < b ? 1 : -1))) {
     for (const name of (await tool.list(path, signal)).keys())
-      if (STORED_SEGMENT.test(name) && isOwn(name)) begins.add(beginOf(name, Number(size)));
-    if (begins.size > 2n * UNSETTLED) break;
+      if (STORED_SEGMENT.test(name) && isOwn(name)) names.add(name.slice(0, 24));
+    if (names.size > 2n * UNSETTLED) break;
   }
-  return [...begins];
+  return [...names].map((name) => ({ timeline: timelineOf(name), begin: beginOf(name, Number(size)) }));
 }

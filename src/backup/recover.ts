@@ -91,7 +91,8 @@ async function recoverFrom(
   const segmentSize = BigInt(control.segmentSize);
   onProgress('replaying the WAL', 0);
   const last = await lastSegment(tool, route, segmentSize, written, signal);
-  if (target.kind === 'end') await untilArchived(tool, route, segmentSize, [backup.end, last], signal);
+  // A segment that is still on its way would look like a gap, whatever the target.
+  await untilArchived(tool, route, segmentSize, [backup.end, last], signal);
   if (typeof as === 'number') await steerTimeline(data, route, as);
   const settings = {
     ...(await neededSettings(options, control, signal)),

@@ -10,7 +10,15 @@ import { parentIn } from '../postgres/server/histories.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import { quoteText } from '../postgres/server/settings.js';
 import { historyName } from '../postgres/server/timeline-history.js';
-import { beginOf, isComplete, lastCommitIn, SEGMENT_NAME } from '../postgres/server/wal-segment.js';
+import {
+  beginOf,
+  isComplete,
+  lastCommitIn,
+  SEGMENT_NAME,
+  timelineOf,
+} from '../postgres/server/wal-segment.js';
+import { WalSpool } from '../postgres/server/wal-spool.js';
+import { monotonic } from '../util/clock.js';
 import { runWithDeadline } from '../util/deadline.js';
 import { ifExists } from '../util/if-exists.js';
 import { roundedSize } from '../util/sizes.js';
@@ -21,6 +29,7 @@ import { labelZone } from './labels.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest, type Contents, type OnPercent } from './pgbackrest.js';
 import type { OnProgress } from './recover.js';
+import { untilDelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
 import { removeVerified, verify } from './verify.js';
 
@@ -130,9 +139,14 @@ export class LocalBackups {
       signal,
     );
     const [row] = await this.#ask('SELECT pg_walfile_name(pg_switch_wal()) AS name', signal);
-    const waiting = `SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready' AND name <= ${quoteText(`${textOf(row?.['name'])}.ready`)}`;
+    const [last, end] = [textOf(row?.['name']), monotonic() + FLUSH_LIMIT];
+    const waiting = `SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready' AND name <= ${quoteText(`${last}.ready`)}`;
     const polling = { what: 'waiting for the archiver', every: 100, limit: FLUSH_LIMIT };
     await until(async () => (await this.#ask(waiting, signal)).length === 0, polling, signal);
+    // Files move from pg_wal to the spool, so this order misses none.
+    const spool = await WalSpool.of(this.#options);
+    if (spool !== undefined)
+      await untilDelivered(this.#options, spool, timelineOf(last), end - monotonic(), signal);
   }
 
   /** @param timeline that of this primary */
@@ -146,6 +160,8 @@ export class LocalBackups {
         SEGMENT_NAME.test(name)
           ? isComplete(path, beginOf(name, segmentSize))
           : parentIn((await ifExists(text(path))) ?? '') !== undefined;
+      const spool = await WalSpool.of(this.#options);
+      if (spool !== undefined && (await untilLeft(spool, name, FILE_LIMIT, on))) return true;
       if (!(await this.#read(pathOf(name), isWhole, on))) return false;
       await this.#tool.push(pathOf(name), on);
       return true;

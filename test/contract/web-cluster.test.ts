@@ -4,6 +4,8 @@ import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Browser } from 'playwright-core';
+import { sendSignal } from '../../src/postgres/server/processes.js';
+import type { Answer } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { NARROW, startBrowser, Tab } from './browser.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
@@ -46,6 +48,27 @@ describe('the web page in Chromium, with a real cluster', () => {
     background.push(loop());
   }
 
+  /**
+   * A proxy reports its waiting clients only after a quarter of a second, and a switchover can be faster than that. So a
+   * frozen backend holds up the shutdown of the old primary.
+   */
+  async function withSlowShutdown(work: () => Promise<void>): Promise<void> {
+    const client = host.client();
+    await client.connect();
+    const { rows } = await client.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+    const { pid } = rows[0] ?? assert.fail();
+    sendSignal(pid, 'SIGSTOP');
+    await work().finally(() => sendSignal(pid, 'SIGCONT'));
+    await client.end();
+  }
+
+  async function hasSeenWaits(): Promise<boolean> {
+    const { view } = (await (await fetch(`${url}page/state`)).json()) as Answer;
+    return (
+      view?.waits.some(({ at, clients }) => clients > 0 && at > (view.switchover?.startedAt ?? 0)) === true
+    );
+  }
+
   it('runs nothing without a viewer, and one process for twenty viewers and a stalled one', async () => {
     await fetch(`${url}metrics`);
     assert.equal(collectors(), 0);
@@ -79,14 +102,20 @@ describe('the web page in Chromium, with a real cluster', () => {
     const slow = await monitored.bouncer.connect('app');
     await slow.query('BEGIN');
     const moving = host.pgcm('failover', '--quiet-timeout=5m');
-    await tab.shows(tab.section('Switchover'), /from pg01: running .* prepare/);
+    await Promise.race([
+      tab.shows(tab.section('Switchover'), /from pg01: running .* prepare/),
+      moving.then(({ stdout, stderr }) => assert.fail(`the switchover has not waited:\n${stdout}${stderr}`)),
+    ]);
     await tab.photograph('real-switching');
     const wide = tab.page.viewportSize() ?? assert.fail();
     await tab.page.setViewportSize(NARROW.viewport);
     await eventually(async () => (await tab.overflow()) === 0);
     await tab.photograph('real-switching-narrow');
     await tab.page.setViewportSize(wide);
-    await slow.query('COMMIT');
+    await withSlowShutdown(async () => {
+      await slow.query('COMMIT');
+      await eventually(hasSeenWaits, { limit: 60_000, every: 50 });
+    });
     const { status, stdout } = await moving;
     assert.equal(status, 0, stdout);
     const { name } = await monitored.cluster.primary();

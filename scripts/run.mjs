@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // `npm test` and `npm run demo|playground|bench|model|torture|test:faults|package` start here. This program installs the
 // dependencies, so it cannot use any dependency itself.
-import { compiled } from './lib/checkout.mjs';
+import { compiled, giveToOwner, inRepository } from './lib/checkout.mjs';
 import { againAsRoot, requireMachine, requireNode } from './lib/machine.mjs';
 import { runAsOrdinaryUser } from './lib/ordinary-user.mjs';
 import { Problem } from './lib/problem.mjs';
@@ -9,10 +9,10 @@ import { runProgram } from './lib/program.mjs';
 import { say } from './lib/say.mjs';
 import { packages, prepare } from './lib/setup.mjs';
 import { buildPackage, packageHelp } from './package/build.mjs';
-import { notTested, parseTestArguments, runTests } from './test/stages.mjs';
+import { parseTestArguments } from './test/arguments.mjs';
 
 const help = `Usage: npm run demo|playground|bench|model|torture|test:faults|package -- [ARGS]
-       npm test -- [all|PART...] [PATTERN]
+       npm test -- [all | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
 has changed since the last run.
@@ -31,17 +31,20 @@ Commands (add -- --help for their options)
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package
-  test           runs tests. Without arguments: lint, the unit tests, the model, and the most important tests against
-                 the real PostgreSQL, PgBouncer, etcd, Pacemaker and Patroni, and the installation on Debian hosts
+  test           runs tests. Without arguments: lint, the unit tests, the model, each adapter against its real program,
+                 the README's installation on Debian hosts, and a switchover with Pacemaker
 
 Arguments of npm test
-  all            every test; takes two to three hours, and needs micromamba
+  all            every test; needs micromamba. If you interrupt it, the next run continues
+  changed        the tests, also slow ones, that your changes since COMMIT can affect. The default is HEAD
   PART           one or more of: lint, unit, model, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
-                 releases (runs contract tests and a switchover on the other Debian release: 13 if you use 12, and
-                 12 if you use 13)
+                 releases (the tests that depend on a version, on the other Debian release and other PostgreSQL versions)
   PATTERN        a regular expression. Only the test files whose name matches are run. If no file name matches, only
                  the tests whose name matches are run.
+  --shard I/N    only the I-th of N similar shares, for N machines
+  --fresh        discard the earlier results of the selected files
+  --list         print the selected files and their usual durations, and run nothing
   If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1.
 
 If a command needs root, and you are not root, the command reruns itself with sudo.
@@ -79,12 +82,15 @@ const commands = {
       prepare(true);
       // The tests use WAL segments of 1 MB, so that pg_rewind has less to copy.
       process.env.PGCM_WAL_SEGMENT ??= '1';
-      if (wanted.installsFirst) packages();
+      if (wanted.needsMachine) packages();
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
-      return notTested(error);
+      for (const line of error.lines) say(line);
+      print('The preparation failed, so no test was run.\n0 passed, 1 failed, 0 skipped\n');
+      return 1;
     }
-    return runTests(wanted);
+    const { runTests } = await import(compiled('scripts/test/runner/main'));
+    return runTests(wanted).finally(() => giveToOwner(inRepository('dist', 'test-results')));
   },
 };
 

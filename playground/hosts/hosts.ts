@@ -92,6 +92,16 @@ export class Hosts {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));
   }
 
+  /** Copies the disk of a host that is off to a new folder of this machine. The folder must not be below /run. */
+  async save(host: string, disk: string): Promise<void> {
+    await this.control(host, 'save', disk);
+  }
+
+  /** Like up(), but with a copy of a disk that save() has made, from hosts with the same release and packages. */
+  async load(host: string, address: string, disk: string): Promise<void> {
+    await this.control(host, 'load', address, disk);
+  }
+
   /** Runs a command in a shell on the host, as root. */
   async run(host: string, command: string, options: CommandOptions = {}): Promise<RunResult> {
     const timeoutMs = options.timeoutMs ?? defaultTimeoutMs;

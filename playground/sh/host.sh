@@ -5,6 +5,8 @@
 #   FOLDER           see hosts-init.sh
 # Commands:
 #   create IP [FROM] create HOST, and boot it. With FROM, the new host starts with a copy of the disk of host FROM
+#   load IP DISK     create HOST with a copy of the folder DISK that `save` has made, and boot it
+#   save DISK        copy the disk of the host, which must be off, to the new folder DISK of this machine
 #   start            boot the host again, with the data on its disk
 #   run ARG...       run `systemd-run ARG...` on the host
 #   copy FILE PATH   copy a file of this machine to the host
@@ -84,6 +86,8 @@ start() {
 
 case $command in
 create) create "$@" && start ;;
+load) mkdir -p "$own" && cp -a "$2" "$own/upper" && create "$1" && start ;;
+save) cp -a "$own/upper" "$1" ;;
 start) start ;;
 run) on_host systemd-run --quiet --collect --working-directory=/root --setenv=HOME=/root --setenv=LANG=C.UTF-8 "$@" ;;
 copy) cp "$1" "/proc/$(leader)/root/$2" ;;

@@ -1,5 +1,5 @@
 // Prints human-readable results for one test file, like node:test's `spec` reporter. After each test, it also prints
-// one line of JSON for the test runner (test-file.mjs), with the counts so far. This line begins with the byte 0x1e,
+// one line of JSON for the test runner (runner/test-process.ts), with the counts so far. This line begins with the byte 0x1e,
 // which no test prints. The counts share standard output with the results. The reason is that the test runner can read
 // standard output even if the test runs in a namespace or a chroot.
 import { spec as Spec } from 'node:test/reporters';

@@ -4,8 +4,6 @@ import { asPostgres, missingInCluster } from '../../playground/cluster.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = "other tests already cover the loss of a primary with pgcm's own agent";
-
 describe("pgcm's own resource agent without fencing", () => {
   let cluster: Cluster;
   before(async () => {

@@ -6,9 +6,6 @@ import { nextSucceeds } from '../faults/quorum.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun =
-  '`npm test` already tests a switchover and the loss of a primary with the pgcm resource agent';
-
 interface Record {
   readonly primary: string;
   readonly timeline: number;
@@ -19,7 +16,7 @@ interface Record {
 describe("pgcm's own resource agent on a real cluster", () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.sharedWithPacemaker('t-agent');
+    cluster = await Cluster.up('t-agent', { agent: 'pgcm' });
   });
   after(() => cluster.down());
 

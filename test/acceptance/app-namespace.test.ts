@@ -4,8 +4,6 @@ import { Load } from '../faults/load.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'other tests cover switchovers, and this file only adds a network namespace';
-
 // These tests run an application on app01 in its own network namespace, as in a container. The application can reach
 // the PgBouncer of app01, but no other host of the cluster.
 
@@ -14,7 +12,7 @@ const application = ['nsenter', '--net=/run/netns/application', '--'];
 
 let cluster: Cluster;
 before(async () => {
-  cluster = await Cluster.shared('t-app-namespace');
+  cluster = await Cluster.up('t-app-namespace');
   const commands = [
     'ip netns add application',
     'ip link add to-app type veth peer name eth0 netns application',

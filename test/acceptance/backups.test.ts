@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import {
-  bootReadmeHosts,
-  createCluster,
-  tokensIn,
-  type ReadmeHost,
-} from '../../playground/hosts/installed.js';
+import { tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import {
   databaseHosts,
@@ -18,8 +13,7 @@ import {
   Writers,
 } from './installed-cluster.js';
 import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
-
-export const onlyInFullRun = 'it backs up installed hosts to an S3 server, and destroys them';
+import { addInstalledHost, bootReadmeCluster } from './readme-disks.js';
 
 const ROWS = `select string_agg(id::text, ' ' order by id) from marks`;
 const patient = { timeoutMs: 600_000 };
@@ -30,12 +24,11 @@ describe('backups of installed hosts in S3', () => {
   let rows = 0;
   const marks: { time: string; rows: string }[] = [];
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-backups', isInstalled: true });
+    hosts = await bootReadmeCluster('t-backups');
     // These two stay untouched until all others are lost.
-    await hosts.up('new1', '10.0.0.5', 'pg01');
-    await hosts.up('new2', '10.0.0.6', 'pg01');
+    await addInstalledHost(hosts, 'new1', '10.0.0.5');
+    await addInstalledHost(hosts, 'new2', '10.0.0.6');
     for (const host of ['new1', 'new2']) await hosts.off(host);
-    await createCluster(hosts, () => undefined);
     await hosts.check('pg01', 'cat >/root/s3.crt', { input: await startS3(hosts) });
     await sql(hosts, 'app1', 'create table marks (id int primary key)');
     writers = await Writers.start(hosts, ['app1']);

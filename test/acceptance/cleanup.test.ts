@@ -9,7 +9,7 @@ import { Session } from './session.js';
 describe('pgcm cleanup on a real cluster', () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.shared('t-cleanup');
+    cluster = await Cluster.up('t-cleanup');
   });
   after(() => cluster.down());
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { etcdMembers } from '../../bench/etcd-members.js';
 import { Playground, type UpOptions } from '../../playground/client.js';
-import { PlaygroundError } from '../../playground/errors.js';
 import { asPostgres, look, missingInCluster, type ClusterView } from '../../playground/cluster.js';
 import { rejoin } from '../../playground/rejoin.js';
 import type { RunResult } from '../../playground/exec.js';
@@ -19,15 +18,13 @@ export class Cluster {
     readonly playground: Playground,
     /** Every host with a PgBouncer. */
     readonly bouncers: readonly string[],
-    private readonly isShared: boolean,
   ) {}
 
-  private static async of(playground: Playground, isShared = false): Promise<Cluster> {
+  private static async of(playground: Playground): Promise<Cluster> {
     const bouncers = await playground.hostsWith('proxy');
     return new Cluster(
       playground,
       bouncers.map(({ name }) => name),
-      isShared,
     );
   }
 
@@ -41,41 +38,8 @@ export class Cluster {
     return Cluster.of(await Playground.up({ name, log: () => undefined, cluster, ...options }));
   }
 
-  /**
-   * Returns a cluster that several test files may use, one after another. Tests must not damage this cluster, its
-   * services or its programs. Earlier tests may have moved the primary. They may also have left data behind: switchover
-   * reports, non-zero counters and table rows.
-   * @param name the name of the playground, used only if sharing is off (PGCM_TEST_SHARED is not set)
-   */
-  static shared(name: string): Promise<Cluster> {
-    return Cluster.#shared(name, {});
-  }
-
-  /** Like shared(), but Pacemaker runs PostgreSQL, with pgcm's own agent. */
-  static sharedWithPacemaker(name: string): Promise<Cluster> {
-    return Cluster.#shared(name, { agent: 'pgcm' });
-  }
-
-  static async #shared(name: string, options: UpOptions): Promise<Cluster> {
-    const shared = process.env['PGCM_TEST_SHARED'];
-    if (shared === undefined) return Cluster.up(name, options);
-    const found = attached(shared);
-    if (found !== undefined) {
-      const cluster = await Cluster.of(found, true);
-      const whole = await cluster.heal().then(
-        () => true,
-        () => false,
-      );
-      if (whole) return cluster;
-      await found.down();
-    }
-    const { playground } = await Cluster.up(shared, options);
-    return Cluster.of(playground, true);
-  }
-
-  /** Removes the cluster, unless it is shared. The test runner removes a shared cluster after the last test file. */
-  async down(): Promise<void> {
-    if (!this.isShared) await this.playground.down();
+  down(): Promise<void> {
+    return this.playground.down();
   }
 
   addressOf(node: string): string {
@@ -284,14 +248,5 @@ export class Cluster {
 
   async logMark(host: string, service: string): Promise<number> {
     return Number(await this.output(host, 'stat', '-c', '%s', `/var/log/node/${service}.log`));
-  }
-}
-
-function attached(name: string): Playground | undefined {
-  try {
-    return Playground.attach(name);
-  } catch (error) {
-    if (error instanceof PlaygroundError) return undefined;
-    throw error;
   }
 }

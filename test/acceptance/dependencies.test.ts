@@ -3,8 +3,6 @@ import { after, before, describe, it } from 'node:test';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'it tests ten failures one after another, which takes a minute';
-
 /** After etcd or PgBouncer is back, `pgcm proxy` and `pgcm supervise` must recover within this time. */
 const RIGHT_AGAIN = { limit: 5_000, every: 50, what: 'the daemon works correctly again' };
 
@@ -15,7 +13,7 @@ describe('a daemon whose dependency fails', () => {
   let cluster: Cluster;
   let primary: string;
   before(async () => {
-    cluster = await Cluster.shared('t-dependencies');
+    cluster = await Cluster.up('t-dependencies');
     primary = await cluster.primary();
     pids = await daemonPids();
   });

@@ -6,8 +6,6 @@ import { eventually } from '../support/eventually.js';
 import { forAll, type Draw } from '../support/property.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'it interrupts many restores and rebuilds';
-
 /** Shell commands that rearrange the stopped data in $DATA. `disk` moves a folder to a new file system. */
 const LAYOUTS = {
   'pg_wal as a link': 'mv $DATA/pg_wal /srv/wal; disk /srv/wal; ln -s /srv/wal $DATA/pg_wal',

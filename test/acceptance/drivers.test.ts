@@ -22,7 +22,6 @@ import { driverPackages } from './driver-packages.js';
 import { installPrograms, programs } from './driver-programs.js';
 import { primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
 
-export const onlyInFullRun = 'it installs a cluster and six programming languages, which takes minutes';
 export const needsMachineAlone = 'eight clients in six languages run beside a whole cluster';
 
 const release = chooseRelease(undefined, process.env).name;

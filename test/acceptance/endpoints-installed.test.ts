@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { build } from 'rolldown';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster, readmeHosts } from '../../playground/hosts/installed.js';
+import { readmeHosts } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import type { CrowdAnswer } from './crowd-main.js';
 import { databaseHosts, primaryOf, untilWell } from './installed-cluster.js';
@@ -16,8 +16,8 @@ import {
   checkSlowReader,
   connectionTo,
 } from './installed-endpoints.js';
+import { bootReadmeCluster } from './readme-disks.js';
 
-export const onlyInFullRun = 'it installs a cluster, and connects 10,000 clients';
 export const needsMachineAlone = '10,000 clients run beside a whole cluster';
 
 const node = '/usr/lib/pgcm/bin/node';
@@ -25,9 +25,7 @@ const node = '/usr/lib/pgcm/bin/node';
 describe('the endpoints of an installed cluster', () => {
   let hosts: Hosts;
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-endpoints', isInstalled: true });
-    await createCluster(hosts, () => undefined);
-    await untilWell(hosts, 'app1');
+    hosts = await bootReadmeCluster('t-endpoints');
     await startCrowd(hosts);
   });
   after(() => hosts.end());

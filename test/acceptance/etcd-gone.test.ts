@@ -6,8 +6,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { Session } from './session.js';
 
-export const onlyInFullRun = 'in this test, etcd is down for 40 s';
-
 // In this test, all etcd members are down. The outage outlasts every lease TTL and every retry delay in pgcm. It lasts
 // 40 s by default, or ten minutes with PGCM_TEST_ETCD_OUTAGE=600.
 
@@ -25,7 +23,7 @@ interface Bouncer {
 
 let cluster: Cluster;
 before(async () => {
-  cluster = await Cluster.shared('t-etcd-gone');
+  cluster = await Cluster.up('t-etcd-gone');
 });
 after(() => cluster.down());
 

@@ -5,12 +5,9 @@ import { Cluster } from './cluster.js';
 import { backUpEtcd, restoreEtcd } from './etcd-backup.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun =
-  'a faster contract test already checks each daemon with an etcd that was restored';
-
 let cluster: Cluster;
 before(async () => {
-  cluster = await Cluster.shared('t-etcd-restore');
+  cluster = await Cluster.up('t-etcd-restore');
 });
 after(() => cluster.down());
 

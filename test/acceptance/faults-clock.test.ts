@@ -8,8 +8,6 @@ import { Load } from '../faults/load.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'this file tests a rare fault: the clock of a host jumps';
-
 // In these tests, the wall clocks of a proxy and of `pgcm failover` jump forward and back by hours. Both programs
 // measure time with the monotonic clock, so pauses and locks must still expire on time.
 

@@ -12,14 +12,12 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'it takes three minutes';
-
 describe('switchovers with problems', () => {
   let arena: Arena;
   let cluster: Cluster;
   let roles: Roles;
   before(async () => {
-    arena = await Arena.in(await Cluster.shared('t-faults-single'));
+    arena = await Arena.in(await Cluster.up('t-faults-single'));
     cluster = arena.cluster;
   });
   after(() => arena.down());

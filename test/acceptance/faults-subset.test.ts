@@ -5,8 +5,6 @@ import { handoverSubset, needsPacemaker, subset } from '../faults/cases.js';
 import { runCase } from '../faults/run-case.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'it takes eight minutes';
-
 // Each case kills or freezes one process in one step of a switchover. This file and pacemaker-faults.test.ts together
 // cover each process and each step at least once. `npm run test:faults` runs all combinations: it kills and
 // freezes every process in every step.
@@ -14,14 +12,14 @@ export const onlyInFullRun = 'it takes eight minutes';
 describe('a process is killed or frozen during a switchover', () => {
   let arena: Arena | undefined;
   before(async () => {
-    arena = await Arena.in(await Cluster.shared('t-faults'));
+    arena = await Arena.in(await Cluster.up('t-faults'));
   });
   after(() => arena?.down());
 
   for (const one of [...subset.filter((each) => !needsPacemaker(each)), ...handoverSubset]) {
     it(one.name, async () => {
       // If the previous case failed, repair or replace the cluster, so that the damage does not affect this case.
-      arena ??= await Arena.in(await Cluster.shared('t-faults'));
+      arena ??= await Arena.in(await Cluster.up('t-faults'));
       const { violations, evidence } = await runCase(arena, one);
       if (violations.length === 0) return;
       await arena.down();

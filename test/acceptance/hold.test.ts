@@ -23,7 +23,7 @@ describe('what clients notice when Pacemaker moves or replaces the primary', () 
   let cluster: Cluster;
   let tables = 0;
   before(async () => {
-    cluster = await Cluster.sharedWithPacemaker('t-hold');
+    cluster = await Cluster.up('t-hold', { agent: 'pgcm' });
   });
   after(() => cluster.down());
 

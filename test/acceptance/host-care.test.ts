@@ -1,26 +1,19 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import {
-  bootReadmeHosts,
-  createCluster,
-  readmeHosts,
-  type ReadmeHost,
-} from '../../playground/hosts/installed.js';
+import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { clusterSecrets, newPassword } from '../../src/setup/cluster-secrets.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { newerPackage } from './newer-package.js';
-
-export const onlyInFullRun = 'it builds and installs the Debian package, which takes minutes';
+import { bootReadmeCluster } from './readme-disks.js';
 
 const names = Object.keys(readmeHosts) as ReadmeHost[];
 
 describe('looking after the hosts of an installed cluster', () => {
   let hosts: Hosts;
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-host-care', isInstalled: true });
-    await createCluster(hosts, () => undefined);
+    hosts = await bootReadmeCluster('t-host-care');
     await untilWell(hosts, 'pg01');
   });
   after(() => hosts.end());

@@ -5,8 +5,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'unit tests already check the health checks and the metrics';
-
 const SUPERVISE = 8_632;
 const PROXY = 8_633;
 
@@ -20,7 +18,7 @@ const asAsync = [503, 200, 503, 200, 200, 200];
 describe('health checks and metrics on a real cluster', () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.shared('t-http');
+    cluster = await Cluster.up('t-http');
   });
   after(() => cluster.down());
 

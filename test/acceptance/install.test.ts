@@ -23,8 +23,6 @@ import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { newerPackage } from './newer-package.js';
 
-export const onlyInFullRun = 'it builds and installs the Debian package, which takes minutes';
-
 const names = Object.keys(readmeHosts) as ReadmeHost[];
 
 /** The installation commands in the README, such as `pg01$ apt install ./pgcm.deb && pgcm init`. */

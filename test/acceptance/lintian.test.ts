@@ -3,8 +3,6 @@ import { it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { debianPackage } from '../../playground/hosts/installed.js';
 
-export const onlyInFullRun = 'this test installs lintian, which takes half a minute';
-
 it('lintian finds no error in the Debian package', async () => {
   const file = await debianPackage();
   const hosts = await Hosts.create({ name: 't-lintian' });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { addPostgresql } from '../../playground/hosts/postgresql.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
@@ -16,8 +16,7 @@ import {
 } from './installed-cluster.js';
 import { Readers } from './readers.js';
 import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
-
-export const onlyInFullRun = 'it upgrades a cluster of installed hosts, and needs micromamba';
+import { bootInstalledHosts } from './readme-disks.js';
 
 const [OLD, NEW] = ['15', '17'];
 const DATA = `/var/lib/postgresql/${OLD}/main`;
@@ -30,7 +29,7 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
   let readers: Readers;
   before(async () => {
     // The pgBackRest of this release is too old for the new version.
-    hosts = await bootReadmeHosts({ name: 't-major-upgrade', isInstalled: true, release: 'bookworm' });
+    hosts = await bootInstalledHosts('t-major-upgrade', 'bookworm');
     await hosts.check('pg01', `pg_createcluster ${OLD} main --start -o listen_addresses='*'`, patient);
     await createCluster(hosts, () => undefined, `pgcm init --existing ${DATA}`);
     const { signal } = new AbortController();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf, inlineCommandOf } from '../support/manual.js';
 import {
@@ -13,8 +13,7 @@ import {
   untilWell,
   Writers,
 } from './installed-cluster.js';
-
-export const onlyInFullRun = 'it installs a second cluster like that of readme.test.ts';
+import { bootReadmeCluster } from './readme-disks.js';
 
 const operations = 'docs/operations.md';
 const troubleshooting = 'docs/troubleshooting.md';
@@ -25,9 +24,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
   /** The values for the placeholders in the commands for PostgreSQL. */
   let paths: Readonly<Record<'VERSION' | 'DATA' | 'DATA_DIRECTORY', string>>;
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-manual', isInstalled: true });
-    await createCluster(hosts, () => undefined);
-    await untilWell(hosts, 'app1');
+    hosts = await bootReadmeCluster('t-manual');
     const VERSION = (await hosts.check('pg01', 'ls /usr/lib/postgresql')).trim();
     const DATA = `/var/lib/postgresql/${VERSION}/pgcm`;
     paths = { VERSION, DATA, DATA_DIRECTORY: DATA };

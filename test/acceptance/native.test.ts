@@ -7,9 +7,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { primaryIsReplaced, primaryMoves } from './under-load.js';
 
-export const onlyInFullRun =
-  'this file is slow, and a contract test already checks promotions, base backups, restarts and maintenance mode';
-
 describe('a cluster whose PostgreSQL is run by pgcm', () => {
   let cluster: Cluster;
   before(async () => {

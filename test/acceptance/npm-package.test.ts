@@ -7,8 +7,6 @@ import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { repository } from '../../playground/paths.js';
 
-export const onlyInFullRun = 'it installs the dependencies and compiles pgcm several times';
-
 const scratch = mkdtempSync(join(tmpdir(), 'pgcm-npm-'));
 const source = join(scratch, 'source');
 after(() => rmSync(scratch, { recursive: true }));

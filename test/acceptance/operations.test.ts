@@ -1,21 +1,18 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, createCluster, type ReadmeHost } from '../../playground/hosts/installed.js';
+import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { Readers } from './readers.js';
-
-export const onlyInFullRun = 'it restarts and reboots a cluster of installed hosts many times';
+import { bootReadmeCluster } from './readme-disks.js';
 
 describe('operations on installed hosts, while pooled clients work', () => {
   let hosts: Hosts;
   let writers: Writers;
   let readers: Readers;
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-operations', isInstalled: true });
-    await createCluster(hosts, () => undefined);
-    await untilWell(hosts, 'app1');
+    hosts = await bootReadmeCluster('t-operations');
     writers = await Writers.start(hosts, ['app1']);
     readers = new Readers(hosts);
   });

@@ -6,8 +6,6 @@ import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 import { Session } from './session.js';
 
-export const onlyInFullRun = 'a faster contract test already uses a real HAProxy';
-
 // In these tests, app01 also runs HAProxy, with the template that pgcm ships. The PgBouncer of app01 has an extra
 // database, app_ro, which connects to a standby (see templates/pgbouncer.ini.template).
 

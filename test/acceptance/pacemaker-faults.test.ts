@@ -9,8 +9,6 @@ import { expiryLimit, underLoad } from '../faults/under-load.js';
 import { eventually, stays } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'with Pacemaker, `npm test` already tests a switchover and a lost primary';
-
 // This file contains the fault injection tests that need a Pacemaker cluster. For native clusters, see
 // dependencies.test.ts and faults-subset.test.ts.
 
@@ -18,7 +16,7 @@ describe('failures in a cluster with Pacemaker', () => {
   let arena: Arena;
   let cluster: Cluster;
   before(async () => {
-    arena = await Arena.in(await Cluster.sharedWithPacemaker('t-pacemaker-faults'));
+    arena = await Arena.in(await Cluster.up('t-pacemaker-faults', { agent: 'pgcm' }));
     cluster = arena.cluster;
   });
   after(() => arena.down());

@@ -10,8 +10,6 @@ import { clusterManagerContract, type ManagerOnHost } from '../contract/cluster-
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'with the stock agent, these tests take minutes';
-
 /** The output of the script pacemaker-call.ts, which calls one method of pgcm's Pacemaker adapter on a node. */
 interface Answer<T> {
   readonly value?: T;

@@ -5,8 +5,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'this file boots its own cluster, with Debian 13';
-
 const patroni = { ttl: 20, loop_wait: 5, retry_timeout: 5, synchronous_mode: false };
 
 /** These tests always use Debian 13, which has Patroni 4. For synchronous replication, see patroni.test.ts. */

@@ -4,8 +4,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { primaryIsReplaced } from './under-load.js';
 
-export const onlyInFullRun = '`patroni-switchover` already moves the primary with Patroni';
-
 /**
  * Patroni replaces a lost primary only when the leader lock expires, after `ttl` seconds. To keep the test short,
  * use the lowest `ttl` that Patroni accepts.

@@ -6,13 +6,12 @@ import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 import { Session } from './session.js';
 
-export const onlyInFullRun = 'it waits for long transactions; unit and contract tests cover the same rules';
 export const needsMachineAlone = 'it takes the slowest query of a client for the one that waited in a pause';
 
 describe('a switchover with default flags while long transactions run', () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.shared('t-pausing');
+    cluster = await Cluster.up('t-pausing');
   });
   after(() => cluster.down());
 

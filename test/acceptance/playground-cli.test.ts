@@ -13,8 +13,6 @@ import { playgroundPaths } from '../../playground/paths.js';
 import { planHosts } from '../../playground/plan.js';
 import { chooseRelease } from '../../playground/release.js';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 const main = fileURLToPath(new URL('../../playground/main.js', import.meta.url));
 
 test('a usage error prints one line to stderr and exits with status 2', () => {

@@ -7,8 +7,6 @@ import { after, before, test } from 'node:test';
 import { Playground } from '../../playground/client.js';
 import { until } from './playground-command.js';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 // These tests check which data survives a power loss. The hosts must be up, but the cluster need not work.
 
 export const needsMachineAlone = 'a test counts the loop devices of all playgrounds';

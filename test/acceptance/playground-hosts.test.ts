@@ -8,8 +8,6 @@ import { Playground } from '../../playground/client.js';
 import { Command, reach, until } from './playground-command.js';
 import { differences, lookAtMachine, type Machine } from './playground-machine.js';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 // These tests cover the playground's simulated hosts: networking, power loss, and cleanup by the `down` command. The
 // hosts must be running, but no working cluster is needed.
 

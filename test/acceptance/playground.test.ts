@@ -4,8 +4,6 @@ import { Playground } from '../../playground/client.js';
 import { asPostgres, look, missingInCluster } from '../../playground/cluster.js';
 import { Command, until } from './playground-command.js';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 // These tests start a real cluster with the playground's `up` command. Then they power off hosts, and cut hosts off
 // from the network. They also check that no node is promoted before the old primary is fenced.
 

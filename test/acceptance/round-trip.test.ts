@@ -5,8 +5,6 @@ import { debianPackage, readmeHosts, tokensIn, type ReadmeHost } from '../../pla
 import { eventually } from '../support/eventually.js';
 import { untilWell } from './installed-cluster.js';
 
-export const onlyInFullRun = 'it installs the Debian package on three hosts, which takes minutes';
-
 /** The site admits `shop` from pg01 and pg02, and `local_only` from pg01. Nothing admits `shut_out`. */
 const site = `cd /
 runuser -u postgres -- psql -Xq -v ON_ERROR_STOP=1 <<END

@@ -7,8 +7,6 @@ import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
 
-export const onlyInFullRun = 'unit tests check the same decisions';
-
 describe('a native cluster whose synchronous standby loses its power', () => {
   let cluster: Cluster;
   before(async () => {

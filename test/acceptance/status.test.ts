@@ -9,7 +9,7 @@ import { FailoverRun } from './failover-run.js';
 describe('pgcm status and pgcm history on a real cluster', () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.shared('t-status');
+    cluster = await Cluster.up('t-status');
   });
   after(() => cluster.down());
 

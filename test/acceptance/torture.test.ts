@@ -9,8 +9,6 @@ import type { TortureOptions } from '../torture/options.js';
 import { torture } from '../torture/run.js';
 import { Cluster } from './cluster.js';
 
-export const onlyInFullRun = 'this test takes more than two minutes';
-
 // A short run of `npm run torture`. It is too short to inject every kind of fault.
 
 const options: TortureOptions = {

@@ -23,7 +23,6 @@ import {
 import { bouncerPids, checkEndpoints, checkSlowReader } from './installed-endpoints.js';
 import { releasedPackage } from './released-package.js';
 
-export const onlyInFullRun = 'it builds the package of a release, which needs micromamba and the git history';
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
 /** The commit of the release from which the hosts are upgraded. */

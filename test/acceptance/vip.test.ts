@@ -2,12 +2,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { inlineCommandOf } from '../support/manual.js';
 import { databaseHosts, switchOver, untilWell } from './installed-cluster.js';
-
-export const onlyInFullRun = 'it builds and installs the Debian package, which takes minutes';
+import { bootInstalledHosts } from './readme-disks.js';
 
 const vip = '10.0.0.100';
 const long = { timeoutMs: 300_000 };
@@ -22,7 +21,7 @@ describe('the virtual address', () => {
   let hosts: Hosts;
   const off = new Set<ReadmeHost>();
   before(async () => {
-    hosts = await bootReadmeHosts({ name: 't-vip', isInstalled: true });
+    hosts = await bootInstalledHosts('t-vip');
   });
   after(() => hosts.end());
 

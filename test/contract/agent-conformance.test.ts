@@ -15,8 +15,6 @@ import { AGENT, OCF, type AgentMember, type Parameters } from './agent-member.js
 import { serverIdentity } from './server-process.js';
 import { delayStartup } from './slow-start.js';
 
-export const onlyInFullRun = 'the contract test `agent-promotion` already checks the resource agent';
-
 /**
  * ocf-tester calls xmllint to check the meta-data. The test environment has libxml2 but no xmllint, so the Python
  * script below stands in for xmllint.

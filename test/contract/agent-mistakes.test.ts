@@ -4,8 +4,6 @@ import { AgentCluster } from './agent-cluster.js';
 import type { AgentMember } from './agent-member.js';
 import { edit, manySavepoints, powerCut, until } from './native-mistakes.js';
 
-export const onlyInFullRun = 'the native cluster shares this code, and has quicker tests';
-
 /** The tests play the part of Pacemaker: they call pgcm's resource agent directly. */
 describe("an administrator's mistakes under Pacemaker", () => {
   let cluster: AgentCluster;

@@ -6,9 +6,6 @@ import { eventually } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 
-export const onlyInFullRun =
-  'unit tests already check the promotion scores, and the contract test `agent-promotion` already runs the agent';
-
 /**
  * "The record" is the etcd key that lists the members that may be promoted. Pacemaker promotes the member with the
  * highest score. The primary scores 1000 plus its timeline. A standby that is listed in the record scores 100 while it

@@ -4,8 +4,6 @@ import { eventually, stays } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import type { AgentMember, Parameters } from './agent-member.js';
 
-export const onlyInFullRun = 'the contract tests `server-*` already check how pgcm repairs data';
-
 const MORE = `SELECT count(pg_logical_emit_message(false, 'pgcm', repeat('x', 9000))) FROM generate_series(1, 20)`;
 
 /**

@@ -6,8 +6,6 @@ import { eventually, stays } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';
 
-export const onlyInFullRun = 'some tests wait until an attempt to stop PostgreSQL times out';
-
 describe('how the agent stops PostgreSQL', () => {
   let cluster: AgentCluster | undefined;
   let pg01: AgentMember;

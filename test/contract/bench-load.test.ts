@@ -9,8 +9,6 @@ import type { WriterRecord } from '../torture/records.js';
 import { BenchProgram } from './bench-program.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-export const onlyInFullRun = 'these tests only check the benchmark';
-
 /** The load generator of the benchmark. It simulates several clients that insert rows. */
 class Load extends BenchProgram<LoadRecord> {
   constructor(config: LoadConfig) {

@@ -6,8 +6,6 @@ import { eventually } from '../support/eventually.js';
 import { BenchProgram } from './bench-program.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-export const onlyInFullRun = 'these tests only check the benchmark';
-
 /** The load generator of the benchmark. It simulates several clients that insert rows. */
 class Load extends BenchProgram<LoadRecord> {
   constructor(config: LoadConfig) {

@@ -12,8 +12,6 @@ import { BenchProgram } from './bench-program.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-export const onlyInFullRun = 'these tests only check the benchmark';
-
 const followed = { pollInterval: 60_000, getTimeout: 5_000 };
 const id = 'b59bb76a-4a0f-4b11-8b15-0f3a4a2f9d3c';
 

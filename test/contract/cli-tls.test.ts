@@ -11,8 +11,6 @@ import { eventually } from '../support/eventually.js';
 import { makeCertificates, type Certificates } from './certificates.js';
 import { EtcdServers } from './etcd-server.js';
 
-export const onlyInFullRun = 'the contract tests `grpc-access` and `etcd-tls` already check certificates';
-
 /** A running pgcm process, and its log. */
 class Pgcm {
   readonly child;

@@ -15,9 +15,6 @@ import { closeClients, connect, forever } from './etcd-support.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { Relay } from './relay.js';
 
-export const onlyInFullRun =
-  'it checks a rare case: a standby keeps reconnecting, and each connection lasts only a few milliseconds';
-
 /**
  * The protocol message with which a standby ends streaming. The diverged standby sends it about 1 ms after it starts to
  * stream, so polling rarely sees this standby. While the relay holds the message back, the standby stays visible.

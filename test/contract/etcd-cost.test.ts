@@ -8,8 +8,6 @@ import { BenchProgram } from './bench-program.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 
-export const onlyInFullRun = 'its measurement takes 15 s';
-
 const proxies = 5;
 /**
  * How long the test observes the proxies. This is long enough for several etcd lease renewals, and for the check of

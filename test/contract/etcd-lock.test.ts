@@ -13,8 +13,6 @@ import { closeClients, connect, forever } from './etcd-support.js';
 import { Program } from './programs.js';
 import { Relay } from './relay.js';
 
-export const onlyInFullRun = 'some tests wait until leases expire';
-
 const holder: LockHolder = { id: 'S1', host: 'pg01', pid: 42, since: '2025-01-01T00:00:00Z' };
 /** The duration of a lease that does not expire during a test. */
 const LONG = 120_000;

@@ -16,8 +16,6 @@ import { EtcdServers, type EtcdMember } from './etcd-server.js';
 import { closeClients, connect, Follow, forever, routesOf } from './etcd-support.js';
 import { Relay } from './relay.js';
 
-export const onlyInFullRun = 'some tests wait for a timeout, because etcd members are frozen';
-
 const addresses = [1, 2, 3, 4, 5, 6].map((n) => parseAddress(`10.77.0.${n}`));
 const [a, b, c] = addresses as [(typeof addresses)[0], (typeof addresses)[0], (typeof addresses)[0]];
 

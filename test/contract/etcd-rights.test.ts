@@ -28,8 +28,6 @@ import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, Follow, forever, routesOf } from './etcd-support.js';
 import { Program } from './programs.js';
 
-export const onlyInFullRun = 'some tests start pgcm commands, which takes time';
-
 const NAMESPACE = '/site';
 const PASSWORD = 'secret';
 const denied = /permission denied/;

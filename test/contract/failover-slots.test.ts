@@ -14,9 +14,6 @@ import { Subscriber } from './subscriber.js';
 
 becomeServerUser();
 
-export const onlyInFullRun =
-  'it moves the primary many times, and waits for copies of a slot after each move';
-
 const version = Number(
   /\d+/.exec(execFileSync(join(BINARIES, 'postgres'), ['-V'], { encoding: 'utf8' }))?.[0],
 );

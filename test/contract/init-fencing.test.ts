@@ -7,8 +7,6 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 const agent = fileURLToPath(new URL('../../../docker/fence_playground', import.meta.url));
 
 describe('the fencing agent of the playground', () => {

@@ -3,8 +3,6 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { eventually, stays } from '../support/eventually.js';
 import { InitHost } from './init-host.js';
 
-export const onlyInFullRun = 'these tests only check the playground';
-
 /** docker/init.py starts the services on each host of the playground, and restarts them if they exit. */
 describe('docker/init.py as PID 1', () => {
   let host: InitHost;

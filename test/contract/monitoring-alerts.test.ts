@@ -5,7 +5,6 @@ import { packageFile } from '../../src/util/package-root.js';
 import { temporaryFile } from '../support/config.js';
 import { textOf } from '../support/manual.js';
 
-export const onlyInFullRun = 'it installs Prometheus';
 export const needsPackages = 'test/contract/monitoring.txt';
 
 /** The key is `INSTANCE METRIC LABEL=VALUE...`. The value is a constant, or promtool's notation for one value a minute. */

@@ -11,7 +11,6 @@ import { becomeServerUser, freePort, serverFolder, ServerProcess } from './serve
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it installs Prometheus';
 export const needsPackages = 'test/contract/monitoring.txt';
 
 interface Dashboard {

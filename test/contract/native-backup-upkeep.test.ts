@@ -8,8 +8,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it makes and restores many backups';
-
 describe('the upkeep of a backup repository', () => {
   let site: BackedUp;
   before(async () => {

@@ -17,8 +17,6 @@ import { becomeServerUser, freePort } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it makes and restores many backups';
-
 describe('backups of a native cluster', () => {
   let site: BackedUp;
   let writer: Writer;

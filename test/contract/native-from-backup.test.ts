@@ -20,8 +20,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it waits for heartbeats, and builds several clusters from a backup';
-
 async function pgcm(member: NativeMember, status: number, ...args: string[]): Promise<string> {
   const result = await member.pgcm(...args);
   assert.equal(result.status, status, result.stdout + result.stderr + member.lastLines());

@@ -12,9 +12,6 @@ import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun =
-  'these tests are slow, and unit tests already check how pgcm reacts to operator mistakes and accidents';
-
 /**
  * A small tmpfs for the full-disk test, mounted before this process drops root privileges. The test has its own mount
  * namespace, so the mount disappears when the test ends.

@@ -8,8 +8,6 @@ import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun = 'it waits for hang-timeout several times, and `login-probes` checks the probes';
-
 becomeServerUser();
 
 const HANG_TIMEOUT = 3_000;

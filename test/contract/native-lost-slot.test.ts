@@ -3,8 +3,6 @@ import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun = 'the contract tests `server-compare` and `server-copy` already check the steps';
-
 becomeServerUser();
 
 describe('a member that was down for longer than its replication slot lasts', () => {

@@ -13,7 +13,6 @@ import { becomeServerUser } from './server-process.js';
  * the test's network namespace.
  */
 const root = spawn('sh', [], { stdio: ['pipe', 'pipe', 'inherit'] });
-export const onlyInFullRun = 'the quick test run already checks real promotions, in native.test.ts';
 
 becomeServerUser();
 

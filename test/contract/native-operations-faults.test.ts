@@ -16,8 +16,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it interrupts a rolling restart in each of its phases';
-
 // The requests here have no command that watches them, which is the same as a command that was killed.
 describe('an operation whose planner or member is killed', () => {
   let operated: OperatedCluster;

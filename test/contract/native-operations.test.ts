@@ -12,8 +12,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it restarts three members many times';
-
 describe('operations on a native cluster', () => {
   let operated: OperatedCluster;
   let cluster: NativeCluster;

@@ -13,9 +13,6 @@ import { roles, until } from './native-mistakes.js';
 import { startPgBouncer } from './pgbouncer-server.js';
 import { becomeServerUser, freePort, ServerProcess } from './server-process.js';
 
-export const onlyInFullRun =
-  'each test builds a cluster, and read-only-endpoint tests the proxy more quickly';
-
 becomeServerUser();
 
 const REPLICAS = '{{#each Replicas}}{{#unless @first}},{{/unless}}{{Address}}{{/each}}';

@@ -13,8 +13,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it restores a whole cluster many times';
-
 describe('a restore of the whole cluster', () => {
   let site: BackedUp;
   let [early, late] = [] as unknown as [Mark, Mark];

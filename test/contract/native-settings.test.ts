@@ -9,8 +9,6 @@ import type { NativeMember } from './native-member.js';
 import { edit, powerCut, roles, until } from './native-mistakes.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun = 'each test builds a cluster, and server-settings tests the parts more quickly';
-
 becomeServerUser();
 
 describe('ordinary settings and mistakes on a native cluster', () => {

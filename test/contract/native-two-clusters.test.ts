@@ -13,8 +13,6 @@ import { NativeCluster } from './native-cluster.js';
 import { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun = 'it runs four PostgreSQL servers';
-
 becomeServerUser();
 
 type Pair = readonly [NativeMember, NativeMember];

@@ -10,8 +10,6 @@ import { CONTENT, UpgradedCluster } from './upgraded-cluster.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it needs a second version of PostgreSQL';
-
 describe('backups around a major upgrade', () => {
   const folder = mkdtempSync('/tmp/pgcm-backups-');
   let site: UpgradedCluster;

@@ -13,8 +13,6 @@ import { besideData, CONTENT, NEW, OLD, UpgradedCluster, VERSION } from './upgra
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it needs a second version of PostgreSQL, and writes 1 GB';
-
 const EVERYTHING = `SELECT (${CONTENT}) || (SELECT count(*) || ' ' || sum(hashtext(h::text)) FROM huge h)`;
 
 const run = (program: string, ...args: string[]): Promise<unknown> =>

@@ -10,8 +10,6 @@ import { besideData, CONTENT, NEW, OLD, UpgradedCluster } from './upgraded-clust
 const root = new RootShell();
 becomeServerUser();
 
-export const onlyInFullRun = 'it needs a second version of PostgreSQL';
-
 describe('a major upgrade with the WAL on disks of its own', () => {
   let site: UpgradedCluster;
   let content: unknown;

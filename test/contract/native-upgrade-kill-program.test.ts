@@ -8,8 +8,6 @@ import { CONTENT, NEW, OLD, UpgradedCluster } from './upgraded-cluster.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it needs a second version of PostgreSQL';
-
 it('no client sees an error if pg_upgrade is killed', async () => {
   const { results, clientErrors } = await new Strikes(
     async (cluster, { from }) => {

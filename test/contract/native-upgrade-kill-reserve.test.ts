@@ -3,6 +3,4 @@ import { killInEachPhase } from './upgrade-faults.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it interrupts a major upgrade in each of its phases';
-
 killInEachPhase('reserve', ({ spared }) => spared);

@@ -8,8 +8,6 @@ import { besideData, CONTENT, NEW, OLD, UpgradedCluster, VERSION } from './upgra
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it needs a second version of PostgreSQL';
-
 /** PostgreSQL 17 has no such column. */
 const OUTDATED_VIEW = 'CREATE VIEW gone AS SELECT checkpoints_timed FROM pg_stat_bgwriter';
 

@@ -9,8 +9,6 @@ import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
 
-export const onlyInFullRun = 'the contract test `native` already checks promotions with real processes';
-
 becomeServerUser();
 
 const ISOLATION_TIMEOUT = 10_000;

@@ -7,8 +7,6 @@ import { promisify } from 'node:util';
 import { packageFile } from '../../src/util/package-root.js';
 import { eventually } from '../support/eventually.js';
 
-export const onlyInFullRun = 'it only checks an example in the documentation';
-
 const run = async (program: string, ...args: readonly string[]): Promise<string> =>
   (await promisify(execFile)(program, args, { timeout: 60_000 })).stdout;
 

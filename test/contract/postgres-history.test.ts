@@ -10,9 +10,6 @@ import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-export const onlyInFullRun =
-  'the contract test `server-compare` already checks that pgcm detects a member whose WAL has diverged';
-
 const never = new AbortController().signal;
 const timeout = 10_000;
 

@@ -13,8 +13,6 @@ import { fillSegment, type WalArchive } from './wal-archive.js';
 becomeServerUser();
 const never = new AbortController().signal;
 
-export const onlyInFullRun = 'it waits for retries of the archive, and native-archive tests the usual case';
-
 describe('the WAL files that a primary has not archived', () => {
   let members: Members;
   let cluster: ArchivingMembers;

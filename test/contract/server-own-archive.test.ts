@@ -22,8 +22,6 @@ import { Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment } from './wal-archive.js';
 
-export const onlyInFullRun = 'it fills disks, and waits for retries of the archive';
-
 /** The test has its own mount namespace, so this disk disappears with it. */
 const disk = mkdtempSync('/tmp/pgcm-disk-');
 execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=300m,mode=1777', 'tmpfs', disk]);

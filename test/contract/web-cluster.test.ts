@@ -14,7 +14,6 @@ import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
-export const onlyInFullRun = 'it installs Chromium';
 export const needsPackages = 'test/contract/monitoring.txt';
 
 const collectors = (): number =>

@@ -10,7 +10,6 @@ import { eventually } from '../support/eventually.js';
 import { servePage, type PageServer } from '../support/page-server.js';
 import { NARROW, startBrowser, Tab, WIDE } from './browser.js';
 
-export const onlyInFullRun = 'it installs Chromium';
 export const needsPackages = 'test/contract/monitoring.txt';
 
 const entry = { id: 'e', at: '2026-01-01T03:12:09Z', by: '', elapsed: 840, outcome: undefined };

@@ -7,8 +7,6 @@ import { EtcdServers } from './etcd-server.js';
 import { PatroniServers } from './patroni-servers.js';
 import { freePort, ServerProcess } from './server-process.js';
 
-export const onlyInFullRun = 'it starts a Patroni cluster';
-
 let patroni: PatroniServers, etcd: EtcdServers;
 before(async () => ([patroni, etcd] = await Promise.all([PatroniServers.start(), EtcdServers.start()])));
 after(() => Promise.all([patroni.stop(), etcd.stop()]));

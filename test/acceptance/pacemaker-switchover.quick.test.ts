@@ -3,22 +3,26 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { missingInCluster } from '../../playground/cluster.js';
+import { chooseRelease } from '../../playground/release.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { FailoverRun } from './failover-run.js';
+import { Session } from './session.js';
 
-export const onlyInFullRun = 'this file boots its own cluster, with Debian 13';
+const release = chooseRelease(undefined, process.env);
 
-/** These tests always use Debian 13, even if the machine and the other tests use another Debian release. */
-describe('a cluster on Debian 13', () => {
+describe('a cluster with Pacemaker', () => {
   let cluster: Cluster;
   before(async () => {
-    cluster = await Cluster.up('t-release', { agent: 'pgcm', release: 'trixie' });
+    cluster = await Cluster.up('t-with-pacemaker', { agent: 'pgcm' });
   });
   after(() => cluster.down());
 
-  it('runs PostgreSQL 17', async () => {
-    assert.match(await cluster.output('pg01', 'cat', '/etc/os-release'), /CODENAME=trixie/);
+  it('runs the PostgreSQL of its Debian release', async () => {
+    assert.match(
+      await cluster.output('pg01', 'cat', '/etc/os-release'),
+      new RegExp(`CODENAME=${release.name}`),
+    );
     const version = await cluster.output(
       'client01',
       'psql',
@@ -26,13 +30,18 @@ describe('a cluster on Debian 13', () => {
       'show server_version',
       'host=pg01 user=app',
     );
-    assert.equal(version.split('.')[0], '17');
+    assert.equal(version.split('.')[0], release.postgres);
   });
 
-  it('moves its primary, and the old primary becomes a standby', async () => {
+  it('moves its primary while a client stays connected, and the old primary becomes a standby', async (t) => {
     const [from, to] = [await cluster.primary(), await cluster.sync()];
+    const session = await Session.open(cluster.playground, 'app01');
+    t.after(() => session.close());
+    await session.query('create table kept as select 7 as id');
     const run = await FailoverRun.start(cluster.playground, 'client01');
     assert.equal(await run.status(), 0, run.text);
+    const answer = await session.query('update kept set id = id + 1 returning id, host(inet_server_addr())');
+    assert.deepEqual([answer, session.errors], [`8|${cluster.addressOf(to)}`, '']);
     assert.equal(await cluster.primary(), to);
     await eventually(async () => (await missingInCluster(cluster.playground)) === undefined, {
       limit: 120_000,

@@ -1,0 +1,74 @@
+// The command line of `npm test`. It is read before anything is compiled, to know whether the tests need root.
+import { parseArgs } from 'node:util';
+import { Problem } from '../lib/problem.mjs';
+
+const parts = ['lint', 'unit', 'node', 'model', 'contract', 'acceptance', 'releases'];
+
+/** The parts `node` and `releases` are left out, because they only repeat these. */
+const searched = ['unit', 'model', 'contract', 'acceptance'];
+
+const usage = `usage: npm test -- [all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
+
+/**
+ * @param {readonly string[]} args
+ * @returns {import('./runner/selection.js').Wanted & { needsMachine: boolean, needsRoot: boolean }}
+ * @throws Problem for wrong arguments
+ */
+export function parseTestArguments(args) {
+  const { values, positionals } = split(args);
+  const chosen = choose(positionals);
+  const lists = values.list === true;
+  const has = (...names) => !lists && names.some((name) => chosen.parts.includes(name));
+  const needsMachine = has('contract', 'acceptance', 'releases');
+  return {
+    ...chosen,
+    shard: values.shard === undefined ? undefined : shardOf(values.shard),
+    isFresh: values.fresh === true,
+    lists,
+    needsMachine,
+    // The part `node` installs an older Node.js into the playground's cache, and root owns that cache.
+    needsRoot: needsMachine || has('node'),
+  };
+}
+
+/** @param {readonly string[]} args */
+function split(args) {
+  const options = { shard: { type: 'string' }, fresh: { type: 'boolean' }, list: { type: 'boolean' } };
+  try {
+    return parseArgs({ args, options, allowPositionals: true });
+  } catch (error) {
+    throw new Problem([error.message, usage], 2);
+  }
+}
+
+/** @param {readonly string[]} words */
+function choose(words) {
+  const [first, ...rest] = words;
+  if (first === undefined) return { parts: ['lint', ...searched], isQuick: true };
+  if (first === 'all' && rest.length === 0) return { parts, resumes: true };
+  if (first === 'changed' && rest.length <= 1) return { parts, resumes: true, since: rest[0] ?? 'HEAD' };
+  const pattern = parts.includes(words.at(-1)) ? undefined : words.at(-1);
+  const named = pattern === undefined ? words : words.slice(0, -1);
+  if (named.some((word) => !parts.includes(word)))
+    throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
+  return {
+    parts: named.length === 0 ? searched : parts.filter((part) => named.includes(part)),
+    pattern: pattern === undefined ? undefined : regularExpression(pattern),
+  };
+}
+
+/** @param {string} text */
+function shardOf(text) {
+  const [index, count] = /^(\d{1,3})\/(\d{1,3})$/.exec(text)?.slice(1).map(Number) ?? [];
+  if (index >= 1 && index <= count) return { index, count };
+  throw new Problem(`--shard ${text}: write it as 1/2 for the first of two shards`, 2);
+}
+
+/** @param {string} text */
+function regularExpression(text) {
+  try {
+    return new RegExp(text);
+  } catch (error) {
+    throw new Problem(`'${text}' is not a regular expression: ${error.message}`, 2);
+  }
+}

@@ -1,0 +1,123 @@
+// Gives a test file the programs and folders that it needs, runs it, and removes what it leaves behind.
+import { execFile } from 'node:child_process';
+import { mkdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { installFromCondaForge, type CondaPackage } from '../../../playground/conda-forge.js';
+import { PlaygroundError } from '../../../playground/errors.js';
+import { nodeVersion } from '../../../playground/host-node.js';
+import { cacheRoot, repository } from '../../../playground/paths.js';
+import { endLeftPlaygrounds, playgroundProgram } from './left-playgrounds.js';
+import { noResult, type Print, type Result } from './results.js';
+import type { TestFile } from './selection.js';
+import type { Kind } from './stages.js';
+import { runTestProcess } from './test-process.js';
+
+/** Generous, so that a slow machine does not exceed them. */
+const limitMinutes: Readonly<Record<Kind, number>> = { unit: 5, model: 15, contract: 20, acceptance: 40 };
+
+export class FileRunner {
+  readonly #playgrounds = `/run/pgcm-test-${process.pid}`;
+  /** The disks of the README's hosts: see test/acceptance/readme-disks.ts. */
+  readonly #disks = join(cacheRoot(process.env), `test-disks-${process.pid}`);
+  readonly #programs = new Map<string, Promise<string | undefined>>();
+  #pgbouncer: Promise<void> | undefined;
+  #started = 0;
+
+  constructor(
+    private readonly say: (line: string) => void,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  async run(file: TestFile, print: Print): Promise<Result> {
+    const environment = { ...process.env, ...file.stage.environment };
+    const { kind, node } = file.stage;
+    const versions = kind === 'contract' ? (environment['PGCM_POSTGRESQL']?.split(',') ?? []) : [];
+    const needed = [
+      ...versions.filter((version) => version !== '').map((version) => ['postgresql', version] as const),
+      ...(node === undefined ? [] : [['nodejs', node] as const]),
+    ];
+    try {
+      for (const [name, version] of needed)
+        if ((await this.#program(name, version)) === undefined)
+          return { ...noResult, skipped: [`it needs micromamba in PATH, to install ${name} ${version}`] };
+      return await this.#start(file, environment, print);
+    } catch (error) {
+      if (!(error instanceof PlaygroundError)) throw error;
+      return { ...noResult, complaints: [error.message] };
+    }
+  }
+
+  /** The Node.js of pgcm's package runs the model twice as fast as Node.js 20. It needs micromamba and root. */
+  async nodeOfPackage(): Promise<string> {
+    return process.getuid?.() === 0 ? this.#node(nodeVersion) : process.execPath;
+  }
+
+  /** Call this after the last file. */
+  end(): void {
+    if (this.#started === 0) return;
+    for (const folder of [this.#playgrounds, this.#disks]) rmSync(folder, { recursive: true, force: true });
+  }
+
+  async #start(file: TestFile, environment: NodeJS.ProcessEnv, print: Print): Promise<Result> {
+    const { kind } = file.stage;
+    const folder = kind === 'acceptance' ? join(this.#playgrounds, String(++this.#started)) : undefined;
+    if (folder !== undefined) mkdirSync(folder, { mode: 0o700, recursive: true });
+    const result = await runTestProcess({
+      command: await this.#command(file),
+      folder: repository,
+      timeoutMs: limitMinutes[kind] * 60_000,
+      mayBeEmpty: file.only !== undefined,
+      signal: this.signal,
+      print,
+      environment: {
+        ...environment,
+        PGCM_PACKAGES: file.packages,
+        ...(folder === undefined ? {} : { PGCM_PLAYGROUND_DIR: folder, PGCM_TEST_DISKS: this.#disks }),
+      },
+    });
+    const left = folder === undefined ? [] : await endLeftPlaygrounds(folder);
+    return { ...result, complaints: [...result.complaints, ...left] };
+  }
+
+  async #command({ stage, source, only }: TestFile): Promise<readonly string[]> {
+    const options = (root: string): readonly string[] => [
+      '--enable-source-maps',
+      ...['--test-reporter', `${root}/scripts/test/reporter.mjs`, '--test-reporter-destination', 'stdout'],
+      ...(only === undefined ? [] : [`--test-name-pattern=/${only.source}/`]),
+      join(root, 'dist', source.replace(/\.ts$/, '.js')),
+    ];
+    if (stage.kind === 'contract') {
+      await this.#providePgbouncer();
+      return [process.execPath, playgroundProgram, 'layer', 'exec', '--', 'node', ...options('/opt/pgcm')];
+    }
+    if (stage.node !== undefined) return [await this.#node(stage.node), ...options(repository)];
+    return [stage.kind === 'model' ? await this.nodeOfPackage() : process.execPath, ...options(repository)];
+  }
+
+  async #node(version: string): Promise<string> {
+    const folder = await this.#program('nodejs', version);
+    return folder === undefined ? process.execPath : join(folder, 'bin/node');
+  }
+
+  #program(name: CondaPackage, version: string): Promise<string | undefined> {
+    const request = { environment: process.env, log: this.say, signal: this.signal };
+    const program = this.#programs.get(name + version) ?? installFromCondaForge(name, version, request);
+    this.#programs.set(name + version, program);
+    return program;
+  }
+
+  /**
+   * The contract tests have no network, and cannot write to the checkout. So their PgBouncer is built here. If that
+   * fails, only the tests that need it fail.
+   */
+  #providePgbouncer(): Promise<void> {
+    this.#pgbouncer ??= new Promise((resolve) => {
+      const script = join(repository, 'scripts/package/pgbouncer/main.mjs');
+      execFile(process.execPath, [script], { signal: this.signal }, (_error, _stdout, stderr) => {
+        process.stderr.write(stderr);
+        resolve();
+      });
+    });
+    return this.#pgbouncer;
+  }
+}

@@ -1,0 +1,145 @@
+// `npm test`, after run.mjs has compiled the code, and so has checked the types.
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { dirname, join } from 'node:path';
+import { performance } from 'node:perf_hooks';
+import { PlaygroundError } from '../../../playground/errors.js';
+import { describeNode } from '../../../playground/host-node.js';
+import { repository } from '../../../playground/paths.js';
+import { attemptAll, type Attempt } from './attempts.js';
+import { Checkout } from './checkout.js';
+import { FileRunner } from './file-runner.js';
+import { isPass, Journal, type Keyed } from './journal.js';
+import { lint } from './lint.js';
+import { countLine, duration, hasFailed } from './results.js';
+import { inOrder, shardOf, type Job } from './schedule.js';
+import { changedSince, select, type TestFile, type Wanted } from './selection.js';
+import { stagesFor } from './stages.js';
+import { summary, type Row } from './summary.js';
+
+type Planned = TestFile & Job & Keyed;
+
+const resultsFolder = join(repository, 'dist/test-results');
+
+/** Seconds for each file, for checkouts that have no results yet, and for shards, which must agree. */
+const usualDurations = 'scripts/test/durations.json';
+
+/** These variables change where things are kept, or how results are judged, but no result. */
+const harmless = ['PGCM_ALLOW_SKIPPED', 'PGCM_PLAYGROUND_CACHE', 'PGCM_PLAYGROUND_DIR'];
+
+const print = (text: string): void => void process.stdout.write(text);
+const say = (line: string): void => void process.stderr.write(`pgcm: ${line}\n`);
+
+/** @returns the exit status */
+export async function runTests(wanted: Wanted): Promise<number> {
+  try {
+    const checkout = new Checkout(repository);
+    const journal = new Journal(join(resultsFolder, 'journal.jsonl'));
+    const files = plan(wanted, checkout, journal);
+    if (wanted.lists !== true) return await run(wanted, files, checkout, journal);
+    for (const file of inOrder(files)) {
+      const isDone = wanted.resumes === true && wanted.isFresh !== true && journal.results(file).some(isPass);
+      const time = file.ms === undefined ? '?' : duration(file.ms);
+      print(`${time.padStart(9)}  ${file.id}${isDone ? ' (has a result)' : ''}\n`);
+    }
+    return 0;
+  } catch (error) {
+    if (!(error instanceof PlaygroundError)) throw error;
+    say(error.message);
+    return error.exitStatus;
+  }
+}
+
+function plan(wanted: Wanted, checkout: Checkout, journal: Journal): readonly Planned[] {
+  const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
+  const seconds = JSON.parse(readFileSync(join(repository, usualDurations), 'utf8')) as Record<
+    string,
+    number
+  >;
+  const all = select(wanted, stagesFor(process.env, process.versions.node), checkout, changed).map((file) => {
+    const usual = seconds[file.id] ?? (file.stage.kind === 'unit' ? 1 : undefined);
+    return { ...file, ms: usual === undefined ? undefined : usual * 1000 };
+  });
+  return (wanted.shard === undefined ? all : shardOf(all, wanted.shard)).map((file) => {
+    const variables = Object.entries({ ...process.env, ...file.stage.environment })
+      .filter(([name]) => name.startsWith('PGCM_') && !harmless.includes(name))
+      .map((variable) => variable.join('='));
+    const key = checkout.hash(file.inputs, process.version, ...variables.sort());
+    return { ...file, key, ms: journal.lastMs(file.id) ?? file.ms };
+  });
+}
+
+async function run(
+  wanted: Wanted,
+  files: readonly Planned[],
+  checkout: Checkout,
+  journal: Journal,
+): Promise<number> {
+  const start = performance.now();
+  const stopper = new AbortController();
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => stopper.abort(name));
+  const { signal } = stopper;
+  const runner = new FileRunner(say, signal);
+  if (wanted.needsMachine === true)
+    say(`the test hosts run ${describeNode(dirname(dirname(await runner.nodeOfPackage())))}`);
+  if (wanted.isFresh === true) for (const file of files) journal.discard(file);
+  const rows: Row[] = [];
+  if (wanted.parts.includes('lint') && (wanted.shard?.index ?? 1) === 1)
+    rows.push({ id: 'lint', stage: 'lint', result: await lint(print, signal), isEarlier: false });
+
+  const attempt = async (file: Planned): Promise<Attempt> => {
+    // Files that run in parallel would mix their output.
+    const isLive = files.length === 1;
+    let output = '';
+    const result = await runner.run(file, (text) => {
+      output += text;
+      if (isLive) print(text);
+    });
+    const log = join(
+      resultsFolder,
+      hasFailed(result) ? 'failed' : 'passed',
+      `${file.id.replaceAll(/\W+/g, '-')}.log`,
+    );
+    mkdirSync(dirname(log), { recursive: true });
+    writeFileSync(log, output);
+    if (hasFailed(result) && !isLive && !signal.aborted) print(`-- ${file.id}\n${output}`);
+    for (const complaint of result.complaints) print(`✖ ${file.id}: ${complaint}\n`);
+    print(`-- ${file.id}: ${countLine(result)} (${duration(result.ms)})\n`);
+    const edited = file.inputs.find((input) => checkout.isEdited(input));
+    if (edited !== undefined)
+      print(`   This result is not kept, because ${edited} was edited during the run.\n`);
+    return { result, isWhole: file.only === undefined && edited === undefined };
+  };
+  const verdicts = await attemptAll(files, {
+    journal,
+    resumes: wanted.resumes === true,
+    repeats: wanted.pattern === undefined,
+    processors: availableParallelism(),
+    run: attempt,
+    signal,
+  }).finally(() => runner.end());
+
+  rows.push(...verdicts.map(({ file, ...verdict }) => ({ id: file.id, stage: file.stage.name, ...verdict })));
+  const { text, isPassed } = summary(rows, {
+    ms: performance.now() - start,
+    allowsSkipped: process.env['PGCM_ALLOW_SKIPPED'] === '1',
+    stoppedBy: signal.aborted ? String(signal.reason) : undefined,
+    pattern: wanted.pattern,
+  });
+  if (wanted.resumes === true && wanted.since === undefined && wanted.shard === undefined)
+    saveDurations(rows);
+  print(text);
+  return isPassed ? 0 : 1;
+}
+
+/** Writes a replacement for the usual durations. */
+function saveDurations(rows: readonly Row[]): void {
+  const entries = rows.flatMap(({ id, stage, result }) => {
+    const seconds = Math.ceil((result?.ms ?? 0) / 1000);
+    return seconds > (stage === 'unit' ? 5 : 0) && stage !== 'lint' ? [[id, seconds] as const] : [];
+  });
+  writeFileSync(
+    join(resultsFolder, 'durations.json'),
+    `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`,
+  );
+}

@@ -1,0 +1,105 @@
+// Finds the test files that the command line asks for.
+import { execFileSync } from 'node:child_process';
+import { messageOf, PlaygroundError } from '../../../playground/errors.js';
+import type { Checkout } from './checkout.js';
+import { InputFinder } from './inputs.js';
+import type { Shard } from './schedule.js';
+import type { Kind, Stage } from './stages.js';
+
+/** The command line, as arguments.mjs has read it. */
+export interface Wanted {
+  readonly parts: readonly string[];
+  readonly pattern?: RegExp | undefined;
+  /** Only the files of `npm test`. */
+  readonly isQuick?: boolean;
+  /** Only the files that the changes since this commit can affect. */
+  readonly since?: string;
+  /** Whether the results of earlier runs count. */
+  readonly resumes?: boolean;
+  readonly shard?: Shard | undefined;
+  readonly isFresh?: boolean;
+  readonly lists?: boolean;
+  readonly needsMachine?: boolean;
+}
+
+/** One test file in one stage. */
+export interface TestFile {
+  /** Such as `contract on trixie: proxy`. */
+  readonly id: string;
+  readonly stage: Stage;
+  readonly source: string;
+  readonly inputs: readonly string[];
+  readonly processors: number;
+  /** Runs only the tests with such a name. */
+  readonly only: RegExp | undefined;
+  /** The path of a list of further Debian packages. */
+  readonly packages: string | undefined;
+}
+
+/**
+ * The tests on real programs wait for much of their time. Even so, two processors must get no third playground: it
+ * saturates them, and timeouts expire.
+ */
+const processors = { unit: 0.5, model: 1, contract: 0.5, loopbackCluster: 0.65, acceptance: 0.75 };
+
+export function select(
+  wanted: Wanted,
+  stages: readonly Stage[],
+  checkout: Checkout,
+  changed: readonly string[] | undefined,
+): readonly TestFile[] {
+  const { pattern } = wanted;
+  const candidates = stages
+    .filter(({ part }) => wanted.parts.includes(part))
+    .flatMap((stage) =>
+      checkout.files
+        .filter((file) => file.startsWith(`test/${stage.kind}/`) && file.endsWith('.test.ts'))
+        .filter((source) => wanted.isQuick !== true || isQuick(stage.kind, source))
+        .map((source) => ({ stage, source, name: nameOf(stage.kind, source) }))
+        .filter(({ name }) => stage.files?.test(name) ?? true),
+    );
+  const byName = candidates.filter(({ name }) => pattern?.test(name) ?? true);
+  // A file whose text lacks the pattern has no such test, and would start its servers for nothing.
+  const only = byName.length === 0 ? pattern : undefined;
+  const chosen =
+    only === undefined ? byName : candidates.filter(({ source }) => only.test(checkout.text(source)));
+  const finder = new InputFinder(checkout);
+  return chosen.flatMap(({ stage, source, name }) => {
+    const { imported, include } = finder.of(source);
+    if (changed !== undefined && !changed.some(include)) return [];
+    const text = checkout.text(source);
+    const usual =
+      processors[imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : stage.kind];
+    return {
+      id: `${stage.name}: ${name}`,
+      stage,
+      source,
+      inputs: checkout.files.filter(include),
+      processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
+      only,
+      packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
+    };
+  });
+}
+
+function isQuick(kind: Kind, source: string): boolean {
+  return kind === 'unit' || kind === 'model' || source.endsWith('.quick.test.ts');
+}
+
+function nameOf(kind: Kind, source: string): string {
+  return source.slice(`test/${kind}/`.length).replace(/(\.quick)?\.test\.ts$/, '');
+}
+
+/** The files that differ from the last common ancestor of `commit` and HEAD, including new and deleted ones. */
+export function changedSince(root: string, commit: string): readonly string[] {
+  const git = (...args: readonly string[]): string[] =>
+    execFileSync('git', args, { cwd: root, encoding: 'utf8', stdio: 'pipe', timeout: 60_000 }).split('\0');
+  try {
+    return [
+      ...git('diff', '--name-only', '--no-renames', '-z', '--merge-base', commit, '--'),
+      ...git('ls-files', '--others', '--exclude-standard', '-z'),
+    ].filter((file) => file !== '');
+  } catch (error) {
+    throw new PlaygroundError(`cannot list the changes since '${commit}': ${messageOf(error).trim()}`, 2);
+  }
+}

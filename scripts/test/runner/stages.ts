@@ -1,0 +1,84 @@
+// Which test files run on which versions of which programs.
+import { chooseRelease, releases } from '../../../playground/release.js';
+
+export type Kind = 'unit' | 'model' | 'contract' | 'acceptance';
+
+/** The files of one folder, on one set of versions. The summary has a line for each stage. */
+export interface Stage {
+  readonly name: string;
+  /** The word that selects it on the command line. */
+  readonly part: string;
+  readonly kind: Kind;
+  /** Selects files by name. The default is all. */
+  readonly files?: RegExp;
+  readonly environment?: Readonly<Record<string, string>>;
+  /** The major version of Node.js, if it is not the running one. */
+  readonly node?: string;
+}
+
+const oldestNode = '20';
+const newestPostgresql = '18';
+
+/**
+ * The contract tests that pin down what etcd, PostgreSQL, PgBouncer, pgBackRest, HAProxy, Pacemaker or systemd do. The
+ * others test pgcm's own logic, which is the same on every release.
+ */
+const dependsOnVersion = oneOf(
+  'etcd-(alarms|coordination|facts|formats|move-leader|restore|rights|tls)',
+  '(join|leave)-etcd',
+  'pgbouncer-(?!backport).*',
+  'client-rules|login-probes|password-change|read-only|reuseport|session-uses|template-defaults',
+  'postgres(-.*)?',
+  'server-(archive-timelines|copy|create|encodings|promote|rewind|rights|run|settings|slots)',
+  'failover-slots|replication-manager|restore-safety|setup-existing|synchronous-names',
+  'agent-promotion|haproxy|pacemaker-acl|patroni|units',
+);
+
+export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): readonly Stage[] {
+  const own = chooseRelease(undefined, environment).name;
+  const others = releases().filter(({ name }) => name !== own);
+  const plain = (kind: Kind): Stage => ({ name: kind, part: kind, kind });
+  const repeated = (name: string, kind: Kind, files: RegExp, variables: Record<string, string>): Stage => ({
+    name,
+    part: 'releases',
+    kind,
+    files,
+    environment: variables,
+  });
+  // The old version comes from conda-forge: Debian's minor releases are newer, and store column options that an earlier
+  // release of the next version rejects. With one version, the new one is Debian 13's.
+  const upgrade = (versions: string): Record<string, string> => ({
+    PGCM_RELEASE: 'trixie',
+    PGCM_POSTGRESQL: versions,
+  });
+  return [
+    plain('unit'),
+    ...(nodeVersion.startsWith(`${oldestNode}.`)
+      ? []
+      : [{ ...plain('unit'), name: `node ${oldestNode}`, part: 'node', node: oldestNode }]),
+    plain('model'),
+    // A major upgrade needs a second version.
+    environment['PGCM_POSTGRESQL']
+      ? plain('contract')
+      : { ...plain('contract'), files: /^(?!native-upgrade)/ },
+    plain('acceptance'),
+    ...others.flatMap(({ name }) => [
+      repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
+      repeated(`acceptance on ${name}`, 'acceptance', oneOf('drivers|pacemaker-switchover|package'), {
+        PGCM_RELEASE: name,
+      }),
+    ]),
+    repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')),
+    repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),
+    repeated(
+      `PostgreSQL ${newestPostgresql}`,
+      'contract',
+      oneOf('server-(create|promote|rewind|run)|failover-slots'),
+      { PGCM_POSTGRESQL: newestPostgresql },
+    ),
+  ];
+}
+
+function oneOf(...names: readonly string[]): RegExp {
+  return new RegExp(`^(${names.join('|')})$`);
+}

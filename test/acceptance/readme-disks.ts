@@ -18,7 +18,10 @@ export function bootReadmeCluster(name: string): Promise<Hosts> {
       Object.entries(readmeHosts).map(([host, address]) => hosts.load(host, address, join(disks, host))),
     );
     await untilWell(hosts, 'app1');
-    assert.equal(await primaryOf(hosts), 'pg01');
+    // After a power loss of all hosts, any member with all commits may become the primary.
+    if ((await primaryOf(hosts)) === 'pg01') return;
+    await hosts.check('app1', 'pgcm failover --to pg01', { timeoutMs: 120_000 });
+    await untilWell(hosts, 'app1');
   });
 }
 

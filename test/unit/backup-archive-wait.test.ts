@@ -10,6 +10,9 @@ import { PLACEHOLDER } from '../../src/postgres/server/histories.js';
 import type { ServerOptions } from '../../src/postgres/server/options.js';
 import { historyName, walFileName } from '../../src/postgres/server/timeline-history.js';
 import { WalSpool } from '../../src/postgres/server/wal-spool.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
 
 const SIZE = 16n * 1024n ** 2n;
 const { signal } = new AbortController();

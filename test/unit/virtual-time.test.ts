@@ -103,7 +103,7 @@ it('each unit test file that sleeps or polls uses virtual time, or says why it n
   const decides = /^ *useVirtualTime\(|^export const needsRealTime =/m;
   const undecided = readdirSync(folder)
     // The tests of the test runner have timers in the programs that they start.
-    .filter((name) => name.endsWith('.test.ts') && !name.startsWith('test-runner'))
+    .filter((name) => name.endsWith('.test.ts') && name !== 'test-runner-process.test.ts')
     .filter((name) => {
       const text = readFileSync(new URL(name, folder), 'utf8');
       return waits.test(text) && !decides.test(text);

@@ -1,0 +1,154 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, describe, it } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { Checkout } from '../../scripts/test/runner/checkout.js';
+import { changedSince, select, type Wanted } from '../../scripts/test/runner/selection.js';
+import { stagesFor, type Stage } from '../../scripts/test/runner/stages.js';
+import { packageFile } from '../../src/util/package-root.js';
+
+const { parseTestArguments } = (await import(
+  pathToFileURL(packageFile('scripts/test/arguments.mjs')).href
+)) as {
+  parseTestArguments: (args: readonly string[]) => Wanted;
+};
+
+const folder = mkdtempSync(join(tmpdir(), 'pgcm-selection-'));
+after(() => rmSync(folder, { recursive: true }));
+
+const sources = {
+  'src/a.ts': "import { b } from './b.js';",
+  'src/b.ts': '',
+  'src/other.ts': '',
+  'docs/how.md': '',
+  'docs/unread.md': '',
+  'playground/sh/layer.sh': '',
+  'test/unit/a.test.ts': "import { a } from '../../src/a.js'; it('adds up');",
+  'test/unit/links.test.ts': "packageFile('docs')",
+  'test/contract/b.quick.test.ts': "const b = await import('../../src/b.js');",
+  'test/contract/slow.test.ts': "import '../support/helper.js';",
+  'test/acceptance/whole.test.ts':
+    "run('client.js'); commandsOf('docs/how.md');\nexport const needsMachineAlone = 'x';",
+  'test/acceptance/client.ts': "import '../support/wire.js';",
+  'test/support/helper.ts': '',
+  'test/support/wire.ts': '',
+};
+
+function checkoutWith(files: Record<string, string>): Checkout {
+  const root = mkdtempSync(join(folder, 'checkout-'));
+  for (const [file, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(root, file)), { recursive: true });
+    writeFileSync(join(root, file), text);
+  }
+  return new Checkout(root);
+}
+
+const stages = (['unit', 'contract', 'acceptance'] as const).map((kind): Stage => ({
+  name: kind,
+  part: kind,
+  kind,
+}));
+const checkout = checkoutWith(sources);
+const selected = (args: string[], changed?: string[]) =>
+  select(parseTestArguments(args), stages, checkout, changed);
+const names = (args: string[], changed?: string[]) =>
+  selected(args, changed)
+    .map(({ id }) => id.replace(/.*: /, ''))
+    .join(' ');
+
+describe('npm test selects', () => {
+  it('a test on real programs only if its name says so', () => {
+    assert.equal(names([]), 'a links b');
+    assert.equal(names(['all']), 'a links b slow whole');
+    assert.equal(names(['contract']), 'b slow');
+  });
+
+  it('files by their name, and otherwise tests by theirs', () => {
+    assert.equal(names(['^(b|whole)$']), 'b whole');
+    assert.equal(selected(['^b$'])[0]?.only, undefined);
+    assert.deepEqual(
+      selected(['adds']).map(({ id, only }) => [id, only]),
+      [['unit: a', /adds/]],
+    );
+  });
+
+  it('the whole machine for a file that asks for it', () => {
+    assert.equal(selected(['whole'])[0]?.processors, Infinity);
+  });
+
+  it('nothing for wrong arguments', () => {
+    for (const args of [['unit', 'one', 'two'], ['all', 'unit'], ['--fast'], ['changed', 'a', 'b']])
+      assert.throws(() => parseTestArguments(args), /usage: npm test/);
+    for (const shard of ['0/2', '3/2', '2', 'a/b'])
+      assert.throws(() => parseTestArguments(['all', '--shard', shard]), /write it as 1\/2/);
+    assert.deepEqual(parseTestArguments(['all', '--shard=2/3']).shard, { index: 2, count: 3 });
+  });
+
+  it('files in every stage of this checkout, and each file in some stage', () => {
+    const real = new Checkout(dirname(packageFile('package.json')));
+    const all = stagesFor({ PGCM_RELEASE: 'bookworm' }, '24.0.0');
+    const files = select(parseTestArguments(['all']), all, real, undefined);
+    assert.deepEqual([...new Set(files.map(({ stage }) => stage))], all);
+    assert.deepEqual(
+      [...new Set(files.map(({ source }) => source))].sort(),
+      real.files.filter((file) => file.endsWith('.test.ts')),
+    );
+    assert.equal(new Set(files.map(({ id }) => id)).size, files.length);
+  });
+});
+
+describe('npm test -- changed runs, after a change of', () => {
+  for (const [file, expected] of Object.entries({
+    'src/b.ts': 'a links b whole',
+    'src/other.ts': 'links whole',
+    'src/deleted.ts': 'links whole',
+    'package-lock.json': 'a links b slow whole',
+    'playground/sh/layer.sh': 'links b slow whole',
+    'test/support/helper.ts': 'links slow',
+    'test/support/wire.ts': 'links whole',
+    'test/contract/slow.test.ts': 'links slow',
+    'docs/how.md': 'links whole',
+    'docs/unread.md': 'links',
+  }))
+    it(`${file}: ${expected}`, () => assert.equal(names(['changed'], [file]), expected));
+
+  it('nothing: no file', () => assert.equal(names(['changed'], []), ''));
+
+  it('what git reports: commits, edits, new files and deleted files', () => {
+    const { root } = checkoutWith({ committed: '', edited: '', deleted: '', same: '' });
+    const git = (...args: string[]) =>
+      execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@invalid', ...args], { cwd: root });
+    git('init', '--quiet');
+    git('add', '.');
+    git('commit', '--quiet', '--message=first');
+    writeFileSync(join(root, 'committed'), 'x');
+    git('commit', '--quiet', '--all', '--message=second');
+    for (const file of ['edited', 'new ä']) writeFileSync(join(root, file), 'x');
+    rmSync(join(root, 'deleted'));
+    assert.deepEqual(changedSince(root, 'HEAD'), ['deleted', 'edited', 'new ä']);
+    assert.deepEqual(changedSince(root, 'HEAD~'), ['committed', 'deleted', 'edited', 'new ä']);
+    assert.throws(() => changedSince(root, 'typo'), /cannot list the changes since 'typo'/);
+  });
+});
+
+describe("a test file's key", () => {
+  const keyIn = (other: Checkout) => other.hash(selected(['^a$'])[0]?.inputs ?? []);
+
+  it('changes with its inputs, and with nothing else', () => {
+    assert.equal(keyIn(checkoutWith({ ...sources, 'src/other.ts': 'x' })), keyIn(checkout));
+    assert.notEqual(keyIn(checkoutWith({ ...sources, 'src/b.ts': 'x' })), keyIn(checkout));
+  });
+
+  it('is known to be outdated after an edit', () => {
+    const edited = checkoutWith(sources);
+    keyIn(edited);
+    utimesSync(join(edited.root, 'src/b.ts'), 1, 1);
+    assert.deepEqual(
+      ['src/a.ts', 'src/b.ts'].map((file) => edited.isEdited(file)),
+      [false, true],
+    );
+  });
+});

@@ -23,15 +23,15 @@ const sources = {
   'src/a.ts': "import { b } from './b.js';",
   'src/b.ts': '',
   'src/other.ts': '',
-  'docs/how.md': '',
-  'docs/unread.md': '',
+  'guide/how.md': '',
+  'guide/unread.md': '',
   'playground/sh/layer.sh': '',
   'test/unit/a.test.ts': "import { a } from '../../src/a.js'; it('adds up');",
   'test/unit/links.test.ts': "packageFile('docs')",
   'test/contract/b.quick.test.ts': "const b = await import('../../src/b.js');",
   'test/contract/slow.test.ts': "import '../support/helper.js';",
   'test/acceptance/whole.test.ts':
-    "run('client.js'); commandsOf('docs/how.md');\nexport const needsMachineAlone = 'x';",
+    "run('client.js'); commandsOf('guide/how.md');\nexport const needsMachineAlone = 'x';",
   'test/acceptance/client.ts': "import '../support/wire.js';",
   'test/support/helper.ts': '',
   'test/support/wire.ts': '',
@@ -110,8 +110,8 @@ describe('npm test -- changed runs, after a change of', () => {
     'test/support/helper.ts': 'links slow',
     'test/support/wire.ts': 'links whole',
     'test/contract/slow.test.ts': 'links slow',
-    'docs/how.md': 'links whole',
-    'docs/unread.md': 'links',
+    'guide/how.md': 'links whole',
+    'guide/unread.md': 'links',
   }))
     it(`${file}: ${expected}`, () => assert.equal(names(['changed'], [file]), expected));
 

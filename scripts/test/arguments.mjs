@@ -15,6 +15,10 @@ const usage = `usage: npm test -- [all | changed [COMMIT] | [${parts.join('|')}]
  * @throws Problem for wrong arguments
  */
 export function parseTestArguments(args) {
+  // Without the `--`, npm keeps an option for itself. So `npm test all --list` would run every test.
+  const kept = ['list', 'fresh', 'shard'].find((name) => process.env[`npm_config_${name}`] !== undefined);
+  if (kept !== undefined)
+    throw new Problem([`npm has kept --${kept} for itself. Put -- before it.`, usage], 2);
   const { values, positionals } = split(args);
   const chosen = choose(positionals);
   const lists = values.list === true;
@@ -49,7 +53,7 @@ function choose(words) {
   if (first === 'changed' && rest.length <= 1) return { parts, resumes: true, since: rest[0] ?? 'HEAD' };
   const pattern = parts.includes(words.at(-1)) ? undefined : words.at(-1);
   const named = pattern === undefined ? words : words.slice(0, -1);
-  if (named.some((word) => !parts.includes(word)))
+  if (named.some((word) => !parts.includes(word)) || ['all', 'changed'].includes(pattern))
     throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
   return {
     parts: named.length === 0 ? searched : parts.filter((part) => named.includes(part)),

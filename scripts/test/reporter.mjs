@@ -19,6 +19,7 @@ export default async function* report(source) {
     spec.write(event);
     for (let chunk = spec.read(); chunk !== null; chunk = spec.read()) yield chunk;
   }
+  yield `\u001e${JSON.stringify({ ...counts, hasEnded: true })}\n`;
   spec.end();
   for await (const chunk of spec) yield chunk;
 }

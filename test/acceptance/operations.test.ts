@@ -11,8 +11,10 @@ describe('operations on installed hosts, while pooled clients work', () => {
   let hosts: Hosts;
   let writers: Writers;
   let readers: Readers;
+  let booted: string;
   before(async () => {
     hosts = await bootReadmeCluster('t-operations');
+    booted = new Date().toISOString();
     writers = await Writers.start(hosts, ['app1']);
     readers = new Readers(hosts);
   });
@@ -103,7 +105,10 @@ describe('operations on installed hosts, while pooled clients work', () => {
       await hosts.start(host);
     }
     await untilWell(hosts, 'app1');
-    assert.doesNotMatch(await pgcm('history'), /has replaced/);
+    // Each entry begins with its time. The boot from copied disks may have been a failover.
+    const entries = (await pgcm('history')).split(/^(?=\d{4}-)/m).filter((entry) => entry > booted);
+    assert.match(entries.join(''), /done \(exit status 0\)/);
+    assert.doesNotMatch(entries.join(''), /has replaced/);
   });
 
   it('no client has seen an error, and no row is lost', async () => {

@@ -68,6 +68,14 @@ test('a file fails if it exits with a non-zero status, even if its tests have pa
   assert.deepEqual(result.complaints, ['ended with status 3, although no test failed']);
 });
 
+test('a file fails if it exits with status 0 between its tests', async () => {
+  const result = await run(`
+    test('a', () => {});
+    test('b', () => new Promise(() => setTimeout(() => process.exit(0), 200)));
+    test('c', () => { throw new Error('c'); });`);
+  assert.deepEqual(result.complaints, ['exited before its last test had ended']);
+});
+
 test('a failed test counts as one failure, and its suite does not count as a second failure', async () => {
   const { passed, failed } = await run(`
     describe('suite', () => { it('a', () => {}); it('b', () => { throw new Error('b'); }); });`);

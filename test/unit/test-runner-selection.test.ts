@@ -23,6 +23,8 @@ const sources = {
   'src/a.ts': "import { b } from './b.js';",
   'src/b.ts': '',
   'src/other.ts': '',
+  'src/serve.ts': "packageFile('dist', 'pgcm', 'web', name)",
+  'test/model/page.test.ts': "import '../../src/serve.js';",
   'guide/how.md': '',
   'guide/unread.md': '',
   'playground/sh/layer.sh': '',
@@ -70,8 +72,8 @@ describe('npm test selects', () => {
     assert.equal(names(['^(b|whole)$']), 'b whole');
     assert.equal(selected(['^b$'])[0]?.only, undefined);
     assert.deepEqual(
-      selected(['adds']).map(({ id, only }) => [id, only]),
-      [['unit: a', /adds/]],
+      selected(['^adds up$']).map(({ id, only }) => [id, only]),
+      [['unit: a', /^adds up$/]],
     );
   });
 
@@ -80,7 +82,13 @@ describe('npm test selects', () => {
   });
 
   it('nothing for wrong arguments', () => {
-    for (const args of [['unit', 'one', 'two'], ['all', 'unit'], ['--fast'], ['changed', 'a', 'b']])
+    for (const args of [
+      ['unit', 'one', 'two'],
+      ['all', 'unit'],
+      ['unit', 'all'],
+      ['--fast'],
+      ['changed', 'a', 'b'],
+    ])
       assert.throws(() => parseTestArguments(args), /usage: npm test/);
     for (const shard of ['0/2', '3/2', '2', 'a/b'])
       assert.throws(() => parseTestArguments(['all', '--shard', shard]), /write it as 1\/2/);
@@ -115,6 +123,12 @@ describe('npm test -- changed runs, after a change of', () => {
   }))
     it(`${file}: ${expected}`, () => assert.equal(names(['changed'], [file]), expected));
 
+  it('a file of the bundle: the tests of code that uses the bundle', () => {
+    const model: Stage = { name: 'model', part: 'model', kind: 'model' };
+    const count = (file: string) => select(parseTestArguments(['changed']), [model], checkout, [file]).length;
+    assert.deepEqual(['src/other.ts', 'guide/how.md'].map(count), [1, 0]);
+  });
+
   it('nothing: no file', () => assert.equal(names(['changed'], []), ''));
 
   it('what git reports: commits, edits, new files and deleted files', () => {
@@ -140,6 +154,16 @@ describe("a test file's key", () => {
   it('changes with its inputs, and with nothing else', () => {
     assert.equal(keyIn(checkoutWith({ ...sources, 'src/other.ts': 'x' })), keyIn(checkout));
     assert.notEqual(keyIn(checkoutWith({ ...sources, 'src/b.ts': 'x' })), keyIn(checkout));
+  });
+
+  it('is known to be outdated after an edit during the build', () => {
+    const { root } = checkoutWith(sources);
+    utimesSync(join(root, 'src/a.ts'), 1, 1);
+    const built = new Checkout(root, 2_000);
+    assert.deepEqual(
+      ['src/a.ts', 'src/b.ts'].map((file) => built.isEdited(file)),
+      [false, true],
+    );
   });
 
   it('is known to be outdated after an edit', () => {

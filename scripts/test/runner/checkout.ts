@@ -9,7 +9,11 @@ export class Checkout {
   readonly files: readonly string[];
   readonly #read = new Map<string, { readonly text: string; readonly hash: string; readonly time: number }>();
 
-  constructor(readonly root: string) {
+  /** @param builtAt when the build began, in milliseconds since 1970 */
+  constructor(
+    readonly root: string,
+    private readonly builtAt: number = Infinity,
+  ) {
     this.files = this.#below('').sort();
   }
 
@@ -23,9 +27,10 @@ export class Checkout {
     return createHash('sha256').update(JSON.stringify(parts)).digest('hex').slice(0, 16);
   }
 
-  /** Whether a file has been written or deleted since it was read. */
+  /** Whether a file has been written or deleted since it was built or read. */
   isEdited(file: string): boolean {
-    return this.#time(file) !== this.#content(file).time;
+    const { time } = this.#content(file);
+    return time > this.builtAt || this.#time(file) !== time;
   }
 
   #time(file: string): number {

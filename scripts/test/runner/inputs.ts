@@ -15,6 +15,12 @@ const usedByName = /^(test\/.*\.ts$|scripts\/test\/|\.ci\/|\.ox|\.gitignore$)|\.
 const reachesOut =
   /\b(packageFile|programFile)\(|\brepository\b.*paths\.js|import\.meta\.url|\/opt\/pgcm|dist\//;
 
+/** Code in src/ with one of these runs the bundled program, or serves the bundled page. */
+const usesBundle = /\bprogramFile\(\)(?!:)|\bpackageFile\('dist', 'pgcm', '(web|build)/;
+
+/** What the bundle is made from. */
+const bundled = /^(src|scripts\/lib)\//;
+
 const importedNames = /\b(?:from|import) ?\(?'(\.[^']+)'/g;
 
 export interface Inputs {
@@ -39,11 +45,13 @@ export class InputFinder {
     const isSlow = isAcceptance || test.startsWith('test/contract/');
     if (!isAcceptance && !reachesOut.test(code)) {
       const isData = (file: string): boolean => file.startsWith('test/') && !/\.(ts|md)$/.test(file);
-      return {
-        imported,
-        include: (file) =>
-          imported.has(file) || common.test(file) || (isSlow && (layer.test(file) || isData(file))),
-      };
+      const hasBundle = [...imported].some((file) => usesBundle.test(this.checkout.text(file)));
+      const include = (file: string): boolean =>
+        imported.has(file) ||
+        common.test(file) ||
+        (hasBundle && bundled.test(file)) ||
+        (isSlow && (layer.test(file) || isData(file)));
+      return { imported, include };
     }
     if (!isSlow) return { imported, include: () => true };
     const used = this.#withPrograms(imported);
@@ -63,7 +71,7 @@ export class InputFinder {
     return more.size === files.size ? files : this.#withPrograms(more);
   }
 
-  /** The code in src/ is left out: it reads only the common files. */
+  /** The code in src/ is left out: it reads only the common files and the bundle. */
   #testCode(files: ReadonlySet<string>): string {
     return [...files]
       .flatMap((file) => (file.startsWith('src/') ? [] : [this.checkout.text(file)]))

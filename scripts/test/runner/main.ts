@@ -33,9 +33,10 @@ const say = (line: string): void => void process.stderr.write(`pgcm: ${line}\n`)
 /** @returns the exit status */
 export async function runTests(wanted: Wanted): Promise<number> {
   try {
-    const checkout = new Checkout(repository);
+    const checkout = new Checkout(repository, performance.timeOrigin);
     const journal = new Journal(join(resultsFolder, 'journal.jsonl'));
     const files = plan(wanted, checkout, journal);
+    if (files.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
     if (wanted.lists !== true) return await run(wanted, files, checkout, journal);
     for (const file of inOrder(files)) {
       const isDone = wanted.resumes === true && wanted.isFresh !== true && journal.results(file).some(isPass);
@@ -50,6 +51,16 @@ export async function runTests(wanted: Wanted): Promise<number> {
   }
 }
 
+function whyNoFile({ since, shard, pattern }: Wanted): string {
+  const where = shard === undefined ? '' : ' in this shard';
+  if (since !== undefined) return `the changes since ${since} affect no test file${where}`;
+  if (pattern === undefined) return `no test file is selected${where}. On Node.js 20, the part node is empty`;
+  return (
+    `no test file${where} has /${pattern.source}/ in its name or its text. A name has no folder and no .test.ts. ` +
+    'To see all names, run: npm test -- all --list'
+  );
+}
+
 function plan(wanted: Wanted, checkout: Checkout, journal: Journal): readonly Planned[] {
   const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
   const seconds = JSON.parse(readFileSync(join(repository, usualDurations), 'utf8')) as Record<
@@ -60,7 +71,10 @@ function plan(wanted: Wanted, checkout: Checkout, journal: Journal): readonly Pl
     const usual = seconds[file.id] ?? (file.stage.kind === 'unit' ? 1 : undefined);
     return { ...file, ms: usual === undefined ? undefined : usual * 1000 };
   });
-  return (wanted.shard === undefined ? all : shardOf(all, wanted.shard)).map((file) => {
+  const { shard } = wanted;
+  // Only some machines have the part `node`, so it must not change how the rest is split.
+  const groups = [true, false].map((isNode) => all.filter(({ stage }) => isNode === (stage.part === 'node')));
+  return (shard === undefined ? all : groups.flatMap((group) => shardOf(group, shard))).map((file) => {
     const variables = Object.entries({ ...process.env, ...file.stage.environment })
       .filter(([name]) => name.startsWith('PGCM_') && !harmless.includes(name))
       .map((variable) => variable.join('='));
@@ -95,9 +109,10 @@ async function run(
       output += text;
       if (isLive) print(text);
     });
+    // A failure's output must outlast the repeat.
     const log = join(
       resultsFolder,
-      hasFailed(result) ? 'failed' : 'passed',
+      hasFailed(result) ? 'last-failure' : 'last-pass',
       `${file.id.replaceAll(/\W+/g, '-')}.log`,
     );
     mkdirSync(dirname(log), { recursive: true });

@@ -61,8 +61,9 @@ export function select(
   const byName = candidates.filter(({ name }) => pattern?.test(name) ?? true);
   // A file whose text lacks the pattern has no such test, and would start its servers for nothing.
   const only = byName.length === 0 ? pattern : undefined;
+  const words = new RegExp(only?.source.replace(/^\^|(?<!\\)\$$/g, '') ?? '');
   const chosen =
-    only === undefined ? byName : candidates.filter(({ source }) => only.test(checkout.text(source)));
+    only === undefined ? byName : candidates.filter(({ source }) => words.test(checkout.text(source)));
   const finder = new InputFinder(checkout);
   return chosen.flatMap(({ stage, source, name }) => {
     const { imported, include } = finder.of(source);

@@ -31,7 +31,9 @@ export function summary(
     ...(all.skipped.length > 0 && !allowsSkipped
       ? ['Tests were skipped, so the exit status is 1. To allow skipped tests, set PGCM_ALLOW_SKIPPED=1.']
       : []),
-    ...(pattern !== undefined && countOf(all) === 0 ? [`No test matches /${pattern.source}/.`] : []),
+    ...(pattern !== undefined && countOf(sum(done.filter(({ stage }) => stage !== 'lint'))) === 0
+      ? [`No test matches /${pattern.source}/.`]
+      : []),
     ...(stoppedBy === undefined
       ? []
       : [`The run was stopped by ${stoppedBy}. Files without a result: ${rows.length - done.length}.`]),

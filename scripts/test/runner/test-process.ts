@@ -7,7 +7,7 @@ import { countOf, noResult, type Print, type Result } from './results.js';
 const graceMs = 10_000;
 const lingerMs = 2_000;
 
-type Counts = Pick<Result, 'passed' | 'failed' | 'skipped'>;
+type Counts = Pick<Result, 'passed' | 'failed' | 'skipped'> & { readonly hasEnded?: boolean };
 
 export interface TestProcess {
   /** The program and its arguments, including the file. */
@@ -58,12 +58,15 @@ export async function runTestProcess(options: TestProcess): Promise<Result> {
   else if (stop.aborted) complaints.push(`killed, because it took longer than ${timeoutMs / 1000} s`);
   else if (status !== 0 && counts.failed.length === 0)
     complaints.push(`ended with status ${String(status)}, although no test failed`);
+  else if (countOf({ ...noResult, ...counts }) > 0 && counts.hasEnded !== true)
+    complaints.push('exited before its last test had ended');
   else if (countOf({ ...noResult, ...counts }) === 0 && !mayBeEmpty) complaints.push('contains no test');
   // A process that was just killed needs a moment to disappear.
   const patience = performance.now() + lingerMs;
   while (signalGroup(child.pid, 0) && performance.now() < patience) await delay(20);
   if (signalGroup(child.pid, 'SIGKILL')) complaints.push('left processes running, which were then killed');
-  return { ...counts, complaints, ms: performance.now() - start };
+  const { passed, failed, skipped } = counts;
+  return { passed, failed, skipped, complaints, ms: performance.now() - start };
 }
 
 /** Extracts the counts that reporter.mjs embeds in the output, and prints everything else. */

@@ -28,7 +28,17 @@ export const READERS_QUERY = `
 /** Every proxy has sent its readers elsewhere after this time. A session that is still there connects directly. */
 const PROXIES_REACT_WITHIN: Milliseconds = 4_000;
 
-/** Whether waiting can spare no more readers, `elapsed` after the proxies were told to avoid the standby. */
-export function haveLeft({ sessions, oldest }: Readers, elapsed: Milliseconds): boolean {
-  return sessions === 0 || elapsed - (oldest ?? 0) >= PROXIES_REACT_WITHIN;
+/**
+ * A moment without sessions proves nothing: PgBouncer closes its connections in a reload, and then opens new ones. If
+ * one of them fails, it gives its clients errors, even those that another standby could serve.
+ */
+const WITHOUT_SESSIONS_FOR: Milliseconds = 1_000;
+
+/**
+ * Whether a stop can spare no more readers by waiting.
+ * @param elapsed the time since the proxies were told to avoid the standby
+ * @param quiet the part of that time since a session was last seen
+ */
+export function haveLeft({ oldest }: Readers, elapsed: Milliseconds, quiet: Milliseconds): boolean {
+  return quiet >= WITHOUT_SESSIONS_FOR || elapsed - (oldest ?? 0) >= PROXIES_REACT_WITHIN;
 }

@@ -26,9 +26,13 @@ export async function untilReadersLeft(system: System, data: string, signal: Abo
 /** Waits until `count` shows that the readers have left, or fails. */
 export async function untilNoReaders(count: () => Promise<Readers>, signal: AbortSignal): Promise<void> {
   const began = monotonic();
+  let seen = began;
   const areGone = async (): Promise<boolean> => {
     const readers = await count().catch(() => undefined);
-    return readers === undefined || haveLeft(readers, monotonic() - began);
+    if (readers === undefined) return true;
+    const now = monotonic();
+    if (readers.sessions > 0) seen = now;
+    return haveLeft(readers, now - began, now - seen);
   };
   await until(areGone, { what: 'waiting for readers', every: INTERVAL, limit: LIMIT }, signal);
 }

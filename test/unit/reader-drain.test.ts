@@ -83,6 +83,19 @@ describe('readers leave a standby before it is stopped or promoted', () => {
     await eventually(() => standby.state === 'welcome');
   });
 
+  it('a stop does not take a moment without sessions for the end of the readers', async () => {
+    // PgBouncer has just closed its connections for a reload, and still has this standby in its list.
+    readers = { sessions: 0, oldest: undefined };
+    const standby = start('pg02');
+    await stays(() => standby.delaysStop(true), 700);
+    assert.equal(standby.state, 'leaving');
+    readers = { sessions: 1, oldest: undefined };
+    await stays(() => standby.delaysStop(true), 700);
+    readers = { sessions: 0, oldest: undefined };
+    await stays(() => standby.delaysStop(true), 700);
+    await eventually(() => !standby.delaysStop(true), { limit: 500 });
+  });
+
   it('a stop no longer waits once the primary is lost', async () => {
     const standby = start('pg02');
     const waiting = standby.beforeStop(FOREVER, stop.signal);
@@ -94,9 +107,9 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   });
 
   it('does not wait for clients that connect directly, once their early transactions have ended', () => {
-    assert.equal(haveLeft({ sessions: 1, oldest: undefined }, 1_000), false);
-    assert.equal(haveLeft({ sessions: 1, oldest: 5_000 }, 6_000), false);
-    assert.equal(haveLeft({ sessions: 1, oldest: 100 }, 6_000), true);
+    assert.equal(haveLeft({ sessions: 1, oldest: undefined }, 1_000, 0), false);
+    assert.equal(haveLeft({ sessions: 1, oldest: 5_000 }, 6_000, 0), false);
+    assert.equal(haveLeft({ sessions: 1, oldest: 100 }, 6_000, 0), true);
   });
 
   it('stores the mark as a role, which earlier releases obey and overwrite', () => {
@@ -124,14 +137,14 @@ describe('readers leave a standby before it is stopped or promoted', () => {
   });
 
   it('pgcm leave waits until the readers are gone', async () => {
-    const answers = ['2|700.5', '1|', '0|'];
+    const answers = ['2|700.5', '0|', '1|', ...Array<string>(5).fill('0|'), 'not asked for'];
     const system = {
       read: () => Promise.resolve(`${process.pid}\n/data\n1\n5433\n`),
       run: (_: string, args: readonly string[]) =>
         Promise.resolve(args.includes('5433') ? answers.shift() : 'NaN'),
     } as unknown as System;
     await untilReadersLeft(system, '/data', stop.signal);
-    assert.deepEqual(answers, []);
+    assert.deepEqual(answers, ['not asked for']);
   });
 
   it('the proxies use a draining standby only if readers have nowhere else to go', () => {

@@ -44,6 +44,8 @@ export class ReaderDrain implements Service {
   readonly #changes = new Latest(0);
   #state: ReaderState = 'welcome';
   #since: Milliseconds = 0;
+  /** When a session was last seen, or `#since`. */
+  #seen: Milliseconds = 0;
   #isStopPlanned = false;
   #request: { readonly member: string; readonly stillWanted: StillWanted } | undefined;
 
@@ -127,12 +129,17 @@ export class ReaderDrain implements Service {
     const isClosed = this.#isStopPlanned || !isOpen || maintenance;
     if (!isAsked && !isClosed) return 'welcome';
     if (state === 'gone' || (state === 'none' && !isClosed)) return state;
-    if (state !== 'leaving') this.#since = monotonic();
+    if (state !== 'leaving') this.#since = this.#seen = monotonic();
     const readers = await this.#count(signal);
-    const elapsed = Math.round(monotonic() - this.#since);
+    if (readers === undefined) return isClosed || state === 'leaving' ? 'gone' : 'none';
+    const now = monotonic();
+    if (readers.sessions > 0) this.#seen = now;
+    const elapsed = Math.round(now - this.#since);
+    // A promotion keeps sessions open, so a reader that comes late is not harmed.
+    const isFree = readers.sessions === 0 && !isClosed;
     if (state !== 'leaving') {
-      // A promotion keeps sessions open, so a reader that comes late is not harmed. The proxies are spared a reload.
-      if (readers.sessions === 0) return isClosed ? 'gone' : 'none';
+      // The proxies are spared a reload.
+      if (isFree) return 'none';
       log.info(
         events.nativeDrain,
         { sessions: readers.sessions },
@@ -141,7 +148,7 @@ export class ReaderDrain implements Service {
       return 'leaving';
     }
     const fields = { sessions: readers.sessions, elapsed_ms: elapsed };
-    if (haveLeft(readers, elapsed))
+    if (isFree || haveLeft(readers, elapsed, now - this.#seen))
       log.info(events.nativeDrain, fields, 'the readers have left this standby');
     else if (elapsed < timeout) return 'leaving';
     else
@@ -150,13 +157,13 @@ export class ReaderDrain implements Service {
   }
 
   /** A PostgreSQL that does not answer has no readers to wait for. */
-  async #count(signal: AbortSignal): Promise<Readers> {
+  async #count(signal: AbortSignal): Promise<Readers | undefined> {
     try {
       return await this.#options.count(signal);
     } catch (error) {
       const text = 'pgcm could not count the readers of this standby, and does not wait for them';
       if (!signal.aborted) this.#options.log.info(events.nativeDrain, { error: describeError(error) }, text);
-      return { sessions: 0, oldest: undefined };
+      return undefined;
     }
   }
 

@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  chownSync,
+  existsSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { keys } from '../../src/etcd/stores/keys.js';
@@ -217,10 +225,14 @@ describe('operations on a native cluster', () => {
 
   it('a rebuild replaces the data of a standby, even of one that no longer starts', async () => {
     assert.match(await pgcm(3, 'rebuild', primary.name), /is the primary/);
-    const mark = join(sync.data, 'old-data');
-    writeFileSync(mark, '');
+    const marks = ['base/1/999999', 'own-notes'].map((file) => join(sync.data, file));
+    const { uid, gid } = statSync(sync.data);
+    for (const mark of marks) {
+      writeFileSync(mark, '');
+      chownSync(mark, uid, gid);
+    }
     await pgcm(0, 'rebuild', sync.name);
-    assert.ok(!existsSync(mark));
+    assert.deepEqual(marks.map(existsSync), [false, true]);
     rmSync(join(third.data, 'pg_notify'), { recursive: true });
     process.kill(third.postmaster, 'SIGQUIT');
     await soon(async () => /pg_notify/.test((await cluster.report(third))?.problem ?? ''));

@@ -105,7 +105,8 @@ export class NativeCluster {
       // instead of a standby.
       const reports = await Promise.all(this.members.map((member) => this.report(member)));
       if (reports.some((report) => report === undefined)) return false;
-      return streams.every(Boolean) && (await primary.ask(WRITES)) === true && (await this.#hasStandby());
+      const writes = async (): Promise<boolean> => (await primary.ask(WRITES).catch(() => false)) === true;
+      return streams.every(Boolean) && (await writes()) && (await this.#hasStandby());
     });
   }
 

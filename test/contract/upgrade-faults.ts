@@ -103,7 +103,10 @@ export class Strikes {
     }
     while (!(await this.#attempt(site, 'finish'))) await site.cluster.isComplete();
     await site.allRun(NEW, content);
-    await eventually(() => site.cluster.members.flatMap(besideData).length === 0, { what: 'all is tidy' });
+    const left = (): string[] => site.cluster.members.flatMap(besideData);
+    await eventually(() => left().length === 0).catch(() =>
+      assert.fail(`these folders are left: ${left().join(', ')}\n${site.cluster.story()}`),
+    );
   }
 
   /** @returns whether the operation is done */

@@ -113,6 +113,24 @@ describe('the planner of a major upgrade', () => {
     });
   }
 
+  for (const [phase, flag, after] of [
+    ['rejoin', 'finish', 'forget'],
+    ['copy', 'back', 'end'],
+  ] as const) {
+    it(`--${flag} waits for a member that goes down meanwhile, unless it is forced`, () => {
+      const upToDate = { b: { record: 4 }, c: { record: 4 } };
+      const next = (changes: Parameters<typeof reports>[0], ...flags: string[]) =>
+        phaseOf(
+          plan(
+            world(phase, 'forget', { reports: reports(changes) }, { flags: [flag, ...flags], orders: [] }),
+          ),
+        );
+      assert.equal(next(upToDate), after);
+      assert.equal(next({ ...upToDate, c: undefined }), 'wait');
+      assert.equal(next({ ...upToDate, c: undefined }, 'force'), after);
+    });
+  }
+
   describe('if the new version does not start', () => {
     const upgraded: Upgraded = {
       ...{ id: 'x', at: '', from: 15, to: 17, system: '17', reserve: 'c', isBack: false },

@@ -2,8 +2,17 @@ import type { Progress } from '../../domain/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { withSystem } from '../../domain/upgrade.js';
 import { parsePosition } from '../../domain/wal-position.js';
-import { answers, end, has, named, orders, present, problems, refuseAbsent, reportOf } from '../planning.js';
-import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
+import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
+import {
+  reportOf,
+  step,
+  streams,
+  wait,
+  waitAtMost,
+  type Next,
+  type Planner,
+  type World,
+} from '../planning.js';
 
 /** `pgcm upgrade --finish` and `pgcm upgrade --back`. */
 
@@ -61,8 +70,9 @@ export function returnToReserve(world: World, phase: string, change: Partial<Pro
   };
 }
 
+/** A member that goes down counts too. Otherwise it would keep the other version, and nothing would say so. */
 const behind = (world: World): readonly string[] =>
-  present(world).filter(
+  (has(world, 'force') ? present(world) : active(world)).filter(
     (name) =>
       name !== world.primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
   );

@@ -239,6 +239,9 @@ describe('the installation that the README describes', () => {
       await hosts.check(name, 'bash -es', { input: documented });
       assert.equal((await hosts.run(name, `grep -r ${passwords.proxy} /etc/pgcm`)).status, 1);
     }
+    // A proxy copies passwords every 5 s, and not during a switchover. So docs/connect.md asks for a login first.
+    const logsIn = (): Promise<boolean> => sql('app1', 'select 1').then(Boolean, () => false);
+    await eventually(logsIn, { limit: 30_000, every: 500, what: 'app1 has the new password' });
     await isWell('pg01');
     await hosts.check('pg01', 'pgcm failover');
     await isWell('pg01');

@@ -100,9 +100,17 @@ describe(`logical replication slots in a native cluster with PostgreSQL ${versio
       for (const pid of senders) process.kill(pid, 'SIGKILL');
     }
     await old.crash();
+    const lines = old.log.length;
     primary = await cluster.primary(old);
     assert.equal(await primary.ask(`SELECT count(*)::int FROM written WHERE n = ${row}`), 0);
     old.start();
+    // Until pgcm stops it for pg_rewind, the old primary looks like a standby that streams.
+    const lacksRow = `SELECT count(*) = 0 FROM written WHERE n = ${row}`;
+    const isRewound = (): boolean => old.log.slice(lines).some(({ event }) => event === 'native.repaired');
+    await soon(
+      `${old.name} is repaired`,
+      async () => isRewound() && (await old.ask(lacksRow).catch(() => false)) === true,
+    );
   }
 
   it("a subscriber has exactly the primary's rows after three switchovers and a power loss", async () => {

@@ -162,6 +162,40 @@ groups:
           summary: '{{ $labels.instance }}: the certificate in {{ $labels.option }} expires within two weeks.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-certificate-expires
 
+      - alert: PgcmClusterCertificateExpires
+        expr: >-
+          min by (job, kind, host) (pgcm_cluster_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+          or min by (job) (pgcm_ca_expiry_timestamp_seconds) - time() < 60 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'The CA or a certificate of {{ $labels.job }} expires soon. Run `pgcm certificates`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-certificate-expires
+
+      - alert: PgcmRestartPending
+        expr: max by (job) (min_over_time(pgcm_hosts_with_old_code[1d])) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'An update has not been in effect in {{ $labels.job }} for a day. Run `pgcm restart --pending`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#an-update-is-not-in-effect
+
+      - alert: PgcmProgramMixed
+        expr: pgcm_program_mixed == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }}: an update has replaced the files of the running PostgreSQL. Run `pgcm restart --pending`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#an-update-is-not-in-effect
+
+      - alert: PgcmSortOrderDiffers
+        expr: max by (job) (pgcm_sort_order_problems) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A member or an index of {{ $labels.job }} sorts text otherwise than the primary. Run `pgcm status`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#the-sort-order-differs
+
       - alert: PgcmDown
         expr: up{job=~"pgcm.*"} == 0
         for: 1m

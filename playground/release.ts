@@ -25,7 +25,7 @@ export interface PostgresPlaces {
  */
 export function chooseRelease(asked: string | undefined, environment: NodeJS.ProcessEnv): Release {
   const named = asked ?? environment['PGCM_RELEASE'];
-  const name = named === undefined || named === '' ? releaseOfThisRoot() : named;
+  const name = named === undefined || named === '' ? defaultRelease() : named;
   const found = releases().find((release) => release.name === name);
   if (found !== undefined) return found;
   const known = releases()
@@ -35,6 +35,12 @@ export function chooseRelease(asked: string | undefined, environment: NodeJS.Pro
     `the hosts cannot run the Debian release '${name}'. Choose ${known} with --release or PGCM_RELEASE`,
     2,
   );
+}
+
+/** On Ubuntu, the hosts run the oldest Debian release. Ubuntu's keyring for Debian may not know the newest one. */
+function defaultRelease(): string {
+  const isUbuntu = /^ID="?ubuntu/m.test(readFileSync('/etc/os-release', 'utf8'));
+  return (isUbuntu ? releases()[0]?.name : undefined) ?? releaseOfThisRoot();
 }
 
 /** The code name in /etc/os-release, or an empty string if there is none. */

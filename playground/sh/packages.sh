@@ -65,7 +65,8 @@ install_packages() {
 # Usage: make_base [PACKAGE,PACKAGE...] (packages to install in addition to the essential ones)
 make_base() {
     open_root / "$directory/tools"
-    install_packages mmdebstrap
+    # Ubuntu lacks the keys of Debian's archive.
+    install_packages mmdebstrap debian-archive-keyring
     mirror=$(debian_mirror)
     say "creating a root folder of Debian $release from $mirror"
     mkdir -p "$directory/base" "$root/mnt/base"

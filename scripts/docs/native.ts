@@ -31,6 +31,7 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
     'it runs with a recovery target or with lower limits than the primary, or pgcm has not started it',
   isClaimed: ([yes]) =>
     yes === true ? 'a promotion has begun, and may still succeed' : 'no promotion has begun',
+  sortsOtherwise: () => 'this member sorts text otherwise than the last primary',
   isHalted: () => 'a restore of the cluster is replacing the data',
   upgrade: ([state = 'ended']) =>
     ({

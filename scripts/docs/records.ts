@@ -25,6 +25,10 @@ import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
 import { topology } from '../../src/etcd/stores/topology-store.js';
 import { vipReport, virtualAddress } from '../../src/etcd/stores/vip-store.js';
 import { code, escapeBars, table } from './markdown.js';
+import { caChange, certificateNames } from '../../src/etcd/stores/certificate-store.js';
+import { hostReport } from '../../src/etcd/stores/host-reports.js';
+import { sortOrderRecord } from '../../src/etcd/stores/sort-order-store.js';
+import { turnRecord } from '../../src/etcd/stores/turn-store.js';
 
 export interface RecordEntry {
   readonly title: string;
@@ -110,6 +114,39 @@ export const allRecords: readonly RecordEntry[] = [
     record: vipReport,
   },
   {
+    title: 'The report of a host',
+    where: '/pgcm/upkeep/NAME',
+    about:
+      '`pgcm upkeep` writes this key on each host of `pgcm init` and `pgcm join`. `pgcm remove` deletes it.',
+    record: hostReport,
+  },
+  {
+    title: 'The turn of a host',
+    where: '/pgcm/cluster/turn',
+    about:
+      'A host writes this key before it reboots or restarts etcd, and deletes it when it works again. The key has a lease of 10 minutes.',
+    record: turnRecord,
+  },
+  {
+    title: 'The sort order',
+    where: '/pgcm/cluster/sort-order',
+    about: 'The primary of a native cluster writes this key. Each member compares its own libraries with it.',
+    record: sortOrderRecord,
+  },
+  {
+    title: 'Further names in the certificates',
+    where: '/pgcm/cluster/certificates/names',
+    about: '`pgcm certificates names` writes this key. Each database host applies it with `pgcm renew`.',
+    record: certificateNames,
+  },
+  {
+    title: 'A replacement of the CA',
+    where: '/pgcm/cluster/certificates/authority',
+    about:
+      '`pgcm certificates replace-ca` writes this key. When all hosts have completed a phase, any database host begins the next one.',
+    record: caChange,
+  },
+  {
     title: 'A request to move the primary',
     where: '/pgcm/cluster/moves/ID',
     about:
@@ -167,7 +204,8 @@ export const allRecords: readonly RecordEntry[] = [
   {
     title: 'A repository',
     where: '/pgcm/repositories/ID',
-    about: '`pgcm backup setup` writes this key. It has secrets, so application hosts may not read it.',
+    about:
+      '`pgcm backup setup` writes this key. It has secrets, so application hosts may not read it, and `pgcm upkeep` encrypts them.',
     record: repositoryRecord,
   },
   {

@@ -38,6 +38,7 @@ export function addSystemFiles(root) {
     'package/pgcm': 'usr/bin/pgcm',
     'package/sysusers.conf': 'usr/lib/sysusers.d/pgcm.conf',
     'package/lintian-overrides': 'usr/share/lintian/overrides/pgcm',
+    'package/needrestart.conf': 'etc/needrestart/conf.d/pgcm.conf',
     monitoring: 'usr/share/pgcm/monitoring',
     'agent/postgresql': 'usr/lib/ocf/resource.d/pgcm/postgresql',
     ...Object.fromEntries(
@@ -80,10 +81,20 @@ export function addControl(root, { version, architecture, depends }) {
     const text = templateOf(name).replace(/@(\w+)@/g, (_, key) => values[key]);
     write(join(root, 'DEBIAN', name), text);
   }
-  const sums = files.map((file) => {
-    const sum = createHash('md5').update(readFileSync(file)).digest('hex');
-    return `${sum}  ${file.slice(root.length + 1)}\n`;
-  });
+  const isSetting = (file) => file.startsWith(join(root, 'etc/'));
+  write(
+    join(root, 'DEBIAN/conffiles'),
+    files
+      .filter(isSetting)
+      .map((file) => `${file.slice(root.length)}\n`)
+      .join(''),
+  );
+  const sums = files
+    .filter((file) => !isSetting(file))
+    .map((file) => {
+      const sum = createHash('md5').update(readFileSync(file)).digest('hex');
+      return `${sum}  ${file.slice(root.length + 1)}\n`;
+    });
   write(join(root, 'DEBIAN/md5sums'), sums.join(''));
 }
 

@@ -23,6 +23,7 @@ import { manyListeners, runWithDeadline } from '../util/deadline.js';
 import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { Answer, NodeFacts } from './node-facts.js';
+import type { CaChange, HostReport, HostReports } from '../domain/upkeep.js';
 
 /** What each value in etcd is called in messages. */
 const inEtcd = {
@@ -52,7 +53,10 @@ export interface Facts {
   readonly request: Answer<PauseRequest | undefined>;
   readonly entitlement: Answer<EntitlementReading>;
   /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
-  readonly coordination: Answer<Pick<Coordination, 'reports' | 'spec' | 'operations'>>;
+  readonly coordination: Answer<Pick<Coordination, 'reports' | 'spec' | 'operations' | 'sortOrder' | 'turn'>>;
+  /** Only `pgcm status` reads these two. */
+  readonly hosts?: Answer<readonly HostReport[]>;
+  readonly caChange?: Answer<CaChange | undefined>;
   /** The number of voting etcd members. */
   readonly voters: Answer<number>;
   /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */
@@ -73,6 +77,10 @@ export interface Sources {
   readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<number> };
   readonly lookout?: Lookout | undefined;
+  readonly hosts?: HostReports;
+  readonly certificates?: { caChange(signal: AbortSignal): Promise<CaChange | undefined> };
+  /** When the CA in this host's own file expires. */
+  readonly authorityExpires?: () => Date | undefined;
 }
 
 export interface Timeouts {
@@ -93,7 +101,9 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     work: (store: S, on: AbortSignal) => Promise<T>,
   ): Promise<Answer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
   const coordinating = read(sources.coordination, (store, on) => store.read(on));
-  const [alarms, { nodes, absent }, ...answers] = await Promise.all([
+  const [hosts, caChange, alarms, { nodes, absent }, ...answers] = await Promise.all([
+    read(sources.hosts, (store, on) => store.list(on)),
+    read(sources.certificates, (store, on) => store.caChange(on)),
     read(sources.alarms, (store, on) => store.list(on)),
     attendance(sources, coordinating, timeouts, signal),
     read(sources.routes, (store, on) => store.read(on)),
@@ -122,6 +132,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     coordination,
     voters,
     alarms,
+    ...(sources.hosts && { hosts, caChange }),
   };
 }
 

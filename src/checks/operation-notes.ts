@@ -9,8 +9,10 @@ export function operationNotes({
   spec,
   operations,
 }: Pick<Coordination, 'reports' | 'spec' | 'operations'>): readonly string[] {
-  const old = reports.filter(({ isOldProgram }) => isOldProgram).map(({ name }) => name);
-  const update = `PostgreSQL was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
+  const old = reports
+    .filter(({ isOldProgram, exposure }) => isOldProgram && exposure !== 'mixed')
+    .map(({ name }) => name);
+  const update = `PostgreSQL, an extension or a library was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
   return [
     ...unfinished(operations).map(({ id, summary, by, phase, at }) =>
       phase === '' && at !== undefined

@@ -25,6 +25,8 @@ import {
   type Timeouts,
 } from './observe.js';
 import { operationNotes } from './operation-notes.js';
+import type { HostCertificate } from '../domain/upkeep.js';
+import { allCertificates, expiryProblems } from './certificate-ends.js';
 
 export type Problem = Omit<Finding, 'weight'>;
 
@@ -60,6 +62,8 @@ export interface ClusterStatus {
   readonly obstacles: readonly Obstacle[];
   /** The expiry time of the TLS certificate of each `pgcm supervise`. Hosts without a certificate are left out. */
   readonly certificates: readonly { readonly host: string; readonly expires: string }[];
+  /** Every certificate in use, the earliest end first. */
+  readonly allCertificates: readonly HostCertificate[];
   /** The last switchovers, newest first. */
   readonly history: readonly SwitchoverReport[] | undefined;
 }
@@ -147,15 +151,14 @@ export async function clusterStatus(
 ): Promise<ClusterStatus> {
   const { facts, findings } = await observeUntilSettled(sources, timeouts, now, signal);
   const certificates = certificatesOf(sources, facts);
+  const ends = allCertificates(facts, certificates, sources.authorityExpires?.());
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
   const timeline = entitlement?.kind === 'record' ? entitlement.record.timeline : 0;
   const backups = backupStanding(valueOf(facts.coordination) ?? { reports: [] }, now().getTime());
   const problems = [
     ...findings.filter(({ weight }) => weight !== 'notice'),
-    ...certificates
-      .filter(({ expires }) => Date.parse(expires) < now().getTime() + EXPIRY_WARNING)
-      .map(expiryProblem),
+    ...expiryProblems(ends, now().getTime()),
     ...backups.problems,
   ];
   const gaps = gapsIn(facts);
@@ -193,12 +196,10 @@ export async function clusterStatus(
     })),
     obstacles: obstaclesOf(facts),
     certificates,
+    allCertificates: ends,
     history: valueOf(facts.history)?.reports.slice(0, SWITCHOVERS_SHOWN),
   };
 }
-
-/** `pgcm status` warns if a certificate has less than this time left. Normally, pgcm renews it much earlier. */
-const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
 
 function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['certificates'] {
   return apis.flatMap((api) => {
@@ -209,15 +210,6 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
     const expires = api.certificateExpires?.();
     return expires === undefined ? [] : [{ host, expires: expires.toISOString() }];
   });
-}
-
-function expiryProblem({ host, expires }: ClusterStatus['certificates'][number]): Problem {
-  return {
-    kind: 'certificate',
-    subject: '',
-    text: `the certificate of ${host} expires on ${expires.slice(0, 10)}`,
-    wayOut: `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`,
-  };
 }
 
 /** etcd needs this many voting members to survive the loss of one member. */

@@ -6,7 +6,6 @@ import { PgcmError } from '../domain/errors.js';
 import { oneLine } from '../domain/one-line.js';
 import { unfinished } from '../domain/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../domain/spec.js';
-import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
 import { currentSecrets } from '../setup/follow-version.js';
 import { System } from '../setup/system.js';
 import { ask } from './backup/ask.js';
@@ -24,7 +23,7 @@ import {
   withCluster,
   type Opened,
 } from './operations/request.js';
-import { coordinationStore } from './parts.js';
+import { backupStoreOf, coordinationStore } from './parts.js';
 
 interface Given extends Opened {
   readonly context: CommandContext<'backup'>;
@@ -71,7 +70,7 @@ export function policyOf(spec: Spec | undefined): BackupPolicy {
 async function setup(given: Given): Promise<number> {
   const { context, etcd, spec, words } = given;
   const { config, log, signal, stdout } = context;
-  const store = new EtcdBackupStore(etcd);
+  const store = backupStoreOf(etcd);
   const location = words[0] === undefined ? policyOf(spec).location : plainLocation(words[0]);
   const schedule = scheduleOf(config, spec.backup, new Date());
   const before =
@@ -173,7 +172,7 @@ function list({ context: { config, stdout }, known, spec }: Given): Promise<numb
 
 async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<number> {
   const policy = policyOf(spec);
-  const repository = await new EtcdBackupStore(etcd).repository(policy.repository, signal);
+  const repository = await backupStoreOf(etcd).repository(policy.repository, signal);
   const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
   // The shell has created the file with the usual permissions, which let everybody read it.
   stdout.makePrivate?.();

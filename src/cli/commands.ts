@@ -74,6 +74,33 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  certificates: {
+    summary: 'list the certificates, add names to them, or replace the CA',
+    about: [
+      '`pgcm certificates` lists when the certificates of each host expire.',
+      '`pgcm certificates names NAME...` puts further DNS names or addresses into the certificates of all database hosts, ' +
+        'such as the name of the service. The list replaces the previous one.',
+      '`pgcm certificates replace-ca` replaces the certificate authority on all hosts while clients work. Every host must ' +
+        'be running. If you end the command, the replacement goes on. Run the last two commands as root on a database host.',
+    ],
+    statuses: [...usual, interrupted],
+  },
+  upkeep: {
+    summary: 'report old code and certificates, and restart services',
+    about: [
+      'systemd runs this command every 5 minutes, and after each update of a library. While the host runs old code, the ' +
+        'command waits for `pgcm restart --pending`. It also takes the host through a replacement of the CA.',
+    ],
+    statuses: usual,
+  },
+  'hand-over-port': {
+    summary: 'let a new PgBouncer start beside the old one',
+    about: [
+      "systemd runs this command when it restarts a PgBouncer. FILE is that PgBouncer's configuration. The old process " +
+        'ends when its transactions have ended, or after a minute.',
+    ],
+    statuses: usual,
+  },
   'update-setup': {
     summary: 'give this host the endpoints and defaults of a new release',
     about: [
@@ -92,7 +119,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   'hand-over': {
     summary: 'move the primary away when its host shuts down',
     about: [
-      'systemd runs this command at a shutdown, before anything of pgcm has stopped. On a standby, it does nothing.',
+      'systemd runs this command at a shutdown, before anything of pgcm has stopped. Before a reboot, it first waits ' +
+        'until no other host of the cluster reboots.',
     ],
     statuses: usual,
   },
@@ -312,6 +340,8 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   member: '[list | set MEMBER NAME=VALUE...]',
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
+  certificates: '[list | names NAME... | replace-ca]',
+  'hand-over-port': 'FILE',
   backup: 'ACTION [REPOSITORY]',
   maintenance: '[MEMBER]',
   operations: '[ID]',

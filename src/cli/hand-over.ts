@@ -1,3 +1,11 @@
+import type { Coordination } from '../domain/coordination.js';
+import { describeError } from '../domain/errors.js';
+import { isPromotable } from '../domain/spec.js';
+import type { Milliseconds } from '../domain/time.js';
+import { places } from '../setup/places.js';
+import { System } from '../setup/system.js';
+import { takeTurn } from '../upkeep/turns.js';
+import { until } from '../util/until.js';
 import type { Command } from './context.js';
 import { memberName } from './native.js';
 import { runSwitchover } from './operations/switchover-child.js';
@@ -5,6 +13,27 @@ import { coordinationStore, entitlementStore, openEtcd } from './parts.js';
 
 /** The shutdown ends every transaction anyway. So a long one must not keep the other clients from a switchover. */
 const FLAGS = ['failover:force:true', 'failover:terminate-blockers:10s'];
+
+/** systemd forces a reboot after 30 minutes. The switchover and the shutdown of PostgreSQL need the rest. */
+const TURN_WAIT: Milliseconds = 20 * 60_000;
+
+/** A standby that has just rebooted streams before it may be promoted. */
+const SUCCESSOR_WAIT: Milliseconds = 60_000;
+
+/** A host that is switched off does not come back. On one that was set up by hand, nothing would end the turn. */
+async function takesTurns(system: System): Promise<boolean> {
+  const jobs = await system.run('systemctl', ['list-jobs', '--no-legend']).catch(() => '');
+  return /(reboot|kexec)\.target +start/.test(jobs) && system.exists(places.cert);
+}
+
+function candidates({ reports, spec }: Coordination, primary: string): readonly string[] {
+  return reports
+    .filter(
+      ({ name, streams, unfit }) =>
+        name !== primary && streams && unfit === undefined && isPromotable(spec, name),
+    )
+    .map(({ name }) => name);
+}
 
 export const run: Command<'hand-over'> = async ({ config, log, signal, stdout }) => {
   const say = (text: string): number => {
@@ -15,17 +44,30 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
     return say('the cluster manager decides what happens to the primary');
   const name = memberName(config);
   const etcd = await openEtcd(config, log);
-  const [reading, { maintenance, reports }] = await Promise.all([
-    entitlementStore(etcd, config, log).read(signal),
-    coordinationStore(etcd, config, log).read(signal),
-  ]).finally(() => etcd.close());
-  if (reading.kind !== 'record' || reading.record.primary !== name) return say(`${name} is not the primary`);
-  if (maintenance) return say('maintenance is on, so the primary stays');
-  const to = reports.find(
-    (one) => one.name !== name && one.streams && reading.record.entitled.has(one.name),
-  )?.name;
-  if (to === undefined) return say('no standby can take over');
-  const failure = await runSwitchover(to, FLAGS);
-  say(failure || `${to} is the primary now`);
+  // The reboot goes on in any case.
+  if (await takesTurns(new System(signal)))
+    await takeTurn({ name, etcd, say, signal }, 'reboots', TURN_WAIT).catch((error: unknown) =>
+      say(describeError(error)),
+    );
+  const found: { to?: string | undefined; whyNot: string } = { whyNot: 'no standby can take over' };
+  const isDecided = async (): Promise<boolean> => {
+    const [reading, known] = await Promise.all([
+      entitlementStore(etcd, config, log).read(signal),
+      coordinationStore(etcd, config, log).read(signal),
+    ]);
+    if (reading.kind !== 'record' || reading.record.primary !== name)
+      found.whyNot = `${name} is not the primary`;
+    else if (known.maintenance) found.whyNot = 'maintenance is on, so the primary stays';
+    else {
+      found.to = candidates(known, name).find((one) => reading.record.entitled.has(one));
+      return found.to !== undefined || candidates(known, name).length === 0;
+    }
+    return true;
+  };
+  const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
+  await until(isDecided, polling, signal).finally(() => etcd.close());
+  if (found.to === undefined) return say(found.whyNot);
+  const failure = await runSwitchover(found.to, FLAGS);
+  say(failure || `${found.to} is the primary now`);
   return failure === '' ? 0 : 1;
 };

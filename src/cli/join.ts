@@ -12,6 +12,7 @@ import { witnessSteps } from '../setup/witness.js';
 import type { Command } from './context.js';
 import { externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
+import { requireVersions } from '../setup/versions.js';
 
 export const run: Command<'join'> = async ({ config, signal, stdout }) => {
   requireRoot('join');
@@ -42,11 +43,12 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
     );
   }
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
+  await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness });
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   let survival = '';
   const steps = app
     ? appSteps(given)
-    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival = text));
+    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
   if (config['dry-run']) {
     showPlan(steps, stdout);

@@ -4,11 +4,11 @@ import { EMPTY_SPEC, memberIn } from '../domain/spec.js';
 import type { Command } from './context.js';
 import { propose } from './operations/propose.js';
 import { flagsOf, requireMembers, withCluster } from './operations/request.js';
-import { assignment, withAttribute } from './operations/spec-edits.js';
+import { assignment, withAttribute, withSortOrder } from './operations/spec-edits.js';
 import { columns } from './text/format.js';
 
 const USAGE =
-  'usage: pgcm member list, or pgcm member set NAME [priority=0..100] [zone=ZONE] [readers=on|off]';
+  'usage: pgcm member list, or pgcm member set NAME [priority=0..100] [zone=ZONE] [readers=on|off] [sort-order=any|same]';
 
 export const run: Command<'member'> = async (context) => {
   const { config, stdout, words: [action = 'list', member, ...words] = [] } = context;
@@ -20,7 +20,10 @@ export const run: Command<'member'> = async (context) => {
     if (member !== undefined) {
       requireMembers(known, [member]);
       const spec = pairs.reduce(
-        (one, [name, value = '']) => withAttribute(one, member, name, value),
+        (one, [name, value = '']) =>
+          name === 'sort-order'
+            ? withSortOrder(one, member, value, known.sortOrder)
+            : withAttribute(one, member, name, value),
         known.spec ?? EMPTY_SPEC,
       );
       const summary = `member set ${member} ${words.join(' ')}`;

@@ -14,7 +14,6 @@ import { MEMBER_NAME } from '../domain/entitlement.js';
 import { PgcmError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import type { Etcd } from '../etcd/client/client.js';
-import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
 import { memberRegistration } from '../etcd/stores/coordination-store.js';
 import { EtcdJournal } from '../etcd/stores/journal.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
@@ -47,8 +46,11 @@ import { STUCK_AFTER, type Vitals } from '../util/vitals.js';
 import { ifExists } from '../util/if-exists.js';
 import { markFormat, requireKnownFormat } from '../util/state-format.js';
 import { replicationOptions } from './local-postgres.js';
-import { coordinationStore, entitlementStore } from './parts.js';
+import { backupStoreOf, coordinationStore, entitlementStore } from './parts.js';
 import { buildId } from './version.js';
+import { EtcdHostReports } from '../etcd/stores/host-reports.js';
+import { EtcdSortOrderStore } from '../etcd/stores/sort-order-store.js';
+import { PostgresCollations } from '../postgres/server/collations.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -99,7 +101,7 @@ export async function nativeOptions(
   const coordination = coordinationStore(etcd, config, log);
   const recall = seenRecord(stateDirectory, config['postgres-timeout']);
   const record = entitlementStore(etcd, config, log);
-  const backupStore = new EtcdBackupStore(etcd);
+  const backupStore = backupStoreOf(etcd);
   let backups: Promise<LocalBackups> | undefined;
   const loadBackups = async (): Promise<LocalBackups> =>
     new (await import('../backup/local.js')).LocalBackups(options, { store: backupStore, record });
@@ -119,6 +121,7 @@ export async function nativeOptions(
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
     disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
+    sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
     probes: new PostgresLoginProbes(local),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
@@ -155,6 +158,7 @@ export async function nativeOptions(
     operations: {
       store: new EtcdOperationStore(etcd),
       journal: new EtcdJournal(etcd),
+      hosts: new EtcdHostReports(etcd),
       switchover: async (to, flags) =>
         (await import('./operations/switchover-child.js')).runSwitchover(to, flags),
       pauser: async () => new (await import('./operations/pause-child.js')).ChildPauser(),

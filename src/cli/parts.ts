@@ -19,6 +19,12 @@ import { ports } from '../setup/places.js';
 import { Certificates, type Pem } from '../util/certificates.js';
 import { readPemFile } from '../util/pem.js';
 import { runServices, type Service } from '../util/service-group.js';
+import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
+import { repositoryKeys } from '../setup/repository-keys.js';
+import type { Sources } from '../checks/observe.js';
+import { EtcdCertificateStore } from '../etcd/stores/certificate-store.js';
+import { EtcdHostReports } from '../etcd/stores/host-reports.js';
+import { authorityEnd } from '../util/chains.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
 
@@ -109,6 +115,17 @@ export function coordinationStore(
   const options = { masterKey: config['etcd-postgres-master-key'], ...followOptions(config) };
   return new EtcdCoordinationStore(etcd, options, log);
 }
+
+/** Where the status finds certificates and old code. */
+export function careSources(
+  etcd: Etcd,
+  tls: Pem | undefined,
+): Pick<Sources, 'hosts' | 'certificates' | 'authorityExpires'> {
+  const authorityExpires = (): Date | undefined => authorityEnd(tls?.cert, tls?.ca);
+  return { hosts: new EtcdHostReports(etcd), certificates: new EtcdCertificateStore(etcd), authorityExpires };
+}
+
+export const backupStoreOf = (etcd: Etcd): EtcdBackupStore => new EtcdBackupStore(etcd, repositoryKeys);
 
 export function bouncersOf(
   config: Pick<

@@ -10,7 +10,12 @@ import type { Certificates } from '../util/certificates.js';
 import type { Vitals } from '../util/vitals.js';
 import type { HttpServer } from '../telemetry/http-server.js';
 import { healthPage } from '../telemetry/pages.js';
-import { certificateMetric, processMetrics, sourceMetric } from '../telemetry/process-metrics.js';
+import {
+  authorityMetric,
+  certificateMetric,
+  processMetrics,
+  sourceMetric,
+} from '../telemetry/process-metrics.js';
 import { httpEndpoint } from './http.js';
 
 export interface ProxyHttpParts {
@@ -60,6 +65,7 @@ export function proxyMetricsOf(parts: ProxyMetricsParts): readonly Metric[] {
   return [
     ...processMetrics(version, vitals),
     certificateMetric(() => parts.certificates),
+    authorityMetric(() => parts.certificates),
     sourceMetric([
       { name: 'etcd', heardAt: () => etcd.heardAt },
       { name: 'pgbouncer', heardAt: () => proxy.ledAt },

@@ -61,6 +61,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres);
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
+    certificateExpires: () => etcdTls?.expires,
     // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
     // and the primary may be on that host too.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),

@@ -8,7 +8,7 @@ export const run: Command<'restart'> = (context) => {
     config,
     [...typed].filter((name) => name !== 'force'),
   );
-  const flags = [...flagsOf(config, 'pending', 'force'), ...passed];
+  const flags = [...flagsOf(config, 'pending', 'force'), ...(config.pending ? ['hosts'] : []), ...passed];
   const summary = ['restart', ...members, ...(config.pending ? ['--pending'] : [])].join(' ');
   return withCluster(context, 'restart', (opened) =>
     request(context, opened, { kind: 'restart', summary, members, flags, at: config.at }),

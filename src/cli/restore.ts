@@ -6,7 +6,6 @@ import { ago } from '../domain/backup-standing.js';
 import { PgcmError } from '../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../domain/restore-target.js';
 import type { Milliseconds } from '../domain/time.js';
-import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
 import { policyOf } from './backup.js';
 import { ask } from './backup/ask.js';
 import { restoreInto } from './backup/into.js';
@@ -23,7 +22,7 @@ import {
   type Wish,
 } from './operations/request.js';
 import { localTime } from './operations/time.js';
-import { entitlementStore } from './parts.js';
+import { backupStoreOf, entitlementStore } from './parts.js';
 
 type Context = CommandContext<'restore'>;
 
@@ -55,7 +54,7 @@ async function restore(context: Context): Promise<number> {
     if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0))
       await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
     if (config.into === '') return restoreCluster(context, opened, target);
-    repository = await new EtcdBackupStore(opened.etcd).repository(policy.repository, context.signal);
+    repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
     const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);
     if (reading.kind === 'record') own = { ...reading.record, takesFormer: true };
     return 0;

@@ -25,6 +25,7 @@ import type { PostgresMonitor } from '../member/observing/postgres-monitor.js';
 import type { RemoteDaemon } from '../member/remote-daemon.js';
 import { lagPage, healthPage } from '../telemetry/pages.js';
 import {
+  authorityMetric,
   certificateMetric,
   processMetrics,
   sourceMetric,
@@ -32,6 +33,7 @@ import {
 } from '../telemetry/process-metrics.js';
 import { httpEndpoint } from './http.js';
 import type { WebPage } from './web-page.js';
+import { careMetrics } from '../member/observing/care-metrics.js';
 
 export interface SuperviseHttpParts {
   readonly config: Pick<
@@ -41,6 +43,7 @@ export interface SuperviseHttpParts {
   readonly etcd: Pick<Etcd, 'heardAt' | 'call'>;
   readonly local: Omit<NonNullable<CheckupWatchOptions['local']>, 'postgres'>;
   readonly history: HistoryFeed;
+  readonly hosts?: CheckupWatchOptions['hosts'];
   readonly vitals: Vitals;
   readonly version: string;
   readonly certificates: readonly Certificates[];
@@ -109,6 +112,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     alarms: etcdAlarms(etcd),
     etcdTimeout: config['etcd-timeout'],
     local: { ...parts.local, postgres },
+    hosts: parts.hosts,
   });
   const answers = new NodeAnswers({ postgres, publisher, bouncers: reached, cluster });
   const server = httpEndpoint({
@@ -158,6 +162,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
   return [
     ...processMetrics(version, vitals),
     certificateMetric(() => parts.certificates),
+    authorityMetric(() => parts.certificates),
     sourceMetric([
       ...clusterSources({ etcd, cluster, janitor }),
       { name: 'postgres', heardAt: () => postgres.answeredAt },
@@ -166,6 +171,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
     ...superviseMetrics(parts),
     alarmMetric(parts),
     ...checkupMetrics(parts),
+    ...careMetrics(parts),
     ...pauseMetrics(keeper),
   ];
 }
@@ -188,6 +194,7 @@ export function remoteMetricsOf(
   return [
     ...processMetrics(parts.version, parts.vitals),
     certificateMetric(() => parts.certificates),
+    authorityMetric(() => parts.certificates),
     sourceMetric(clusterSources(parts)),
     ...clusterMetrics(parts),
     alarmMetric(parts),

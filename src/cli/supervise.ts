@@ -43,6 +43,7 @@ import {
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './supervise-http.js';
 import { buildId, version } from './version.js';
 import { webPage } from './web-page.js';
+import { EtcdHostReports } from '../etcd/stores/host-reports.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -139,6 +140,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
   const http = superviseHttp({
     ...{ config, etcd, history, vitals, log, bouncers, daemon },
     local: { doctor, report },
+    hosts: new EtcdHostReports(etcd),
     web: webPage(config, await buildId(), log),
     version: await version(signal),
     certificates: certificatesOf(opened),

@@ -15,12 +15,21 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
   {
     task: 'Add, update and remove hosts',
-    topics: ['init', 'token', 'join', 'update-setup', 'leave', 'remove'],
+    topics: ['init', 'token', 'join', 'update-setup', 'certificates', 'leave', 'remove'],
   },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
     task: 'Run by systemd',
-    topics: ['supervise', 'proxy', 'renew', 'join-service', 'hand-over', 'stop-postgres'],
+    topics: [
+      'supervise',
+      'proxy',
+      'renew',
+      'upkeep',
+      'join-service',
+      'hand-over',
+      'hand-over-port',
+      'stop-postgres',
+    ],
   },
 ];
 
@@ -144,6 +153,15 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     ],
   },
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
+  certificates: {
+    examples: ['pgcm certificates', 'pgcm certificates names db.example.com', 'pgcm certificates replace-ca'],
+    options: ['remove', 'ca-cert', 'ca-key', 'dry-run'],
+  },
+  upkeep: { examples: ['pgcm upkeep'], options: [] },
+  'hand-over-port': {
+    examples: ['runuser -u postgres -- pgcm hand-over-port /etc/pgbouncer/pgbouncer.ini'],
+    options: [],
+  },
   'join-service': { examples: ['pgcm join-service'], options: [] },
   'hand-over': { examples: ['pgcm hand-over'], options: [] },
   'stop-postgres': { examples: ['runuser -u postgres -- pgcm stop-postgres'], options: [] },

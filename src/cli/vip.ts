@@ -9,12 +9,13 @@ import { places } from '../setup/places.js';
 import type { Step } from '../setup/steps.js';
 import { System } from '../setup/system.js';
 import { localVip } from '../setup/virtual-address.js';
-import { changeVip, followNow, requireUsable } from '../vip/change.js';
+import { changeVip, requireUsable } from '../vip/change.js';
 import { withVip } from '../vip/follow.js';
 import { describeVip, obstacleOf, observeVip, vipNotices, withSilent } from '../vip/state.js';
 import type { Command } from './context.js';
 import { openEtcd } from './parts.js';
 import { requireRoot, thisHost } from './setup.js';
+import { renewNow } from '../setup/renew-now.js';
 
 export const run: Command<'vip'> = async ({ config, flags, log, signal, stdout }) => {
   const { 'vip-address': wanted, remove } = config;
@@ -97,7 +98,7 @@ export async function joinVip({ name }: Host, system: System, signal: AbortSigna
   const follow = async (etcd: Etcd): Promise<string> => {
     const { address = '' } = await new EtcdVipStore(etcd).read(signal);
     if (address === '') return '';
-    await followNow(system);
+    await renewNow(system);
     if (config['postgres-data-dir'] === '') return '';
     const obstacle = obstacleOf(name, await observeVip({ etcd, log: silentLog, known: '' }, signal));
     return obstacle === undefined

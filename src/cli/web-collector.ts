@@ -18,6 +18,7 @@ import { Collector, type CollectorSources } from '../web/collecting/collector.js
 import { viewTexts } from '../web/conceal.js';
 import {
   apiEndpoints,
+  careSources,
   certificates,
   coordinationStore,
   entitlementStore,
@@ -54,6 +55,7 @@ async function collect(config: Config): Promise<never> {
       entitlements: entitlementStore(etcd, config, log),
       etcdMembers: new EtcdAdmin(etcd),
       alarms: etcdAlarms(etcd),
+      ...careSources(etcd, apiTls),
     },
     timeouts: { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
     host: config['member-name'] || hostname(),

@@ -62,14 +62,18 @@ export const commandNames = [
   'leave',
   'remove',
   'renew',
+  'certificates',
+  'upkeep',
   'update-setup',
   'join-service',
   'hand-over',
+  'hand-over-port',
   'stop-postgres',
 ] as const;
 
 const usingEtcd = commandNames.filter(
-  (name) => name !== 'token' && name !== 'update-setup' && name !== 'stop-postgres',
+  (name) =>
+    name !== 'token' && name !== 'update-setup' && name !== 'stop-postgres' && name !== 'hand-over-port',
 );
 
 export type CommandName = (typeof commandNames)[number];
@@ -245,9 +249,21 @@ export const options = {
   remove: option({
     kind: boolean(),
     default: false,
-    commands: ['vip'],
-    explain: 'Removes the virtual address from the cluster. Its clients lose their connections.',
+    commands: ['vip', 'certificates'],
+    explain:
+      'vip: removes the virtual address from the cluster. Its clients lose their connections. certificates names: ' +
+      'removes all further names.',
   }),
+  'ca-cert': pemFile(
+    'certificate',
+    ['certificates'],
+    'The certificate of your own new CA, followed by those of the CAs above it. Without it, pgcm creates a CA.',
+  ),
+  'ca-key': pemFile(
+    'private key',
+    ['certificates'],
+    'The private key for ca-cert. Every database host and witness gets a copy.',
+  ),
 
   // etcd
   cluster: option({
@@ -603,7 +619,7 @@ export const options = {
   'member-name': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'vip', 'hand-over'],
+    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'upkeep', 'vip', 'hand-over'],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +
       "with pgcm's own agent. In such a cluster, the name must match the node name in Pacemaker. Defaults " +
@@ -612,7 +628,7 @@ export const options = {
   'member-address': option({
     kind: text({ empty: 'allowed' }, 'ADDRESS'),
     default: '',
-    commands: [...native, 'init', 'join', 'token', 'renew', 'vip'],
+    commands: [...native, 'init', 'join', 'token', 'renew', 'upkeep', 'vip'],
     explain:
       'Only with cluster-manager = "native": the IP address at which clients and other members reach this ' +
       'host. Needed if this host has several IPv4 addresses.',
@@ -1186,7 +1202,7 @@ export const options = {
   'dry-run': option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup', ...requesting],
+    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup', 'certificates', ...requesting],
     explain:
       'Prints what the command would do, but changes nothing. pgcm failover and pgcm adopt also run their ' +
       'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
@@ -1215,7 +1231,8 @@ export const options = {
     default: false,
     commands: ['restart'],
     explain:
-      "Restarts only the members that need it for a changed setting, or for an update of PostgreSQL's package.",
+      'Restarts only what needs it for a changed setting or an updated package: PostgreSQL, and then etcd, PgBouncer ' +
+      'and pgcm on all hosts. The clients of a restarted PgBouncer must reconnect once.',
   }),
   restart: option({
     kind: boolean(),

@@ -5,6 +5,9 @@ import type { Answer, Operation } from './operation.js';
 import type { Spec } from './spec.js';
 import type { ReaderState } from './readers.js';
 import type { Milliseconds } from './time.js';
+import type { Exposure } from './server.js';
+import type { SortOrder } from './sort-order.js';
+import type { Turn } from './upkeep.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -68,8 +71,11 @@ export interface MemberReport {
   readonly readers?: ReaderState | undefined;
   /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */
   readonly drain?: string | undefined;
-  /** Set if PostgreSQL's program was replaced since its start. */
+  /** See `ProgramState`. */
   readonly isOldProgram?: boolean | undefined;
+  readonly exposure?: Exposure | undefined;
+  /** How this member's libraries differ from those that sort the primary's text. Absent if they do not. */
+  readonly sortsOtherwise?: string | undefined;
   /** The settings of the spec that ALTER SYSTEM overrides on this member. Absent if there is none. */
   readonly overridden?: readonly string[] | undefined;
   /** Absent in the reports of builds that know no operations. */
@@ -107,6 +113,9 @@ export interface Coordination {
   readonly maintenance: boolean;
   /** Absent until an operation has stored one. */
   readonly spec?: Spec;
+  readonly turn?: Turn;
+  /** Absent until a primary has stored it. */
+  readonly sortOrder?: SortOrder;
   /** Absent if there is none. */
   readonly operations?: readonly Operation[];
   /** Absent in a cluster that never had backups. */

@@ -6,7 +6,7 @@ import { PgcmError } from './errors.js';
  */
 export const FORMAT = 1;
 
-/** Only the entitlement record has this format, and only after a major upgrade of PostgreSQL. */
+/** Only two records have this format: the entitlement record after a major upgrade, and an encrypted repository. */
 export const NEWEST_FORMAT = 2;
 
 /**

@@ -29,6 +29,7 @@ export type UpgradeTaskKind = (typeof upgradeTaskKinds)[number];
  * - `reload`: reload the configuration, and then look.
  * - `restart`, `restart-primary`, `rebuild`: rows of the decision table carry these out.
  * - `halt`: stop PostgreSQL, and leave it stopped while the order stands.
+ * - `restart-services`: `pgcm upkeep` on this host restarts the services that run old code. The host need not be a member.
  * - `confirm`: answer once no part of an upgrade is left to do.
  */
 export const orderKinds = [
@@ -40,6 +41,7 @@ export const orderKinds = [
   'rebuild',
   'halt',
   'confirm',
+  'restart-services',
   ...taskKinds,
   ...upgradeTaskKinds,
 ] as const;

@@ -23,4 +23,6 @@ export interface PublishedMember {
   readonly up: boolean;
   /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
   readonly draining?: boolean | undefined;
+  /** True if this member must get no read-only clients at all. Its role is then `unknown`. */
+  readonly closed?: boolean | undefined;
 }

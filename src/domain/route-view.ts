@@ -108,8 +108,8 @@ export function routeView(
 }
 
 /** True while pgcm is being restarted on a standby: its role is unknown, but the primary still sends it all WAL. */
-function streamsWithoutPgcm({ role, up, lag }: PublishedMember): boolean {
-  return role === 'unknown' && !up && lag === 0;
+function streamsWithoutPgcm({ role, up, lag, closed }: PublishedMember): boolean {
+  return role === 'unknown' && !up && lag === 0 && closed !== true;
 }
 
 /** @throws PgcmError with the code `bad-address` if the name or address is not safe to write to a configuration file */

@@ -71,13 +71,27 @@ export type Duty =
   | { readonly role: 'primary'; readonly hearsEtcd: boolean }
   | { readonly role: 'standby'; readonly from: Upstream | undefined };
 
-export interface Fitness {
+/**
+ * Why an update of PostgreSQL's package can harm the running server:
+ * - `exposed`: it runs from the files of the package, because pgcm has not started it, or an earlier release has.
+ * - `uncopied`: it runs from these files, because pgcm could not copy them.
+ * - `mixed`: its files were replaced, so new connections load libraries that may not fit.
+ */
+export const exposures = ['exposed', 'uncopied', 'mixed'] as const;
+
+export type Exposure = (typeof exposures)[number] | 'unknown';
+
+export interface ProgramState {
+  /** Set if the program, an extension or a library was replaced since PostgreSQL's start. */
+  readonly isOldProgram?: true;
+  readonly exposure?: Exposure;
+}
+
+export interface Fitness extends ProgramState {
   /** Why this standby could not take over now, or only after a long time. */
   readonly unfit?: string | undefined;
   /** True if a restart by pgcm removes the reason in `unfit`. */
   readonly needsRestart?: boolean;
-  /** Set if PostgreSQL's program was replaced since its start. */
-  readonly isOldProgram?: true;
   /** Something that an administrator should correct. */
   readonly advice?: string | undefined;
 }

@@ -14,12 +14,13 @@ function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, s
     values.set('unfinished upgrade', `from ${from} to ${to}${isBack ? ', and back' : ''}`);
   }
   for (const member of members) {
-    const { settings, priority, zone, readers, maintenance } = memberIn(spec, member);
+    const { settings, priority, zone, readers, maintenance, mayDifferFrom } = memberIn(spec, member);
     const own = {
       priority: String(priority),
       zone,
       readers: onOff(readers),
       maintenance: onOff(maintenance),
+      'sort-order': mayDifferFrom === undefined ? 'same' : `any, instead of ${mayDifferFrom}`,
     };
     for (const [name, value] of [...Object.entries(settings), ...Object.entries(own)]) {
       values.set(`${name} on ${member}`, value);

@@ -15,6 +15,8 @@ export interface MemberSpec {
   readonly readers: boolean;
   /** pgcm leaves this member alone. */
   readonly maintenance: boolean;
+  /** The member may be promoted although it differs from this sort order. For a later one, this does not count. */
+  readonly mayDifferFrom?: string | undefined;
 }
 
 /** The settings for all members, and those for single ones. */
@@ -133,7 +135,7 @@ export interface RestartFacts {
   readonly pending: readonly string[];
   /** The limits, such as max_connections, that are configured lower than the value in use. */
   readonly lowered: readonly string[];
-  /** Whether PostgreSQL's program was replaced since its start. */
+  /** Whether a restart would bring in updated code, or protect PostgreSQL from updates. */
   readonly isOldProgram: boolean;
 }
 

@@ -96,6 +96,8 @@ export interface ProxyState {
   readonly longestWait: Milliseconds;
   /** Whether the proxy knows `PauseRequest.attempt`. Older versions pause only once for each switchover. */
   readonly repeatsPauses?: boolean | undefined;
+  /** The end of the certificate with which the proxy logs in to etcd. */
+  readonly certificateExpires?: string | undefined;
   /** Whether the proxy knows `PauseRequest.isOutage`. */
   readonly knowsOutage?: boolean | undefined;
   /** Set once the clients that a switchover had paused have been served. */

@@ -24,6 +24,8 @@ export interface Member {
   readonly barred?: string | undefined;
   /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
   readonly draining?: boolean | undefined;
+  /** True if this standby must get no read-only clients at all, because it could give wrong answers. */
+  readonly closed?: boolean | undefined;
 }
 
 /** Which member is the primary. The cluster manager may also show no primary, or several primaries. */

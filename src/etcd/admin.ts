@@ -122,6 +122,13 @@ export class EtcdAdmin {
     }
   }
 
+  /** The keys and prefixes on which the role has some right. */
+  async keysOf(role: string, signal: AbortSignal): Promise<readonly string[]> {
+    const call = { ...auth('roleGet', { role }), what: `look up the role ${role}` };
+    const { perm } = await this.#etcd.call<{ perm: readonly { key: Buffer }[] }>(call, signal);
+    return perm.map(({ key }) => key.toString());
+  }
+
   /** After this call, etcd accepts requests only from authenticated users. Create the etcd user `root` first. */
   async enableAuthentication(signal: AbortSignal): Promise<void> {
     await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);

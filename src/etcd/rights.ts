@@ -14,14 +14,14 @@ export const etcdRights = {
   supervise: {
     readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
     // Only the web page reads the last three.
-    read: ['lock', 'history', 'repositories', 'proxies', 'proxiesSeen', 'request'],
+    read: ['lock', 'history', 'repositories', 'upkeep', 'proxies', 'proxiesSeen', 'request'],
   },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
   failover: {
     readwrite: ['lock', 'request', 'history'],
     read: ['route', 'topology', 'proxies', 'proxiesSeen', 'coordination'],
   },
-  'hand-over': { read: ['entitlement', 'coordination'] },
+  'hand-over': { readwrite: ['coordination'], read: ['entitlement'] },
   cleanup: { readwrite: ['lock', 'request', 'proxiesSeen'], read: ['proxies', 'coordination'] },
   create: { readwrite: ['entitlement'], read: ['coordination'] },
   maintenance: { readwrite: ['coordination'] },
@@ -31,7 +31,7 @@ export const etcdRights = {
   status: {
     read: [
       ...(['route', 'lock', 'topology', 'proxies', 'proxiesSeen', 'request', 'history'] as const),
-      ...(['entitlement', 'coordination', 'journal'] as const),
+      ...(['entitlement', 'coordination', 'journal', 'upkeep'] as const),
     ],
   },
   history: { read: ['history', 'journal'] },
@@ -43,6 +43,6 @@ export const etcdRights = {
  * of the primary.
  */
 export const appHostRights: Rights = {
-  readwrite: ['proxies', 'proxiesSeen'],
-  read: etcdRights.status.read.filter((place) => place !== 'proxies' && place !== 'proxiesSeen'),
+  readwrite: ['proxies', 'proxiesSeen', 'upkeep'],
+  read: etcdRights.status.read.filter((place) => !['proxies', 'proxiesSeen', 'upkeep'].includes(place)),
 };

@@ -47,6 +47,7 @@ import { SettingsKeeper } from './control/settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './control/shared.js';
 import { SilentHosts } from './observing/silent-hosts.js';
 import { Upgrading, type UpgradingOptions } from './control/upgrading.js';
+import { SortOrderWatch, type SortOrderWatchOptions } from './observing/sort-order-watch.js';
 
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -55,6 +56,7 @@ export interface MemberOptions {
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly disks: Disks;
+  readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;
   readonly lastKnown: LastKnownStore;
   readonly replication: ReplicationControl;
@@ -78,7 +80,7 @@ export interface MemberOptions {
   readonly readers: Pick<ReaderDrainOptions, 'count' | 'timeout'>;
   /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
   readonly onTurn: () => void;
-  readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'switchover' | 'pauser'> &
+  readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'hosts' | 'switchover' | 'pauser'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
   readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
@@ -104,6 +106,7 @@ export class Member {
   readonly #lastKnown: LastKnownKeeper;
   readonly #orders: Orders | undefined;
   readonly #upgrading: Upgrading;
+  readonly #sorting: SortOrderWatch | undefined;
   #onPromotion: () => void = () => undefined;
   #onRecord: Parameters<BuiltInManager['onRecord']>[0] = () => undefined;
   /** True if this host was already a member of the cluster, but could not reach etcd at startup. */
@@ -166,6 +169,9 @@ export class Member {
     const layout = isOwn
       ? new LayoutWatch(options.disks, (limits) => reporter.showLimits(limits))
       : undefined;
+    const sorting = (this.#sorting = isOwn
+      ? new SortOrderWatch({ ...options.sorting, member, shared, log, onChange: () => loop.wake() })
+      : undefined);
     const orders = isOwn
       ? new Orders({ ...operations, task, layout, member, shared, log, onAnswer: () => loop.wake() })
       : undefined;
@@ -211,6 +217,7 @@ export class Member {
       order: () => orders?.open?.kind,
       isHalted: () => orders?.isHalted === true,
       upgrade: (system) => upgrading.stateOf(system),
+      sorting: () => sorting?.verdict,
       onCompared: onChange,
       fitness: () => settings.fitness,
     }));
@@ -278,7 +285,7 @@ export class Member {
         name: 'carrying out long orders',
         run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
       },
-      ...[layout, runner, chronicle, keeper, presence].filter((service) => service !== undefined),
+      ...[layout, sorting, runner, chronicle, keeper, presence].filter((service) => service !== undefined),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
@@ -318,6 +325,7 @@ export class Member {
     await this.#retryUntilDone(async () => this.#orders?.recall(), signal);
     await this.#retryUntilDone(() => this.#upgrading.recall(), signal);
     await this.#retryUntilDone(() => this.#options.disks.finish(), signal);
+    await this.#sorting?.measure(signal);
     const [failure] = await runServices(services, signal);
     await this.#options.removals.stopIfRemoved(signal);
     if (failure !== undefined) throw failure.error;

@@ -5,6 +5,7 @@ import type { Answer, Operation, Order, OrderKind, Progress, Result } from '../d
 import { isPromotable, memberIn, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseState } from '../domain/upgrade.js';
+import type { HostReport } from '../domain/upkeep.js';
 
 /** Everything that a planner knows. */
 export interface World {
@@ -12,6 +13,8 @@ export interface World {
   readonly spec: Spec;
   readonly members: readonly string[];
   readonly reports: readonly MemberReport[];
+  /** Only for a restart. */
+  readonly hosts?: readonly HostReport[] | undefined;
   /** The primary, or '' unless it works. */
   readonly primary: string;
   /** The primary in the record even if it is down, its timeline, and the highest timeline so far. */

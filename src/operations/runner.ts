@@ -17,6 +17,7 @@ import type { Service } from '../util/service-group.js';
 import { WakeUp } from '../util/wake-up.js';
 import { plan } from './plan.js';
 import type { Next, World } from './planning.js';
+import type { HostReports } from '../domain/upkeep.js';
 
 export interface RunnerOptions {
   readonly member: string;
@@ -29,6 +30,7 @@ export interface RunnerOptions {
   readonly coordination: Pick<CoordinationStore, 'read'>;
   readonly store: Pick<OperationStore, 'lead'>;
   readonly journal: Pick<Journal, 'add' | 'addVersion'>;
+  readonly hosts?: HostReports;
   /** Runs a switchover to its end. Resolves with the reason if it has failed, and otherwise with ''. */
   readonly switchover: (to: string, flags: readonly string[]) => Promise<string>;
   readonly pauser: () => Promise<Pauser>;
@@ -110,7 +112,8 @@ export class OperationRunner implements Service {
     const operation = dueIn(known);
     if (operation === undefined) return false;
     const expected = shared.record?.revision ?? 0n;
-    const next = plan(this.#world(operation, known));
+    const hosts = operation.flags.includes('hosts') ? await this.#options.hosts?.list(signal) : undefined;
+    const next = plan({ ...this.#world(operation, known), hosts });
     const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
     const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
     const after = await this.#carryOut(told, next, signal);

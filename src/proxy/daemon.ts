@@ -29,6 +29,7 @@ import { isLost, TroubleWatch } from './trouble-watch.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
+  readonly certificateExpires?: () => Date | undefined;
   readonly routes: RouteStore;
   readonly topologies: Pick<TopologyStore, 'follow'>;
   readonly requests: PauseRequests;
@@ -203,6 +204,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const registrar = new Registrar({
     registration,
     identity,
+    certificateExpires: parts.certificateExpires,
     routes: proxy,
     requests,
     pauses,

@@ -35,6 +35,7 @@ export interface RegistrarOptions {
   readonly endpoints?: readonly Latest<EndpointState>[];
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
+  readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
@@ -166,8 +167,10 @@ export class Registrar implements Service {
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
     const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
     const pooledTools = this.#options.pooledTools?.value ?? [];
+    const expires = this.#options.certificateExpires?.();
     return {
       ...identity,
+      ...(expires && { certificateExpires: expires.toISOString() }),
       route: verified && {
         address: verified.route.address,
         revision: verified.route.revision,

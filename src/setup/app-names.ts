@@ -42,3 +42,6 @@ export const nameIn = (identity: string): string => identity.slice(PREFIX.length
 /** Whether this identity belongs to a host with exactly this name. */
 export const isNamed = (identity: string, name: string): boolean =>
   [name, shortName(name)].includes(nameIn(identity));
+
+/** The name under which `pgcm upkeep` reports. It cannot have the colon of a shortened name. */
+export const reportName = (identity: string): string => nameIn(identity).replace(':', '-');

@@ -21,6 +21,7 @@ import { insist } from './steps.js';
 import { withClientRules } from './takeover/client-rules.js';
 import { keepCopy } from './takeover/copies.js';
 import { groupReadable, worldReadable, type System } from './system.js';
+import { installRestartPolicy } from './debian/restart-policy.js';
 
 const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
 
@@ -88,10 +89,11 @@ async function writeTemplate(system: System, usual: string): Promise<void> {
   await system.write(path, template.toBytes(changed), file);
 }
 
-/** Gives Debian's pgbouncer.service enough open files, from its next start on. */
+/** Gives Debian's pgbouncer.service enough open files from its next start on, and decides how it restarts. */
 export async function installDropIn(system: System): Promise<void> {
   const settings = await readFile(packageFile('systemd', 'pgbouncer.conf'), 'utf8');
   await system.write(places.bouncerDropIn, settings, worldReadable);
+  await installRestartPolicy(system);
   await system.run('systemctl', ['daemon-reload']);
 }
 

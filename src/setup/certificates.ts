@@ -10,6 +10,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { execOk } from '../util/exec.js';
 import { removeTree } from '../util/folders.js';
+import type { Milliseconds } from '../domain/time.js';
+import { certificatesOfPem, endOf, hasIssued } from '../util/chains.js';
+import { backdated } from './backdate.js';
 
 /**
  * The common name in the certificates of all database hosts. A certificate with this name has full access to etcd and
@@ -31,6 +34,10 @@ export interface Authority {
 
 const DAYS = 365;
 const AUTHORITY_DAYS = 20 * 365;
+const DAY: Milliseconds = 24 * 3_600_000;
+
+/** Each certificate is valid from this long before it is made, so that it works even if a clock is wrong. */
+const BACKDATING: Milliseconds = DAYS * DAY;
 
 /** Creates a private key in PEM format. */
 export function newKey(): string {
@@ -48,7 +55,12 @@ export async function newAuthority(signal: AbortSignal): Promise<Authority> {
   const extensions = 'basicConstraints=critical,CA:TRUE\nkeyUsage=critical,keyCertSign,cRLSign\n';
   const id = createHash('sha256').update(publicKeyOf(key)).digest('hex').slice(0, 8);
   const subject = ['-subj', `/CN=pgcm cluster ${id}`, '-days', String(AUTHORITY_DAYS)];
-  const cert = await openssl({ 'ca.key': key, extensions }, ['-key', 'ca.key', ...subject], signal);
+  const cert = await openssl(
+    { 'ca.key': key, extensions },
+    ['-new', '-key', 'ca.key', ...subject],
+    key,
+    signal,
+  );
   return { cert, key };
 }
 
@@ -56,15 +68,19 @@ export async function newAuthority(signal: AbortSignal): Promise<Authority> {
 export function selfSigned(key: string, signal: AbortSignal): Promise<string> {
   const extensions = 'extendedKeyUsage=serverAuth\nsubjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1\n';
   const subject = ['-subj', '/CN=localhost', '-days', String(AUTHORITY_DAYS)];
-  return openssl({ 'own.key': key, extensions }, ['-key', 'own.key', ...subject], signal);
+  return openssl({ 'own.key': key, extensions }, ['-new', '-key', 'own.key', ...subject], key, signal);
 }
 
-/** Issues a certificate for a host. `publicKey` is that host's public key in PEM format. */
+/**
+ * Issues a certificate for a host. `publicKey` is that host's public key in PEM format.
+ * @param before the certificate that it replaces. The new one ends no earlier, even if the clock is years behind.
+ */
 export async function sign(
   { cert, key }: Authority,
   publicKey: string,
   { commonName, addresses }: Subject,
   signal: AbortSignal,
+  before?: string,
 ): Promise<string> {
   const names = addresses.map((one) => `${/^[\d.]+$|:/.test(one) ? 'IP' : 'DNS'}:${one}`);
   const extensions = [
@@ -72,16 +88,48 @@ export async function sign(
     ...(names.length > 0 ? [`subjectAltName=${names.join(',')}`] : []),
     'authorityKeyIdentifier=keyid',
   ].join('\n');
-  const files = { 'ca.crt': cert, 'ca.key': key, 'public.key': publicKey, extensions };
+  const left = certificatesOfPem(before).map((one) => Math.floor((endOf(one) - Date.now()) / DAY));
+  const files = { 'ca.crt': signerIn({ cert, key }), 'ca.key': key, 'public.key': publicKey, extensions };
   const issuer = ['-CA', 'ca.crt', '-CAkey', 'ca.key'];
-  const subject = ['-force_pubkey', 'public.key', '-subj', `/CN=${commonName}`, '-days', String(DAYS)];
-  return openssl(files, [...issuer, ...subject], signal);
+  const subject = [
+    '-force_pubkey',
+    'public.key',
+    '-subj',
+    `/CN=${commonName}`,
+    '-days',
+    String(Math.max(DAYS, ...left.slice(0, 1))),
+  ];
+  return openssl(files, ['-new', ...issuer, ...subject], key, signal);
+}
+
+/** The certificate that belongs to the key. The file may also have the CAs above it, and one that is being replaced. */
+export function signerIn({ cert, key }: Authority): string {
+  const own = certificatesOfPem(cert).filter((one) => one.checkPrivateKey(createPrivateKey(key)));
+  return own.sort((a, b) => endOf(b) - endOf(a))[0]?.toString() ?? cert;
+}
+
+/** Lets the former CA sign the next one, until its own end. Returns '' if that is needless, or not possible. */
+export async function bridgeTo(next: Authority, former: Authority, signal: AbortSignal): Promise<string> {
+  const [signer, signed] = [signerIn(former), new X509Certificate(signerIn(next))];
+  const days = Math.floor((expiryOf(signer).getTime() - Date.now()) / DAY);
+  // openssl signs only a root anew. Clients would confuse two CAs that have the same name.
+  if (days < 1 || !hasIssued(signed, signed) || signed.subject === new X509Certificate(signer).subject)
+    return '';
+  const files = {
+    'next.crt': signed.toString(),
+    'ca.crt': signer,
+    'ca.key': former.key,
+    extensions: 'authorityKeyIdentifier=keyid',
+  };
+  const args = ['-in', 'next.crt', '-CA', 'ca.crt', '-CAkey', 'ca.key', '-days', String(days)];
+  return openssl(files, args, former.key, signal);
 }
 
 /** Node.js cannot create certificates, so openssl does it. `files` maps each input file's name to its content. */
 async function openssl(
   files: Readonly<Record<string, string>>,
   args: readonly string[],
+  signingKey: string,
   signal: AbortSignal,
 ): Promise<string> {
   // The folder will hold the CA's private key. mkdtemp makes it accessible only to the current user.
@@ -90,9 +138,9 @@ async function openssl(
     for (const [name, content] of Object.entries(files)) await writeFile(join(folder, name), content);
     const inFolder = args.map((arg) => (arg in files ? join(folder, arg) : arg));
     const out = join(folder, 'new.crt');
-    const fixed = ['x509', '-new', '-extfile', join(folder, 'extensions'), '-out', out];
+    const fixed = ['x509', '-extfile', join(folder, 'extensions'), '-out', out];
     await execOk('openssl', [...fixed, ...inFolder], { signal, timeout: 10_000, what: 'openssl x509' });
-    return await readFile(out, 'utf8');
+    return backdated(await readFile(out, 'utf8'), signingKey, Date.now() - BACKDATING);
   } finally {
     await removeTree(folder);
   }
@@ -103,11 +151,16 @@ export function fingerprintOf(cert: string): Buffer {
   return createHash('sha256').update(new X509Certificate(cert).raw).digest();
 }
 
-/** Whether the certificate is due for renewal: less than a third of its lifetime is left. */
+/** Whether the certificate is due for renewal: it is from the future, or a third of its lifetime is left, and at most four months. */
 export function isRenewalDue(cert: string, now: number): boolean {
   const { validFrom, validTo } = new X509Certificate(cert);
   const [from, to] = [Date.parse(validFrom), Date.parse(validTo)];
-  return now > to - (to - from) / 3;
+  return now < from || now > to - Math.min(to - from, DAYS * DAY) / 3;
+}
+
+export function isValid(cert: string, now: number): boolean {
+  const { validFrom, validTo } = new X509Certificate(cert);
+  return Date.parse(validFrom) <= now && now < Date.parse(validTo);
 }
 
 export function expiryOf(cert: string): Date {

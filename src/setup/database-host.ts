@@ -5,6 +5,7 @@ import { databaseHostConfig, postgresSettings } from './configuration.js';
 import type { Host } from './host.js';
 import { places, ports } from './places.js';
 import { groupReadable, worldReadable, onlyPostgres, type System } from './system.js';
+import { keepRepositoryKeys } from './repository-keys.js';
 
 /**
  * Writes the files that PostgreSQL and pgcm need on a database host.
@@ -24,6 +25,7 @@ export async function configureDatabaseHost(
   await system.folder('/var/lib/pgcm', { owner: 'postgres:postgres', mode: 0o700 });
   // Store the cluster's secrets, so that this host can send them to each new database host that runs `pgcm join`.
   await writeSecrets(system, secrets);
+  await keepRepositoryKeys(system);
   await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
   await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
   await system.write(places.postgresSettings, settings, worldReadable);

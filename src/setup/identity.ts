@@ -3,6 +3,8 @@ import { hostname } from 'node:os';
 import {
   DATABASE_HOST,
   isRenewalDue,
+  isValid,
+  signerIn,
   newKey,
   publicKeyOf,
   selfSigned,
@@ -14,6 +16,7 @@ import { ownAddresses, type Host } from './host.js';
 import { places } from './places.js';
 import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from './system.js';
 import { localVip } from './virtual-address.js';
+import { certificatesOfPem, hasIssued } from '../util/chains.js';
 
 /**
  * Returns the private key of this host, and creates it on first use. The key never leaves this host, and stays the same
@@ -31,7 +34,7 @@ export async function ownKey(system: System): Promise<string> {
  * Returns the names and addresses for the certificate of a database host. The list has all addresses of this host,
  * because etcd accepts a peer only if the peer's certificate lists the source address of the connection.
  */
-function databaseSubject({ name, address }: Host): Subject {
+function databaseSubject({ name, address }: Host, further: readonly string[]): Subject {
   const names = [
     address,
     ...ownAddresses(),
@@ -40,14 +43,15 @@ function databaseSubject({ name, address }: Host): Subject {
     name,
     hostname(),
     localVip() ?? address,
+    ...further,
   ];
   return { commonName: DATABASE_HOST, addresses: [...new Set(names)] };
 }
 
 /**
  * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
- * key of the certificate authority. An existing certificate is kept until it is due for renewal, or lacks
- * the virtual address.
+ * key of the certificate authority. An existing certificate is kept until it is due for renewal, lacks a name, or is
+ * from another CA.
  * @param isForced issues a new certificate in any case
  * @returns whether a new certificate was issued
  */
@@ -58,20 +62,31 @@ export async function signOwnCertificate(
   signal: AbortSignal,
   isForced = false,
 ): Promise<boolean> {
-  const known = isForced ? undefined : await system.read(places.postgresCert);
-  const vip = localVip();
-  const hasVip = (cert: string): boolean =>
-    vip === undefined || new X509Certificate(cert).checkIP(vip) === vip;
-  if (known !== undefined && !isRenewalDue(known, Date.now()) && hasVip(known)) return false;
+  const known = await system.read(places.postgresCert);
+  const further = (await system.read(places.names))?.match(/\S+/g) ?? [];
+  const bridge = (await system.read(places.bridge)) ?? '';
+  const chain = bridge !== '' && isValid(bridge, Date.now()) ? bridge : '';
+  const isCurrent = (text: string): boolean => {
+    const [own, ...sent] = certificatesOfPem(text);
+    const names = own?.subjectAltName?.split(', ').map((entry) => entry.replace(/^[^:]*:/, '')) ?? [];
+    return (
+      own !== undefined &&
+      !isRenewalDue(text, Date.now()) &&
+      [...further, localVip()].every((name) => name === undefined || names.includes(name)) &&
+      hasIssued(new X509Certificate(signerIn(authority)), own) &&
+      sent.join('') === chain
+    );
+  };
+  if (!isForced && known !== undefined && isCurrent(known)) return false;
   const key = await ownKey(system);
-  const cert = await sign(authority, publicKeyOf(key), databaseSubject(host), signal);
+  const cert = await sign(authority, publicKeyOf(key), databaseSubject(host, further), signal, known);
   await system.write(places.ca, authority.cert, worldReadable);
   await system.write(places.caKey, authority.key, onlyJoinService);
   await system.write(places.cert, cert, worldReadable);
   await system.write(places.postgresKey, key, onlyPostgres);
   // Write `postgresCert` last, because this function returns early once that file is up to date. With this order, an
   // interrupted run does no harm: the next run writes all files again.
-  await system.write(places.postgresCert, cert, worldReadable);
+  await system.write(places.postgresCert, cert + chain, worldReadable);
   return true;
 }
 

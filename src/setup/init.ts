@@ -21,6 +21,7 @@ import { KEPT_SETTINGS } from './takeover/certificate.js';
 import type { Existing } from './takeover/inspect.js';
 import type { Examined } from './takeover/obstacles.js';
 import type { InitOptions } from './init-options.js';
+import { requireVersions } from './versions.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
@@ -33,6 +34,11 @@ export async function initSteps(
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
   const secrets = await findSecrets(given, existing);
+  await requireVersions(system, {
+    etcd: externalEtcd === undefined,
+    bouncer: true,
+    postgres: secrets.postgres,
+  });
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
   return [

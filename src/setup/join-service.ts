@@ -22,6 +22,8 @@ import {
 } from './join-protocol.js';
 import { hostStore, isRemovedApp, type EtcdAccess } from './roster.js';
 import type { Tokens } from './tokens.js';
+import { EtcdCertificateStore } from '../etcd/stores/certificate-store.js';
+import { numberOf } from './versions.js';
 
 export interface JoinServiceOptions extends EtcdAccess {
   readonly authority: Authority;
@@ -112,6 +114,12 @@ async function admit(
   const { kind, name, publicKey } = request;
   let tree: ConfigTree = { entries: [], elsewhere: [] };
   await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
+    const change = await new EtcdCertificateStore(options.etcd).caChange(signal);
+    if (change !== undefined && change.phase !== 'done')
+      throw new PgcmError(
+        'refused',
+        'the CA is being replaced. Join afterwards, with a new token. To watch it, run on a database host: pgcm certificates replace-ca',
+      );
     if (request.kind === 'database') {
       requireVersions(options, request);
       if (request.isWitness !== true) tree = await readConfigTree(secrets.place, signal);
@@ -158,18 +166,21 @@ function requireVersions(
       `the cluster uses PostgreSQL ${secrets.postgres}, but ${name} has ${found}. Run on ${name}: apt install postgresql-${secrets.postgres}`,
     );
   }
-  if (isExternalEtcd || numberOf(etcd) >= numberOf(etcdVersion)) return;
+  if (isExternalEtcd) return;
+  const ahead = numberOf(etcd) - numberOf(etcdVersion);
+  if (ahead > 1) {
+    const why = `its etcd ${etcd} is more than one version ahead of etcd ${etcdVersion} on ${hostname()}`;
+    throw new PgcmError(
+      'refused',
+      `${name} cannot join, because ${why}. Update etcd on the other hosts first, one version at a time`,
+    );
+  }
+  if (ahead >= 0) return;
   throw new PgcmError(
     'refused',
     `${name} cannot join, because its etcd ${etcd} is older than etcd ${etcdVersion} on ${hostname()}. Update etcd on ${name}, ` +
       `or create the cluster on the host with the oldest etcd (run pgcm init there)`,
   );
-}
-
-/** Makes versions comparable: 3.5 becomes 3005. */
-function numberOf(version: string): number {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  return major * 1_000 + minor;
 }
 
 /** Gives an application host a new certificate, unless an administrator has removed the host from the cluster. */

@@ -20,6 +20,10 @@ import { requireSameNamespace } from './shared-etcd.js';
 import type { Step } from './steps.js';
 import { groupReadable, worldReadable } from './system.js';
 import type { Token } from './tokens.js';
+import { sortDifference } from '../domain/sort-order.js';
+import { sortVersionsOf } from '../postgres/server/collations.js';
+import { programOf } from './postmaster.js';
+import { requireVersions } from './versions.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -79,6 +83,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
           wantsTree: true,
         };
         cluster = await askToJoin(given, request, databaseAnswer);
+        await requireVersions(system, { postgres: cluster.secrets.postgres });
         await requireFilesElsewhere(cluster, via);
         const { authority, authorityKey } = cluster;
         await signOwnCertificate(system, { cert: authority, key: authorityKey }, host, signal);
@@ -114,6 +119,19 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     {
       what: 'copy the data of the primary',
       run: async (report) => {
+        const { endpoints, secrets } = joined();
+        const { sortOrder } = await withEtcd(endpoints, given, (etcd) =>
+          new EtcdCoordinationStore(etcd, reading, log).read(signal),
+        );
+        const difference = sortDifference(
+          sortOrder,
+          await sortVersionsOf(programOf(secrets.postgres, 'postgres'), signal),
+        );
+        if (difference !== undefined) {
+          const warning = `Warning: ${host.name} sorts text with ${difference}. It gets no readers, and is not promoted unless you allow it. See "Sort order" in docs/updates.md.`;
+          report(`${warning}\n`);
+          note(`${warning}\n`);
+        }
         await startSupervise(system);
         await withEtcd(joined().endpoints, given, (etcd) =>
           waitForCopy(new EtcdCoordinationStore(etcd, reading, log), host.name, report, signal),

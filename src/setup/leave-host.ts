@@ -6,6 +6,7 @@ import { places } from './places.js';
 import type { Step } from './steps.js';
 import type { System } from './system.js';
 import { giveUpVip } from './virtual-address.js';
+import { removeRestartPolicy } from './debian/restart-policy.js';
 
 /** What every host does when it leaves. */
 
@@ -27,6 +28,8 @@ export const stopBouncers = (system: System): Step => ({
       ...extraEndpoints.map(({ unit }) => unit),
       'pgcm-renew.timer',
     );
+    await system.run('systemctl', ['stop', 'pgcm-upkeep']);
+    await removeRestartPolicy(system);
   },
 });
 

@@ -5,7 +5,7 @@ import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { keys } from '../etcd/stores/keys.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
-import { isNamed } from './app-names.js';
+import { isNamed, reportName } from './app-names.js';
 import { forgetUsers } from './bouncer.js';
 import { readSecrets } from './cluster-secrets.js';
 import { endGuard } from './debian/guard.js';
@@ -19,6 +19,8 @@ import { hostStore, readRoster } from './roster.js';
 import { insist, type Step } from './steps.js';
 import type { System } from './system.js';
 import type { LeaveOptions } from './leave-options.js';
+import { EtcdHostReports } from '../etcd/stores/host-reports.js';
+import { commonNameOf } from './certificates.js';
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 export async function requireOtherPrimary(
@@ -43,6 +45,7 @@ export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveO
   // lease even after its etcd user has been removed.
   await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
   await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
+  await new EtcdHostReports(etcd).remove(name, signal);
   if (isExternalEtcd) return;
   const admin = new EtcdAdmin(etcd);
   const isRemoved = async (): Promise<boolean> => {
@@ -86,7 +89,17 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       await system.removeFolders(['/etc/pgcm', places.tokens]);
     },
   };
-  if (data === '') return [stopBouncers(system), remove];
+  const stop = stopBouncers(system);
+  const stopApp: Step['run'] = async (report) => {
+    await stop.run(report);
+    const cert = await system.read(places.cert);
+    // An application host can leave without etcd. `pgcm remove` deletes the report too.
+    if (cert !== undefined)
+      await new EtcdHostReports(given.etcd)
+        .remove(reportName(commonNameOf(cert)), signal)
+        .catch(() => undefined);
+  };
+  if (data === '') return [{ ...stop, run: stopApp }, remove];
   return [
     {
       what: 'check that the cluster works without this host',
@@ -99,7 +112,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
         if (!isExternalEtcd) await handOverEtcd(given, system);
       },
     },
-    stopBouncers(system),
+    stop,
     {
       what: 'stop PostgreSQL',
       run: async () => {

@@ -22,6 +22,11 @@ export const places = {
    */
   localCert: `${folder}/tls/localhost.crt`,
   localKey: `${folder}/tls/localhost.key`,
+  /** The present CA, signed by the one that it has replaced. PostgreSQL and PgBouncer show it after their certificate. */
+  bridge: `${folder}/tls/bridge.crt`,
+  /** The further names in the certificate of a database host. A renewal must work without etcd. */
+  names: `${folder}/tls/names`,
+  repositoryKeys: `${folder}/repository.keys`,
   /** PostgreSQL settings for this host only. The main postgresql.conf includes this file. */
   postgresSettings: `${folder}/postgresql.conf`,
   /** The password of the role `replicator`. Standbys use this role to connect to the primary. */

@@ -40,6 +40,14 @@ export function configured(
   });
 }
 
+export async function isRunning(system: System, data: string): Promise<boolean> {
+  const version = (await system.read(`${data}/PG_VERSION`))?.trim();
+  return (
+    version !== undefined &&
+    system.succeeds(programOf(version, 'pg_ctl'), ['status', '-D', data], { as: 'postgres' })
+  );
+}
+
 /** Stops the server with a fast shutdown, if it runs. */
 export async function stopPostgres(system: System, data: string): Promise<void> {
   const version = (await system.read(`${data}/PG_VERSION`))?.trim();

@@ -7,7 +7,7 @@ import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
 import { removeFile } from '../util/folders.js';
 import { nameIn } from './app-names.js';
 import { localBouncer } from './bouncer.js';
-import { commonNameOf, expiryOf, isRenewalDue, publicKeyOf } from './certificates.js';
+import { commonNameOf, expiryOf, isRenewalDue, isValid, publicKeyOf } from './certificates.js';
 import { readSecrets, type ClusterSecrets } from './cluster-secrets.js';
 import { editConfig } from './config-edit.js';
 import { withEndpoints } from './configuration.js';
@@ -22,6 +22,9 @@ import { leaveSteps, wasRemoved } from './leave.js';
 import { places } from './places.js';
 import { sql } from './postgres.js';
 import { worldReadable, type System } from './system.js';
+import { EtcdCertificateStore } from '../etcd/stores/certificate-store.js';
+import { followChange, isAbout, isIssuedBy, needsNewCertificate } from './authority-change.js';
+import { isRunning } from './postmaster.js';
 
 export interface Renewal {
   readonly system: System;
@@ -29,6 +32,8 @@ export interface Renewal {
   readonly isExternalEtcd: boolean;
   /** Replaces the certificate even if it is not due. */
   readonly isForced?: boolean;
+  /** An application host accepts only a certificate from this CA. */
+  readonly issuer?: string;
   readonly log: Log;
   /** Looks up this host's name and address. Called only on database hosts, which sign their own certificates. */
   readonly host: () => Promise<Host>;
@@ -46,13 +51,38 @@ export async function renew(given: Renewal): Promise<void> {
   const [removal] = await Promise.allSettled([wasRemoved(given, system)]);
   if (removal.status === 'fulfilled' && removal.value) return retire(given);
   const [update] = await Promise.allSettled([isExternalEtcd || updateEtcdEndpoints(given)]);
-  await renewCertificate(given);
+  const [wishes] = await Promise.allSettled([followWishes(given)]);
+  await renewCertificate({ ...given, ...(wishes.status === 'fulfilled' && wishes.value) });
   await followVersion(system);
-  if (update.status === 'rejected') throw update.reason;
+  for (const result of [update, wishes]) if (result.status === 'rejected') throw result.reason;
+}
+
+/** Writes the files for what `pgcm certificates` has stored. @returns what the renewal must do beyond the usual */
+async function followWishes({
+  system,
+  etcd,
+  signal,
+}: Renewal): Promise<Pick<Renewal, 'isForced' | 'issuer'>> {
+  const store = new EtcdCertificateStore(etcd);
+  const [names, change] = [await store.names(signal), await store.caChange(signal)];
+  if (change !== undefined) await followChange(system, change);
+  const cert = await system.read(places.cert);
+  if (!(await system.exists(places.caKey))) {
+    const isDue =
+      change !== undefined &&
+      needsNewCertificate(change) &&
+      isAbout(change, cert) &&
+      !isIssuedBy(change.next, cert);
+    return isDue ? { isForced: true, issuer: change.next } : {};
+  }
+  const text = names?.map((name) => `${name}\n`).join('');
+  if (text === undefined || text === ((await system.read(places.names)) ?? '')) return {};
+  await system.write(places.names, text, worldReadable);
+  return { isForced: true };
 }
 
 /**
- * Lets a database host replace its expired certificate. Call this before connecting to etcd, which would refuse that
+ * Lets a database host replace a certificate that has expired, or is from the future. Call this before connecting to etcd, which would refuse that
  * certificate for the rest of the run.
  */
 export async function replaceExpired(
@@ -60,10 +90,12 @@ export async function replaceExpired(
 ): Promise<void> {
   const { system, say, signal } = given;
   const [authority, cert] = [await readAuthority(system), await system.read(places.cert)];
-  if (authority === undefined || cert === undefined || expiryOf(cert).getTime() > Date.now()) return;
+  if (authority === undefined || cert === undefined || isValid(cert, Date.now())) return;
   await system.write(places.reloadPending, '', worldReadable);
   await signOwnCertificate(system, authority, await given.host(), signal, true);
-  say('the certificate of this host had expired. The new one is valid for a year');
+  say(
+    `the certificate of this host ${expiryOf(cert).getTime() < Date.now() ? 'had expired' : 'was not valid yet'}. The new one is valid for a year`,
+  );
 }
 
 /** Does what `pgcm leave` does, so that this host no longer has the keys and passwords of the cluster. */
@@ -115,7 +147,8 @@ export async function renewCertificate(given: Renewal): Promise<void> {
 
 async function reloadPostgres(system: System): Promise<void> {
   const { place } = await requireSecrets(system);
-  await sql(system, place, 'SELECT pg_reload_conf()');
+  // A stopped server loads the certificate when it starts.
+  if (await isRunning(system, place.dataDirectory)) await sql(system, place, 'SELECT pg_reload_conf()');
 }
 
 async function reloadBouncers({ system, signal }: Renewal): Promise<void> {
@@ -141,6 +174,7 @@ async function renewThroughService({
   system,
   etcd,
   isForced = false,
+  issuer,
   log,
   signal,
 }: Renewal): Promise<boolean> {
@@ -168,6 +202,13 @@ async function renewThroughService({
     try {
       const body = { publicKey: publicKeyOf(key) };
       const { certificate } = await ask({ host, path: '/renew' }, body, renewAnswer, identity, signal);
+      if (!isValid(certificate, Date.now()))
+        throw new PgcmError(
+          'refused',
+          `the clocks of ${host} and ${hostname()} differ by a year or more. Run on both: timedatectl`,
+        );
+      if (issuer !== undefined && !isIssuedBy(issuer, certificate))
+        throw new PgcmError('unavailable', `${host} does not sign with the new CA yet`);
       return await system.write(places.cert, certificate, worldReadable);
     } catch (error) {
       problem = error;

@@ -63,11 +63,17 @@ export function witnessSteps(given: JoinOptions, note: (text: string) => void): 
 export function witnessLeaveSteps(given: LeaveOptions, system: System): readonly Step[] {
   return [
     { what: 'check that the cluster works without this host', run: () => handOverEtcd(given, system) },
-    { what: 'remove this host from etcd', run: () => leaveEtcd(given, system) },
+    {
+      what: 'remove this host from etcd',
+      run: async () => {
+        await turnOff(system, 'pgcm-renew.timer');
+        await system.run('systemctl', ['stop', 'pgcm-upkeep']);
+        await leaveEtcd(given, system);
+      },
+    },
     {
       what: 'delete the certificate and the configuration of this host',
       run: async () => {
-        await turnOff(system, 'pgcm-renew.timer');
         await system.removeFolders(['/etc/pgcm']);
       },
     },

@@ -51,6 +51,17 @@ export function certificateMetric(
   );
 }
 
+export function authorityMetric(
+  read: () => readonly { readonly name: string; readonly authorityExpires?: Date | undefined }[],
+): Metric {
+  return gaugeBy(
+    'option',
+    'pgcm_ca_expiry_timestamp_seconds',
+    "The expiry time of the CA that has signed this daemon's certificate, or of a CA above it, in seconds since 1970.",
+    () => read().map(({ name, authorityExpires: end }) => [name, end && end.getTime() / 1_000]),
+  );
+}
+
 export function sourceMetric(sources: readonly Source[]): Metric {
   return gaugeBy(
     'source',

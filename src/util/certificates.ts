@@ -9,6 +9,7 @@ import { Latest } from './latest.js';
 import { LogOnce } from './log-once.js';
 import { chainFor, readPemFile, type PemFile, type PemKind } from './pem.js';
 import type { Service } from './service-group.js';
+import { authorityEnd } from './chains.js';
 
 /** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
 export interface Pem {
@@ -77,6 +78,11 @@ export class Certificates implements Pem, Service {
   /** The expiry date of pgcm's own certificate, or undefined if only a CA is configured. */
   get expires(): Date | undefined {
     return this.cert && new Date(new X509Certificate(this.cert).validTo);
+  }
+
+  /** When the first CA above that certificate expires. */
+  get authorityExpires(): Date | undefined {
+    return authorityEnd(this.cert, this.ca);
   }
 
   async run(signal: AbortSignal): Promise<void> {

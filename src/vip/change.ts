@@ -9,6 +9,7 @@ import { VIP_UNIT } from '../setup/virtual-address.js';
 import { requireKeepalived } from './follow.js';
 import { assignments, ownerOf, placeFor, refusal } from './network.js';
 import { observeVip, type VipSources } from './state.js';
+import { renewNow } from '../setup/renew-now.js';
 
 export interface Candidate {
   readonly vip: string;
@@ -54,7 +55,7 @@ export async function changeVip(
     await requireUsable({ vip, current, host, members }, system, signal);
   }
   await store.setAddress(vip, signal);
-  await followNow(system);
+  await renewNow(system);
   const own = (await store.read(signal)).reports.find(({ name }) => name === host.name);
   if (own?.address !== vip || own.problem !== '') {
     const why = own?.address === vip ? own.problem : 'see journalctl --unit pgcm-renew';
@@ -65,18 +66,4 @@ export async function changeVip(
   const answers = async (): Promise<boolean> => (await observeVip(given, signal)).answer !== undefined;
   const advice = `To see why, run on ${host.name}: journalctl --unit ${VIP_UNIT}`;
   await insist(`waiting for PgBouncer on the virtual address ${vip}`, 30_000, answers, advice, signal);
-}
-
-/**
- * Makes this host follow etcd now. This goes through pgcm-renew.service, because systemd never runs it twice at once.
- * The outcome is in the report of this host.
- */
-export async function followNow(system: Pick<System, 'run' | 'succeeds'>): Promise<void> {
-  const unit = 'pgcm-renew.service';
-  const state = await system.run('systemctl', ['show', '--property=ActiveState', '--value', unit]);
-  // A run that is under way may have read the old address, and `start` would only wait for that run.
-  if (state === 'activating') await system.succeeds('systemctl', ['start', unit]);
-  // This resets systemd's limit of five starts in 10 s.
-  await system.succeeds('systemctl', ['reset-failed', unit]);
-  await system.succeeds('systemctl', ['start', unit]);
 }

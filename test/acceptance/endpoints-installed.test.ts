@@ -91,7 +91,7 @@ describe('the endpoints of an installed cluster', () => {
     );
   });
 
-  it('they outlive a restart of pgcm, restart after a crash, and follow an upgrade of PgBouncer', async () => {
+  it('they outlive a restart of pgcm, restart after a crash, and follow an upgrade of PgBouncer when asked to', async () => {
     const first = await bouncerPids(hosts, 'app1');
     await hosts.check('app1', 'systemctl restart pgcm-proxy && dpkg-reconfigure pgcm');
     assert.deepEqual(await bouncerPids(hosts, 'app1'), first);
@@ -108,7 +108,9 @@ describe('the endpoints of an installed cluster', () => {
     // An open session must not hold up the restart.
     await crowd('grow 6433 1');
     await crowd('query');
-    await hosts.check('app1', reinstallPgBouncer);
+    assert.match(await hosts.check('app1', `${reinstallPgBouncer} 2>&1`), /PgBouncer was not restarted/);
+    assert.deepEqual(await bouncerPids(hosts, 'app1'), second);
+    await hosts.check('pg01', 'pgcm restart --pending');
     await untilAllNew(second);
     await crowd('end');
     assert.doesNotMatch(await hosts.check('app1', "journalctl --unit 'pgcm-pgbouncer@*'"), /timed out/);

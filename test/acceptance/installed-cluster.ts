@@ -99,8 +99,11 @@ export class Writers {
     });
   }
 
-  /** Stops the clients. Fails if a client has seen an error, or if an acknowledged row is missing. */
-  async stopAndCheck(): Promise<void> {
+  /**
+   * Stops the clients. Fails if an acknowledged row is missing.
+   * @param errors whether the clients may have seen errors
+   */
+  async stopAndCheck(errors: 'none' | 'allowed' = 'none'): Promise<void> {
     await this.untilAllWrite();
     for (const [name, output] of this.outputs) {
       await this.hosts.check(name, 'kill $(cat /run/writers.pid)');
@@ -111,7 +114,7 @@ export class Writers {
         .split('\n')
         .map((line) => JSON.parse(line) as LoadRecord);
       const failures = records.filter((record) => record.kind === 'failure');
-      assert.deepEqual(failures, [], `clients on ${name} saw errors`);
+      if (errors === 'none') assert.deepEqual(failures, [], `clients on ${name} saw errors`);
       const acks = records.filter((record) => record.kind === 'ack');
       assert.notEqual(acks.length, 0);
       const ids = (await sql(this.hosts, name, `select id from ${tableOf(name)}`)).split('\n').map(Number);

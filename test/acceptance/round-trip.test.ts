@@ -123,6 +123,12 @@ describe('from plain PostgreSQL to three hosts, and back', () => {
     assert.match(await run('pg01', 'pg_lsclusters'), / online /);
     assert.equal(await postmaster(), before);
     assert.equal(await order('pg01'), '2');
+    const status = async (): Promise<string> => (await hosts.run('pg01', 'pgcm status --json')).stdout;
+    await eventually(
+      async () => (await status()).includes("replaced PostgreSQL's files under the running server"),
+      { limit: 30_000, every: 500 },
+    );
+    await run('pg01', 'pgcm restart --pending --force');
   });
 
   it('hosts join from any subnet, and apt autoremove keeps their server', async () => {

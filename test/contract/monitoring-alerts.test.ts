@@ -70,6 +70,14 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_checksum of=postgres': 6 }],
   ['PgcmSettingsDiffer', { 'pg02 pgcm_settings_pending_restart': 1 }],
   ['PgcmCertificateExpires', { 'pg01 pgcm_certificate_expiry_timestamp_seconds option=api': 10 * 86_400 }],
+  ['PgcmClusterCertificateExpires', { 'pg01 pgcm_ca_expiry_timestamp_seconds option=api': 40 * 86_400 }],
+  [
+    'PgcmClusterCertificateExpires',
+    { 'pg01 pgcm_cluster_certificate_expiry_timestamp_seconds kind=host host=witness': 20 * 86_400 },
+  ],
+  ['PgcmRestartPending', { 'pg01 pgcm_hosts_with_old_code': 1 }],
+  ['PgcmProgramMixed', { 'pg01 pgcm_program_mixed': 1 }],
+  ['PgcmSortOrderDiffers', { 'pg01 pgcm_sort_order_problems': 1 }],
   ['PgcmDown', { 'pg01 up': 0 }],
 ];
 

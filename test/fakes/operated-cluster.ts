@@ -10,6 +10,7 @@ import {
 import { configurationOf, EMPTY_SPEC, memberIn, rankOf, type Spec } from '../../src/domain/spec.js';
 import { plan } from '../../src/operations/plan.js';
 import type { World } from '../../src/operations/planning.js';
+import type { HostReport } from '../../src/domain/upkeep.js';
 
 interface Member {
   readonly name: string;
@@ -24,6 +25,8 @@ interface Member {
 
 /** Members that react to the real planner, one turn at a time. */
 export class SimulatedCluster {
+  /** A host with a `problem` answers with it. One whose problem is `silent` never answers. */
+  hosts: HostReport[] = [];
   spec: Spec = EMPTY_SPEC;
   late = 0;
   /** This member rejects every setting when it tries it. */
@@ -65,9 +68,21 @@ export class SimulatedCluster {
         this.#operation = { ...this.#operation, ...next.change, steps: [...steps, next.text] };
       if (next.kind === 'switchover') this.#switchOver(next.to);
       for (const member of this.#members) this.#act(member);
+      this.hosts = this.hosts.map((host) => this.#restartServices(host));
       this.#chooseRoles();
     }
     return assert.fail(`the operation does not end in phase ${this.#operation.phase}`);
+  }
+
+  #restartServices(host: HostReport): HostReport {
+    const { name, problem } = host;
+    const order = this.#operation.orders.find(
+      ({ member, kind }) => member === name && kind === 'restart-services',
+    )?.id;
+    if (order === undefined || order === host.answer?.order || problem === 'silent') return host;
+    this.actions.push(`services ${name}`);
+    if (this.#operation.orders.length > 1) this.harms.push('two hosts restart their services at once');
+    return { ...host, old: problem === '' ? [] : host.old, answer: { order, problem } };
   }
 
   #member(name: string): Member {
@@ -88,6 +103,7 @@ export class SimulatedCluster {
   }
 
   #act(member: Member): void {
+    if (this.#operation.phase === 'hosts') return;
     if (member.off > 0) {
       member.off -= 1;
       return;
@@ -174,6 +190,7 @@ export class SimulatedCluster {
         maintenance: false,
       },
       members: this.#members.map(({ name }) => name),
+      hosts: this.hosts,
       primary: this.#isUp(this.#primary) ? this.#primary : '',
       ...{ lastPrimary: this.#primary, timeline: 1, highest: 1, now: new Date(0).toISOString() },
       entitled: this.#sync === '' ? [] : [this.#sync],

@@ -36,6 +36,7 @@ const absences: Record<DecisionName, Absence> = {
   reserve: ordered,
   'upgrade-ended': ordered,
   'upgrade-unknown': ordered,
+  'sort-order': sameAction,
   vanished: outside,
   foreign: outside,
   remains: 'in the model, the leftover processes of a killed PostgreSQL exit on their own',

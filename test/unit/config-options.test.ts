@@ -104,6 +104,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   vip: '10.0.0.100',
   'vip-address': '10.0.0.101',
   remove: 'true',
+  'ca-cert': '/etc/ca.crt',
+  'ca-key': '/etc/ca.key',
   hosts: '2',
   'etcd-namespace': '/pgcm-clusters/shop',
   'etcd-endpoints': 'https://a:2379,https://b:2379',

@@ -15,6 +15,7 @@ import type { LocalRole } from '../../src/domain/local-role.js';
 import { monotonic } from '../../src/util/clock.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import type { SortVerdict } from '../../src/domain/sort-order.js';
 
 useVirtualTime();
 
@@ -52,6 +53,7 @@ class Host {
   recovery: Recovery = 'replays';
   wal = 0x100n;
   fitness: Fitness = {};
+  sorting: SortVerdict | undefined;
   etcdHeard = true;
   allStream = false;
   /** A TCP listener that stands in for the other member's PostgreSQL. */
@@ -89,6 +91,7 @@ class Host {
         hasWal: (position) => Promise.resolve(position <= this.wal),
       },
       fitness: () => this.fitness,
+      sorting: () => this.sorting,
       local: { read: () => Promise.resolve(this.role) },
       host: {
         watch: () => undefined,
@@ -406,5 +409,25 @@ describe('how a member judges the cluster state and chooses its next action', ()
     host.shared.see({ kind: 'record', record: { ...record, counter: 4 }, revision: 1n });
     assert.equal(await host.decides(), 'untrusted');
     assert.match(await host.advice(), /has counter 4 .* already seen counter 5/);
+  });
+});
+
+describe('a member that sorts text differently', () => {
+  const barred = { difference: 'glibc', barred: 'it differs' };
+
+  it('is not promoted until an administrator allows it', async () => {
+    const host = await new Host('pg02').begin();
+    [host.role, host.host, host.sorting] = [standby, 'silent', barred];
+    assert.equal(await host.decides(), 'sort-order');
+    assert.equal((await host.look()).unfit, 'it differs');
+    host.sorting = { ...barred, barred: undefined };
+    assert.equal(await host.decides(), 'lost');
+    assert.equal((await host.look()).sortsOtherwise, 'glibc');
+  });
+
+  it('becomes the primary again if it was the last one', async () => {
+    const host = await new Host('pg01').begin();
+    [host.role, host.sorting] = [standby, barred];
+    assert.equal(await host.decides(), 'lost');
   });
 });

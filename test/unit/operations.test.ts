@@ -110,3 +110,49 @@ describe('the planner of operations', () => {
     });
   }
 });
+
+describe('pgcm restart --pending after an update', () => {
+  const pending = { kind: 'restart', flags: ['pending', 'hosts'] };
+  function updated(problems: Record<string, string> = {}): SimulatedCluster {
+    const cluster = new SimulatedCluster();
+    cluster.hosts = ['a', 'app', 'b', 'c'].map((name) => ({
+      ...{ name, certificates: [], stage: '', keys: [], problem: problems[name] ?? '' },
+      old: name === 'b' ? [] : ['pgbouncer'],
+    }));
+    return cluster;
+  }
+
+  it('restarts the services of each host that has old code, one host at a time', () => {
+    const cluster = updated();
+    assert.equal(cluster.run(pending).result, 'done');
+    assert.deepEqual([cluster.actions, cluster.harms], [['services a', 'services app', 'services c'], []]);
+  });
+
+  it('goes on after a host that fails or is off, and names both', () => {
+    const cluster = updated({ a: 'no majority', app: 'silent' });
+    const { result, message } = cluster.run(pending);
+    assert.deepEqual([result, cluster.actions], ['stopped', ['services a', 'services c']]);
+    assert.match(message, /^no majority\. app has not answered/);
+  });
+
+  it('says in a dry run that clients are disconnected', () => {
+    const cluster = updated();
+    assert.match(
+      cluster.run({ ...pending, flags: [...pending.flags, 'dry-run'] }).message,
+      /restart pgbouncer on a\. .* must reconnect once/,
+    );
+    assert.deepEqual(cluster.actions, []);
+  });
+
+  it('leaves out hosts that were not named or are in maintenance, and all of them after a change of a setting', () => {
+    const [named, resting, setting] = [updated(), updated(), updated()];
+    named.run({ ...pending, members: ['c'] });
+    resting.spec = withMember(EMPTY_SPEC, 'c', { maintenance: true });
+    resting.run(pending);
+    setting.run({ kind: 'restart', flags: ['pending'] });
+    assert.deepEqual(
+      [named.actions, resting.actions, setting.actions],
+      [['services c'], ['services a', 'services app'], []],
+    );
+  });
+});

@@ -38,6 +38,7 @@ const healthy: ClusterStatus = {
   ...{ vanished: [], lock: 'free', request: 'none', moves: [], entitled: ['pg01', 'pg02'], obstacles: [] },
   doing: [pg01, pg02, pg03].map(({ name, role }) => ({ member: name, text: `this member is a ${role}` })),
   certificates: [{ host: 'pg01', expires: '2027-01-01T00:00:00Z' }],
+  allCertificates: [{ host: 'pg01', kind: 'host', expires: '2027-01-01T00:00:00Z' }],
   history: [reportOf('a')],
 };
 

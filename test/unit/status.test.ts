@@ -21,6 +21,7 @@ import { FakePauseRequests } from '../fakes/pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { readDocument } from '../support/document.js';
+import type { HostReport } from '../../src/domain/upkeep.js';
 
 const never = new AbortController().signal;
 const names = ['pg01', 'pg02', 'pg03'] as const;
@@ -527,5 +528,53 @@ describe('the switchover history', () => {
     };
     assert.equal(json.reports.length, 1);
     assert.equal(historyText({ reports: [], problems: [] }), 'There are no reports of failovers.\n');
+  });
+});
+
+describe('certificates and updates', () => {
+  const [soon, later] = ['2026-01-10T00:00:00Z', '2030-01-01T00:00:00Z'];
+  const host = (name: string, parts: Partial<HostReport>): HostReport => ({
+    name,
+    certificates: [],
+    old: [],
+    stage: '',
+    problem: '',
+    keys: [],
+    ...parts,
+  });
+  const withHosts = (...all: HostReport[]): Promise<ClusterStatus> =>
+    look(never, { hosts: { list: () => Promise.resolve(all) } });
+
+  it('each certificate that ends soon is a problem, and the CA is named once', async () => {
+    const ca = { kind: 'ca', expires: soon } as const;
+    const { wrong } = await withHosts(
+      host('pg01', {
+        certificates: [ca, { kind: 'server', expires: soon }, { kind: 'host', expires: later }],
+      }),
+      host('witness', { certificates: [ca, { kind: 'host', expires: soon }] }),
+    );
+    assert.deepEqual(
+      wrong.map((line) => line.replace(/ expires on 2026-01-10 .*/, '')),
+      ['the certificate of the CA', "PostgreSQL's own certificate on pg01", 'the certificate of witness'],
+    );
+  });
+
+  it('what a proxy really uses counts more than the last report of its host', async () => {
+    proxies.put({ ...proxyOf('app01'), certificateExpires: soon });
+    const { wrong } = await withHosts(host('app01', { certificates: [{ kind: 'host', expires: later }] }));
+    assert.match(wrong.join(), /^the certificate of app01 expires on 2026-01-10/);
+  });
+
+  it('old code is a note, with what its restart means for clients', async () => {
+    const status = await withHosts(
+      host('a', { old: ['pgbouncer'] }),
+      host('b', { old: ['pgbouncer'] }),
+      host('c', { old: ['pgcm-etcd'] }),
+    );
+    assert.ok(isWell(status));
+    assert.match(
+      status.notes.join('\n'),
+      /^a, b: .*: pgbouncer .*reconnect once\)\nc: .*: pgcm-etcd \(run: pgcm restart --pending\)$/m,
+    );
   });
 });

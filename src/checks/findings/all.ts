@@ -33,6 +33,7 @@ import {
 } from './proxies.js';
 import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
+import { careFindings } from './care.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -156,6 +157,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),
+    ...careFindings(facts),
   ];
 }
 

@@ -2,11 +2,11 @@ import { restoreFirstMember } from '../../backup/first-member.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { ServerState } from '../../domain/server.js';
 import type { Etcd } from '../../etcd/client/client.js';
-import { EtcdBackupStore } from '../../etcd/stores/backup-store.js';
 import type { ServerOptions } from '../../postgres/server/options.js';
 import { progressLines } from './into.js';
 import { readKit } from './kit.js';
 import { parseTarget } from './target.js';
+import { backupStoreOf } from '../parts.js';
 
 interface Parts {
   readonly config: ConfigOf<'create'>;
@@ -32,7 +32,7 @@ export async function restore(
     onProgress: progressLines((text) => say(text.trim())),
   };
   const { control, spec, notes } = await restoreFirstMember(options, state, source, signal);
-  const store = new EtcdBackupStore(etcd);
+  const store = backupStoreOf(etcd);
   await store.putRepository(repository, signal);
   await store.putFirstSpec(spec, signal);
   for (const note of notes) say(note);

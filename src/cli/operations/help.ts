@@ -28,7 +28,8 @@ export const operationTexts = {
     about: [
       'priority=0..100: the standby with the highest priority is synchronous, and becomes the next primary. The default is ' +
         '50. A member with 0 is never promoted. zone=NAME: a standby in another zone than the primary comes first. ' +
-        'readers=off: read-only clients use this member only if there is no other.',
+        'readers=off: read-only clients use this member only if there is no other. sort-order=any: this member may be ' +
+        'promoted although it sorts text differently. That ends when the sort order of the primary changes.',
       NATIVE,
     ],
     statuses: operationStatuses,

@@ -1,9 +1,10 @@
-import { boolean, integer, text, type Kind } from '../../config/kinds.js';
+import { boolean, choice, integer, text, type Kind } from '../../config/kinds.js';
 import { declaration, isOptionName, options } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { SETTING_NAME } from '../../domain/spec-rules.js';
 import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/spec.js';
+import { describeVersions, type SortOrder } from '../../domain/sort-order.js';
 
 /** The changes that `pgcm config` and `pgcm member set` make to a spec. Each throws PgcmError `usage`. */
 
@@ -83,4 +84,17 @@ export function withAttribute(spec: Spec, member: string, name: string, value: s
     default:
       throw wrong(`a member has a priority, a zone and readers, but no ${quote(name)}`);
   }
+}
+
+/** Allows or forbids the promotion of a member that sorts text otherwise than `order` says. */
+export function withSortOrder(spec: Spec, member: string, value: string, order: SortOrder | undefined): Spec {
+  if (read('sort-order', choice('any', 'same'), value) === 'same') {
+    const members = spec.members.map(({ mayDifferFrom, ...own }) =>
+      own.name === member || mayDifferFrom === undefined ? own : { ...own, mayDifferFrom },
+    );
+    return { ...spec, members };
+  }
+  if (order === undefined)
+    throw wrong('sort-order: the primary has not stored its sort order, so no member differs from it');
+  return withMember(spec, member, { mayDifferFrom: describeVersions(order) });
 }

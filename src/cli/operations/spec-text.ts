@@ -61,8 +61,9 @@ export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: T
   if (!Array.isArray(hba) || !hba.every((rule) => typeof rule === 'string'))
     throw wrong('hba must be a list of texts');
   let spec: Spec = { ...EMPTY_SPEC, revision: before.revision, working: before.working };
-  for (const { name } of before.members.filter(({ maintenance }) => maintenance)) {
-    spec = withMember(spec, name, { maintenance: true });
+  for (const { name, maintenance, mayDifferFrom } of before.members) {
+    if (maintenance) spec = withMember(spec, name, { maintenance });
+    if (mayDifferFrom !== undefined) spec = withMember(spec, name, { mayDifferFrom });
   }
   for (const [name, value] of Object.entries(policy)) {
     if (!name.startsWith('sync-')) throw wrong(`${name} must stand below the line [settings]`);

@@ -22,7 +22,17 @@ const LIMIT: Milliseconds = 30_000;
 const LOG_LINES = 5_000;
 const LOG_BYTES = 1_024 ** 2;
 
-const UNITS = ['supervise', 'proxy', 'etcd', 'join', 'renew', 'vip', 'hand-over', 'shutdown'] as const;
+const UNITS = [
+  'supervise',
+  'proxy',
+  'etcd',
+  'join',
+  'renew',
+  'upkeep',
+  'vip',
+  'hand-over',
+  'shutdown',
+] as const;
 const PACKAGES = ['pgcm', 'postgresql-[0-9]*', 'pgbouncer', 'etcd-server', 'keepalived'] as const;
 
 /** The parts of a report that describe this host. Each file is named here, so that no key can slip in. */

@@ -4,6 +4,7 @@ import { age, counted, LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventText, type ClusterEvent } from './events.js';
 import { isServing } from './tables.js';
 import { clientsWaiting, waitText } from './verdict.js';
+import { describeCertificate } from '../../domain/upkeep.js';
 
 /** The lines with a label below the table of members. */
 
@@ -47,9 +48,14 @@ export function noteFacts({ notes }: ClusterStatus): readonly Line[] {
 }
 
 export function verboseFacts(status: ClusterStatus): readonly Line[] {
-  const { lock, request, moves, entitled, certificates } = status;
+  const {
+    lock,
+    request,
+    moves,
+    entitled,
+    allCertificates: [first],
+  } = status;
   const asked = moves?.length === 0 ? 'none' : `requested by switchover ${moves?.join(', ') ?? ''}`;
-  const [first] = certificates.toSorted((a, b) => (a.expires < b.expires ? -1 : 1));
   return [
     fact('Route', routeText(status)),
     fact(
@@ -63,7 +69,12 @@ export function verboseFacts(status: ClusterStatus): readonly Line[] {
     ...(entitled === undefined ? [] : [fact('Entitled', `${entitled.join(', ')} may be promoted`)]),
     ...(first === undefined
       ? []
-      : [fact('Certs', `valid until ${first.expires.slice(0, 10)} (${first.host})`)]),
+      : [
+          fact(
+            'Certs',
+            `valid until ${first.expires.slice(0, 10)} (${first.kind === 'host' ? first.host : describeCertificate(first)})`,
+          ),
+        ]),
     ...(status.limits ?? []).map((limit) => fact('Limit', limit)),
   ];
 }

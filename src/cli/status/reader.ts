@@ -15,6 +15,7 @@ import { monotonic } from '../../util/clock.js';
 import { statusNotices } from '../../vip/state.js';
 import {
   apiEndpoints,
+  careSources,
   coordinationStore,
   entitlementStore,
   pauseRequests,
@@ -89,6 +90,7 @@ export class StatusReader {
         coordination: coordinationStore(etcd, config, log),
         etcdMembers: new EtcdAdmin(etcd),
         alarms: etcdAlarms(etcd),
+        ...careSources(etcd, this.#identity.tls),
         apis: this.#connect(endpoints),
       },
       { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'], settle },

@@ -20,6 +20,7 @@ import { lockHolder } from '../../etcd/stores/lock-key.js';
 import { journalEntry } from '../../etcd/stores/operation-records.js';
 import { pauseRequest } from '../../etcd/stores/pause-requests.js';
 import { proxyState, seenProxy } from '../../etcd/stores/proxy-registry.js';
+import { certificateEnd } from '../../etcd/stores/host-reports.js';
 
 const member = object({
   name: text(256, 'The name of the member in the cluster manager.'),
@@ -143,6 +144,11 @@ export const clusterStatus = new JsonRecord(
       }),
       100,
       'The certificate expiry date of each host whose failover API uses TLS.',
+    ),
+    all_certificates: list(
+      object({ host: text(256, 'The name of the host. Empty for the CA.'), ...certificateEnd }),
+      10_000,
+      'Every certificate in use, the earliest end first.',
     ),
     history: list(
       switchoverReport.schema,

@@ -71,6 +71,7 @@ function memberOf(
     online: report !== undefined,
     unclean: false,
     ...(role === 'standby' && isDraining(report) ? { draining: true } : {}),
+    ...(role === 'standby' && report?.sortsOtherwise !== undefined ? { closed: true } : {}),
   };
 }
 

@@ -16,6 +16,7 @@ import {
   text,
 } from './json-record.js';
 import { StoredRecord } from './stored-record.js';
+import { FORMAT, NEWEST_FORMAT } from '../../domain/formats.js';
 
 const line = (description: string): z.ZodString =>
   z
@@ -73,19 +74,45 @@ export const job = object({
   percent: count('The progress of this step.'),
 });
 
-export const repositoryRecord = new StoredRecord<Repository>(
+export const repositoryOptions = z.record(z.string().regex(/^[a-z0-9-]+$/), line(''));
+
+export interface StoredRepository extends Repository {
+  /** If this is set, `options` is empty. */
+  readonly sealed?: { readonly key: string; readonly options: string } | undefined;
+}
+
+/** An earlier release would take an encrypted record for one without options. Its format keeps that release away. */
+class RepositoryRecord extends StoredRecord<StoredRepository> {
+  protected override versionOf({ sealed }: StoredRepository): Readonly<Record<string, unknown>> {
+    return { format: sealed === undefined ? FORMAT : NEWEST_FORMAT };
+  }
+}
+
+export const repositoryRecord = new RepositoryRecord(
   'repository',
-  100_000,
-  object({
-    id: id('The id of the repository.'),
-    options: z
-      .record(z.string().regex(/^[a-z0-9-]+$/), line(''))
-      .meta({ description: "pgBackRest's options, without `repo1-`. They include secrets." }),
-    authority: z
-      .string()
-      .max(90_000)
-      .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
-  }),
+  200_000,
+  sparse(
+    object({
+      id: id('The id of the repository.'),
+      options: repositoryOptions.meta({
+        description:
+          "pgBackRest's options, without `repo1-`. They include secrets. Empty if they are encrypted.",
+      }),
+      sealed: object({
+        key: id('The id of the key.'),
+        options: z.string().meta({
+          description: 'The options as JSON, encrypted with AES-256-GCM: nonce, tag and text, in Base64.',
+        }),
+      })
+        .optional()
+        .meta({ description: 'Omitted until all members have a key. With it, the record has format 2.' }),
+      authority: z
+        .string()
+        .max(90_000)
+        .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
+    }),
+    'sealed',
+  ),
 );
 
 const attempt = object({

@@ -22,11 +22,13 @@ import { follow, type ReadOptions } from '../client/watch.js';
 import { backupRequest, backupState, verifyState } from './backup-records.js';
 import { readMarker } from './change-marker.js';
 import { RecordReader } from './json-record.js';
-import { backupKeys, keys, movesPrefix, operationKeys } from './keys.js';
+import { backupKeys, careKeys, keys, movesPrefix, operationKeys } from './keys.js';
 import { lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from './operation-records.js';
 import { refuseNewer, whyNewer } from './stored-record.js';
+import { sortOrderRecord } from './sort-order-store.js';
+import { turnRecord } from './turn-store.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
 
@@ -247,6 +249,8 @@ class Reader {
   readonly #moves = new RecordReader(moveRequest, folder.moves, (move) => move.id);
   readonly #spec = new RecordReader(clusterSpec, operationKeys.spec);
   readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
+  readonly #sortOrder = new RecordReader(sortOrderRecord, careKeys.sortOrder);
+  readonly #turn = new RecordReader(turnRecord, careKeys.turn);
   readonly #backups = new RecordReader(backupState, backupKeys.state);
   readonly #verified = new RecordReader(verifyState, backupKeys.verified);
   readonly #requests = new RecordReader(backupRequest, backupKeys.requests, ({ kind }) => kind);
@@ -260,7 +264,11 @@ class Reader {
     const [spec] = this.#values(this.#spec, operationKeys.spec, kvs);
     const operations = this.#values(this.#operations, operationKeys.operations, kvs);
     const runner = kvs.find(({ key }) => key === operationKeys.runner)?.value.toString('utf8');
+    const [sortOrder] = this.#values(this.#sortOrder, careKeys.sortOrder, kvs);
+    const [turn] = this.#values(this.#turn, careKeys.turn, kvs);
     const found = {
+      ...(turn && { turn }),
+      ...(sortOrder && { sortOrder }),
       ...(spec && { spec }),
       ...(spec?.backup && { backups: this.#news(kvs) }),
       ...(operations.length > 0 && { operations }),

@@ -14,6 +14,8 @@ export const keys = {
   coordination: '/pgcm/cluster/',
   /** The history of failovers, repairs, operations and specs. Used only in a native cluster. */
   journal: '/pgcm/journal/',
+  /** What `pgcm upkeep` finds on each host. Application hosts write here too. */
+  upkeep: '/pgcm/upkeep/',
   /** How to reach the backups. These keys have secrets, so application hosts must not read them. */
   repositories: '/pgcm/repositories/',
 } as const;
@@ -23,6 +25,13 @@ export const operationKeys = {
   spec: `${keys.coordination}spec`,
   operations: `${keys.coordination}operations/`,
   runner: `${keys.coordination}runner`,
+} as const;
+
+export const careKeys = {
+  sortOrder: `${keys.coordination}sort-order`,
+  turn: `${keys.coordination}turn`,
+  names: `${keys.coordination}certificates/names`,
+  authority: `${keys.coordination}certificates/authority`,
 } as const;
 
 export const backupKeys = {

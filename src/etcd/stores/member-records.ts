@@ -10,6 +10,7 @@ import { count, flag, id, list, object, openChoice, shorten, sparse, text } from
 import { settingNames } from './operation-records.js';
 import { StoredRecord } from './stored-record.js';
 import { MOST_LINES, upgradeFindings } from './upgrade-records.js';
+import { exposures } from '../../domain/server.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
 
@@ -78,7 +79,15 @@ export const memberReport = new StoredRecord<MemberReport>(
         'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
       ).optional(),
       is_old_program: flag(
-        "True if PostgreSQL's program was replaced since its start. Otherwise omitted.",
+        "True if PostgreSQL's program, an extension or a library was replaced since its start. Otherwise omitted.",
+      ).optional(),
+      exposure: openChoice(
+        exposures,
+        'Set if PostgreSQL runs from the files of its package instead of a copy. With "uncopied", pgcm could make no copy. With "mixed", an update has replaced the files.',
+      ).optional(),
+      sorts_otherwise: text(
+        200,
+        'How the libraries that sort text on this member differ from those of the primary. Omitted if they do not.',
       ).optional(),
       obeys: flag(
         'Whether the member follows the spec and carries out orders. Earlier builds omit this field.',
@@ -92,7 +101,9 @@ export const memberReport = new StoredRecord<MemberReport>(
           problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
           pending: settingNames('The settings whose new value needs a restart.'),
           lowered: settingNames('The limits that are configured lower than the value in use.'),
-          is_old_program: flag("Whether PostgreSQL's program was replaced since its start."),
+          is_old_program: flag(
+            'Whether a restart would bring in updated code, or protect PostgreSQL from updates.',
+          ),
           revision: count("The revision of the spec in the member's files."),
           warnings: list(
             text(200, ''),
@@ -123,6 +134,8 @@ export const memberReport = new StoredRecord<MemberReport>(
     'limits',
     'knowsFormat',
     'isOldProgram',
+    'exposure',
+    'sortsOtherwise',
     'overridden',
     'obeys',
     'answer',

@@ -55,14 +55,21 @@ export const clusterSpec = new StoredRecord<Spec>(
       ).optional(),
       sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
       members: list(
-        object({
-          name: memberName,
-          settings: settings('The settings for this member only.'),
-          priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
-          zone: text(64, 'Empty if not set.'),
-          readers: flag('Whether read-only clients may use this member.'),
-          maintenance: flag('Whether pgcm leaves this member alone.'),
-        }),
+        sparse(
+          object({
+            name: memberName,
+            settings: settings('The settings for this member only.'),
+            priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
+            zone: text(64, 'Empty if not set.'),
+            readers: flag('Whether read-only clients may use this member.'),
+            maintenance: flag('Whether pgcm leaves this member alone.'),
+            may_differ_from: text(
+              100,
+              'With `sort-order=any`: the libraries of the primary at that time. Otherwise omitted.',
+            ).optional(),
+          }),
+          'mayDifferFrom',
+        ),
         100,
         'The members that differ from the defaults.',
       ),

@@ -100,6 +100,9 @@ export const proxyState = new StoredRecord(
         'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
       ).optional(),
       knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
+      certificate_expires: date(
+        'The end of the certificate with which the proxy logs in to etcd. Absent without one.',
+      ).optional(),
       waits: object({
         request: id('The id of the switchover.'),
         attempt: count('Its last attempt to pause the clients.'),
@@ -167,6 +170,7 @@ export const proxyState = new StoredRecord(
     }),
     'repeatsPauses',
     'knowsOutage',
+    'certificateExpires',
     'waits',
     'endpoints',
     'backends',

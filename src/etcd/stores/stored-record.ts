@@ -42,7 +42,7 @@ export function whyNewer(kv: Stored | undefined): PgcmError | undefined {
   if (kv === undefined) return undefined;
   const found = fieldsOf(kv.value)?.['format'];
   const format = typeof found === 'number' || typeof found === 'string' ? Number(found) : FORMAT;
-  const known = kv.key === keys.entitlement ? NEWEST_FORMAT : FORMAT;
+  const known = kv.key === keys.entitlement || kv.key.startsWith(keys.repositories) ? NEWEST_FORMAT : FORMAT;
   return format > known
     ? newerFormatError(`the etcd key ${quote(kv.key, 200)}`, format, hostname(), known)
     : undefined;

@@ -29,8 +29,8 @@ const storedMember = object({
   name: text(256, 'The name of the member in the cluster manager.'),
   address: text(64, 'The address that clients connect to. Empty if unknown.'),
   role: openChoice(
-    ['primary', 'standby', 'draining', 'stopped'],
-    'The role of the member. "draining" is a standby that read-only clients should leave, because it is about to be stopped or promoted.',
+    ['primary', 'standby', 'draining', 'closed', 'stopped'],
+    'The role of the member. "draining" is a standby that read-only clients should leave, because it is about to be stopped or promoted. "closed" is one that they must not use, because it sorts text differently.',
   ),
   sync_state: openChoice(
     ['sync', 'potential', 'async'],
@@ -43,15 +43,19 @@ const storedMember = object({
 });
 
 /**
- * `draining` is stored as a role. An earlier release takes an unknown role for no standby, so its proxies send their
+ * `draining` and `closed` are stored as roles. An earlier release takes an unknown role for no standby, so its proxies send their
  * readers away too. It would also keep an unknown field forever, whereas it replaces the role.
  */
 const member = z.codec(storedMember, z.custom<PublishedMember>(), {
   decode: ({ role, ...rest }): PublishedMember =>
-    role === 'draining' ? { ...rest, role: 'standby', draining: true } : { ...rest, role },
-  encode: ({ draining, role, ...rest }) => ({
+    role === 'draining'
+      ? { ...rest, role: 'standby', draining: true }
+      : role === 'closed'
+        ? { ...rest, role: 'unknown', closed: true }
+        : { ...rest, role },
+  encode: ({ draining, closed, role, ...rest }) => ({
     ...rest,
-    role: draining === true ? ('draining' as const) : role,
+    role: closed === true ? ('closed' as const) : draining === true ? ('draining' as const) : role,
   }),
 });
 

@@ -4,6 +4,7 @@ import type { Etcd } from '../client/client.js';
 import { object, RecordReader, text } from './json-record.js';
 import { keys } from './keys.js';
 import { StoredRecord } from './stored-record.js';
+import { putRecord } from './put-record.js';
 
 /** What a database host has done about the virtual address. */
 export interface VipReport {
@@ -63,21 +64,10 @@ export class EtcdVipStore {
   }
 
   setAddress(wanted: string, signal: AbortSignal): Promise<void> {
-    return this.#put(ADDRESS, virtualAddress, { address: wanted }, signal);
+    return putRecord(this.#etcd, ADDRESS, virtualAddress, { address: wanted }, signal);
   }
 
   report(report: VipReport, signal: AbortSignal): Promise<void> {
-    return this.#put(REPORTS + report.name, vipReport, report, signal);
-  }
-
-  /** Skips a write that would change nothing, because every member watches these keys. */
-  async #put<T>(key: string, record: StoredRecord<T>, wanted: T, signal: AbortSignal): Promise<void> {
-    for (;;) {
-      const { kv } = await this.#etcd.get(key, signal);
-      const value = record.stored(wanted, kv);
-      if (kv?.value.toString('utf8') === value) return;
-      const txn = { compare: [{ key, modRevision: kv?.modRevision ?? 0n }], then: [{ put: key, value }] };
-      if ((await this.#etcd.repeatableTxn(txn, signal)).succeeded) return;
-    }
+    return putRecord(this.#etcd, REPORTS + report.name, vipReport, report, signal);
   }
 }

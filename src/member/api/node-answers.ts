@@ -60,6 +60,7 @@ export class NodeAnswers {
   replica(mostLag: number): HealthAnswer {
     const why = this.#whyNot(true);
     if (why !== undefined) return no(why);
+    if (this.#member()?.closed === true) return no('a standby that sorts text otherwise than the primary');
     const { replication: reading } = this.#known.postgres;
     if (reading.kind === 'unknown')
       return no(`it is not known whether this standby receives WAL: ${reading.why}`);

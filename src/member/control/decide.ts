@@ -82,6 +82,8 @@ export interface View {
    * - `reserve`: the member keeps the old version.
    */
   readonly upgrade?: 'converting' | 'ended' | 'reserve' | undefined;
+  /** This member sorts text otherwise than the last primary, and no administrator has accepted that. */
+  readonly sortsOtherwise?: boolean;
   /** What an operation wants from this member. */
   readonly order?: Order['kind'] | undefined;
 }
@@ -317,6 +319,12 @@ export const decisions = [
     when: { local: 'starting' },
     action: 'wait',
     why: 'PostgreSQL is replaying WAL and does not accept connections yet',
+  },
+  {
+    name: 'sort-order',
+    when: { primary: 'lost', sortsOtherwise: true },
+    action: 'wait',
+    why: 'the primary is lost, but this member sorts text differently. To accept that, run: pgcm member set MEMBER sort-order=any',
   },
   {
     name: 'incomplete',

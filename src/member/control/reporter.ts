@@ -41,7 +41,7 @@ export class Reporter {
 
   /** Reports what the control loop has found, and what it is doing. */
   report(
-    { state, timeline, streams, position, isKnown, unfit, isOldProgram }: LocalView,
+    { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise }: LocalView,
     doing: string,
     problem?: string,
   ): void {
@@ -55,6 +55,8 @@ export class Reporter {
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       ...{ asks: 0, answers: 0 },
       ...(isOldProgram === true && { isOldProgram }),
+      ...(exposure !== undefined && { exposure }),
+      ...(sortsOtherwise !== undefined && { sortsOtherwise }),
       ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
       // An answer goes out only together with the state that has followed the order.
       ...(orders && { obeys: true, knowsFormat: NEWEST_FORMAT, answer: orders.answer }),

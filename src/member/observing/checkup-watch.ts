@@ -14,10 +14,12 @@ import { runWithDeadline, sleep } from '../../util/deadline.js';
 import { Latest } from '../../util/latest.js';
 import type { Service } from '../../util/service-group.js';
 import type { PostgresMonitor } from './postgres-monitor.js';
+import type { HostReport, HostReports } from '../../domain/upkeep.js';
 
 export interface CheckupWatchOptions {
   readonly alarms: EtcdAlarms;
   readonly etcdTimeout: Milliseconds;
+  readonly hosts?: HostReports | undefined;
   /** Undefined on a host without PostgreSQL. */
   readonly local?: {
     readonly doctor: Pick<Doctor, 'checkup'>;
@@ -33,6 +35,7 @@ export interface Checked {
   readonly checkup?: Checkup | undefined;
   readonly report?: MemberReport | undefined;
   readonly isOutdated?: boolean | undefined;
+  readonly hosts?: readonly HostReport[] | undefined;
 }
 
 const INTERVAL: Milliseconds = 10_000;
@@ -63,10 +66,18 @@ export class CheckupWatch implements Service {
         this.#checked = {};
         await this.#scrapedAt.changed(undefined, signal);
       } else {
-        this.#checked = await this.#check(signal);
+        const [checked, hosts] = await Promise.all([this.#check(signal), this.#hosts(signal)]);
+        this.#checked = { ...checked, ...(hosts && { hosts }) };
         await sleep(INTERVAL, signal);
       }
     }
+  }
+
+  async #hosts(signal: AbortSignal): Promise<Checked['hosts']> {
+    const { hosts, etcdTimeout } = this.#options;
+    return (
+      hosts && runWithDeadline('etcd', etcdTimeout, signal, (on) => hosts.list(on)).catch(() => undefined)
+    );
   }
 
   async #check(signal: AbortSignal): Promise<Checked> {

@@ -1,5 +1,6 @@
 import type { Recovery } from '../../domain/server.js';
 import type { View } from '../control/decide.js';
+import type { Exposure } from '../../domain/server.js';
 
 /** A member reports this state if its PostgreSQL has not answered since pgcm was started. */
 export const UNKNOWN = 'unknown';
@@ -27,4 +28,7 @@ export interface LocalView {
   /** Why this member could not take over now. */
   readonly unfit?: string | undefined;
   readonly isOldProgram?: boolean;
+  readonly exposure?: Exposure;
+  /** See `MemberReport`. */
+  readonly sortsOtherwise?: string;
 }

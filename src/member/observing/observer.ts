@@ -14,6 +14,7 @@ import type { SecondOpinion } from './second-opinion.js';
 import type { SharedState } from '../control/shared.js';
 import { StreamCheck } from './stream-check.js';
 import { placeOf } from './succession.js';
+import type { SortVerdict } from '../../domain/sort-order.js';
 
 export interface ObserverOptions {
   readonly member: string;
@@ -32,6 +33,7 @@ export interface ObserverOptions {
   /** The order that this member has yet to carry out. */
   readonly order?: () => View['order'];
   readonly isHalted?: () => boolean;
+  readonly sorting?: () => SortVerdict | undefined;
   /** @param system that of the local data, if it is known */
   readonly upgrade?: (system?: string) => View['upgrade'];
   /** Called after this member has compared its data with the data of the primary. */
@@ -128,6 +130,9 @@ export class Observer {
       shared.hearsEtcd ||
       (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
     const fitness = local.state === 'standby' || local.state === 'primary' ? this.#options.fitness() : {};
+    const sorting = this.#options.sorting?.();
+    // A primary that returns is no worse than it would be without pgcm.
+    const barred = record?.primary === member ? undefined : sorting?.barred;
     const view: View = {
       maintenance: shared.maintenance,
       record: this.#recordState(),
@@ -137,13 +142,15 @@ export class Observer {
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
       stream: this.stream.look(local, record, primary, signal),
-      isPromotable: found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
+      isPromotable:
+        barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
       needsRestart: fitness.needsRestart === true,
       isClaimed,
       // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
       isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
       isReserved: shared.isMoveYoung || (shared.returning ?? member) !== member,
       ...(upgrade && { upgrade }),
+      ...(barred !== undefined && { sortsOtherwise: true }),
       isHandingOver: this.#options.isHandingOver?.() === true,
       isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
       order: this.#options.order?.(),
@@ -151,7 +158,10 @@ export class Observer {
     };
     const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
     const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
-    return { view, local: { ...local, advice, unfit, ...(fitness.isOldProgram && { isOldProgram: true }) } };
+    const { isOldProgram, exposure } = fitness;
+    const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
+    const sorts = sorting && { sortsOtherwise: sorting.difference };
+    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts } };
   }
 
   /**

@@ -33,7 +33,7 @@ export function viewOf(parts: ViewParts): PublishedTopology {
 }
 
 function viewOfMember(
-  { name, role, syncState, online, unclean, lag: knownLag, draining }: Topology['members'][number],
+  { name, role, syncState, online, unclean, lag: knownLag, draining, closed }: Topology['members'][number],
   { primary, addressOf, senders, previous }: ViewParts,
 ): PublishedMember {
   // If this process does not know the member's address yet, keep the one that was last published.
@@ -41,16 +41,23 @@ function viewOfMember(
   const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
   const isPrimary = name === primary;
   const lag = sender?.lag ?? knownLag;
+  // A standby keeps running while its pgcm is down.
+  const staysClosed = !online && previous?.members.find((one) => one.name === name)?.closed === true;
+  const isClosed = !isPrimary && (closed === true || staysClosed);
   return {
     name,
     address,
     // The cluster manager may still show the old primary as 'primary' when pgcm publishes the new one. To avoid
     // publishing two primaries, give the old primary the role 'unknown'.
-    role: isPrimary ? 'primary' : role === 'primary' && primary !== undefined ? 'unknown' : role,
+    role: isPrimary
+      ? 'primary'
+      : isClosed || (role === 'primary' && primary !== undefined)
+        ? 'unknown'
+        : role,
     syncState: isPrimary ? 'unknown' : syncState,
     lag: isPrimary || lag === undefined ? undefined : rounded(lag),
     up: online && !unclean,
-    ...(draining === true && !isPrimary ? { draining } : {}),
+    ...(isClosed ? { closed: true } : draining === true && !isPrimary ? { draining } : {}),
   };
 }
 

@@ -5,6 +5,7 @@ import { stopEffect, SWITCHOVER_EFFECT, untilMoved, untilSpared } from '../phase
 import { active, answerOf, end, has, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
 import { step, streams, successors, waitAtMost, type Next, type Planner, type World } from '../planning.js';
 import { lowersLimits, needingRestart, pendingSettings, restartAdvice } from '../restart-needs.js';
+import { beginHosts, describeRestart, hostsToRestart, restartHosts } from '../restart-hosts.js';
 
 /** A shutdown, a start and the replay of the missed WAL can all be slow. */
 const RETURN_LIMIT: Milliseconds = 15 * 60_000;
@@ -35,7 +36,7 @@ export const restart: Planner = {
     }
     const wanted = has(world, 'pending') ? needingRestart(world) : up;
     const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
-    if (todo.length === 0) return end('done', 'no member needs a restart');
+    if (todo.length + hostsToRestart(world).length === 0) return end('done', 'no member needs a restart');
     if (todo.includes(primary) && isAlone(world) && !has(world, 'force')) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
       return end('refused', `no standby can take over from ${primary}. ${advice}`);
@@ -95,12 +96,16 @@ export const restart: Planner = {
       const text = `the primary has lower limits now, so ${named(again)} can use them after a restart`;
       return step('next', text, { todo: again, lowers: false });
     }
-    return end('done', `the restart is complete, and ${primary} is the primary${restartAdvice(world)}`);
+    return beginHosts(world) ?? end('done', `${complete(world)}${restartAdvice(world)}`);
   },
+
+  hosts: (world) => restartHosts(world, complete(world)),
 };
 
 const scope = (world: World): readonly string[] =>
   world.operation.members.length > 0 ? world.operation.members : active(world);
+
+const complete = ({ primary }: World): string => `the restart is complete, and ${primary} is the primary`;
 
 const isAlone = (world: World): boolean => successors(world).length === 0;
 
@@ -119,6 +124,7 @@ function describe(world: World, todo: readonly string[]): string {
   if (todo.includes(world.primary) && lowersLimits(world) && !isAlone(world)) {
     lines.push('restart the standbys once the primary has the lower limits');
   }
+  lines.push(...hostsToRestart(world).map((host) => `restart ${describeRestart(host)}`));
   return `pgcm would ${lines.join('. Then it would ')}`;
 }
 

@@ -13,6 +13,7 @@ import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './c
 import { contradictions, missingFiles, nextSettings } from './next-start.js';
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
+import { nextLibraries } from '../server/program-copy.js';
 
 const STATE = `
   SELECT current_setting('server_version_num')::int AS version,
@@ -96,7 +97,8 @@ async function startErrors(
   const next = await nextSettings(connection, values);
   if (data === undefined) return contradictions(next, false);
   const [row] = await connection.query(`SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'`);
-  return [...contradictions(next, true), ...(await missingFiles(next, data, textOf(row?.['setting'])))];
+  const libraries = await nextLibraries(textOf(row?.['setting']));
+  return [...contradictions(next, true), ...(await missingFiles(next, data, libraries))];
 }
 
 /** Without pg_file_settings, pgcm sees only the changes that a reload has already found. */

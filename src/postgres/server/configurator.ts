@@ -11,7 +11,7 @@ import { checkSettings, run } from './check-settings.js';
 import { LIMIT_NAMES } from './control-file.js';
 import { brokenLines, describeLine } from './ignored-reloads.js';
 import type { ServerOptions } from './options.js';
-import { findPostmaster, runsOldProgram, sendSignal } from './processes.js';
+import { findPostmaster, sendSignal } from './processes.js';
 import { quoteText, readSettings } from './settings.js';
 import {
   aroundRules,
@@ -23,6 +23,8 @@ import {
   writeSettingsFile,
 } from './spec-files.js';
 import { configuredValue } from './start-settings.js';
+import { isOutdated } from './program-copy.js';
+import { programState } from './program-watch.js';
 
 /** The role of `pgcm proxy` in a cluster from `pgcm init`. */
 const PROXY_ROLE = 'pgcm_proxy';
@@ -179,7 +181,8 @@ export class PostgresConfigurator implements Configurator {
       if (wanted > Number(row['setting']) || row['is_limit'] !== true) pending.push(name);
       else if (wanted < Number(row['setting'])) lowered.push(name);
     }
-    return { pending, lowered, isOldProgram: await runsOldProgram(this.#options.dataDirectory) };
+    const { isOldProgram, exposure } = await programState(this.#options, isOutdated);
+    return { pending, lowered, isOldProgram: isOldProgram ?? exposure === 'exposed' };
   }
 
   #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {

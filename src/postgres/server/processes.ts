@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
-import { readFile, readlink, realpath } from 'node:fs/promises';
+import { readFile, realpath } from 'node:fs/promises';
 import { join } from 'node:path';
 import { geteuid, kill } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
@@ -179,9 +179,11 @@ function attempt<T>(read: () => T): T | undefined {
   }
 }
 
-/** Whether the program of the running postmaster was replaced, as an update of its package does. */
-export async function runsOldProgram(dataDirectory: string): Promise<boolean> {
-  const postmaster = await findPostmaster(dataDirectory);
-  const program = postmaster && (await readlink(`/proc/${postmaster.pid}/exe`).catch(() => undefined));
-  return program?.endsWith(' (deleted)') === true;
+/** The value that an environment variable had at the start of a process. */
+export async function variableOf(pid: number, name: string): Promise<string | undefined> {
+  const environment = await readFile(`/proc/${pid}/environ`, 'utf8').catch(() => '');
+  return environment
+    .split('\0')
+    .find((entry) => entry.startsWith(`${name}=`))
+    ?.slice(name.length + 1);
 }

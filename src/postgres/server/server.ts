@@ -31,7 +31,7 @@ import { follow } from './follow.js';
 import { capWalTimeouts, keepSettings } from './keep-settings.js';
 import { LocalOldPrimary } from './old-primary.js';
 import type { ServerOptions } from './options.js';
-import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses, runsOldProgram } from './processes.js';
+import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './processes.js';
 import { promote } from './promote.js';
 import { hasWal, RecoveryWatch } from './recovery.js';
 import { checkFolder, start } from './start.js';
@@ -43,6 +43,7 @@ import { keepSlots } from './slots.js';
 import { forgetNew, isNew, isRemembered, lostData, rememberData, unfinishedWork } from './state-files.js';
 import { stop } from './stop.js';
 import { unsafeSettings } from './unsafe-settings.js';
+import { ProgramWatch } from './program-watch.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
@@ -70,6 +71,7 @@ export class PostgresServer implements Server {
   /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
   readonly #spare: SpareConnection;
   readonly #xmins: XminRelease;
+  readonly #program: ProgramWatch;
 
   constructor(options: ServerOptions, log: Log) {
     this.#options = options;
@@ -79,6 +81,7 @@ export class PostgresServer implements Server {
     this.#spare = new SpareConnection(options.local);
     this.#checking = new KeptConnection(options.local, () => undefined);
     this.#recovery = new RecoveryWatch(options);
+    this.#program = new ProgramWatch(options);
     this.#xmins = new XminRelease(options.local);
   }
 
@@ -172,7 +175,12 @@ export class PostgresServer implements Server {
     const found = await this.#check(signal, (connection, isGuarded) =>
       readFitness(this.#options, connection, isGuarded, signal),
     );
-    return (await runsOldProgram(this.#options.dataDirectory)) ? { ...found, isOldProgram: true } : found;
+    // Without room for a new extension, this member is still fit.
+    const program = await this.#program.look(signal).catch((error: unknown) => {
+      signal.throwIfAborted();
+      return { advice: found.advice ?? describeError(error) };
+    });
+    return { ...found, ...program };
   }
 
   async #check<T>(

@@ -22,7 +22,7 @@ import {
   DATA_DIRECTORY_VARIABLE,
   type DataProcess,
 } from './processes.js';
-import { programOf } from './programs.js';
+import { launchOf, type Launch } from './program-watch.js';
 import { makeStandby, type Settings } from './settings.js';
 import { startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
@@ -48,7 +48,7 @@ export async function start(
   log: Log,
   signal: AbortSignal,
 ): Promise<boolean> {
-  await prepare(options, from, log, signal);
+  const how = await prepare(options, from, log, signal);
   const { dataDirectory, binDir, local } = options;
   const settingsNow = async (): Promise<Settings> =>
     startSettings(
@@ -58,7 +58,7 @@ export async function start(
     );
   for (let settings = await settingsNow(); ;) {
     try {
-      return await run(options, settings, signal);
+      return await run(options, how, settings, signal);
     } catch (error) {
       // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
       const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;
@@ -74,8 +74,13 @@ export async function startForPromotion(
   log: Log,
   signal: AbortSignal,
 ): Promise<void> {
-  await prepare(options, undefined, log, signal);
-  await run(options, { ...(await startSettings(options, undefined, signal)), hot_standby: 'off' }, signal);
+  const how = await prepare(options, undefined, log, signal);
+  await run(
+    options,
+    how,
+    { ...(await startSettings(options, undefined, signal)), hot_standby: 'off' },
+    signal,
+  );
 }
 
 async function prepare(
@@ -83,23 +88,30 @@ async function prepare(
   from: Upstream | undefined,
   log: Log,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<Launch> {
   const { dataDirectory } = options;
   // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
+  const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);
   await removeFile(join(dataDirectory, 'postmaster.pid'));
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
+  return how;
 }
 
 /** @returns whether PostgreSQL already accepts connections */
-async function run(options: ServerOptions, settings: Settings, signal: AbortSignal): Promise<boolean> {
+async function run(
+  options: ServerOptions,
+  how: Launch,
+  settings: Settings,
+  signal: AbortSignal,
+): Promise<boolean> {
   const { dataDirectory } = options;
   const output = await StartupLog.begin(options);
-  const postmaster = findProcess(await launch(options, settings));
+  const postmaster = findProcess(await launch(options, how, settings));
   if (postmaster === undefined) throw await output.failure();
   await rememberPostmaster(options, postmaster);
   const acceptsConnections = await untilReady(options, postmaster, output, signal);
@@ -153,9 +165,12 @@ async function prepareWal(options: ServerOptions, log: Log, signal: AbortSignal)
  * Starts the postmaster detached (setsid), so that PostgreSQL keeps running when pgcm exits.
  * @returns the process ID of the postmaster
  */
-async function launch(options: ServerOptions, settings: Settings): Promise<number> {
+async function launch(
+  options: ServerOptions,
+  { program, environment }: Launch,
+  settings: Settings,
+): Promise<number> {
   const overrides = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-  const program = await programOf(options, 'postgres');
   const output = await open(options.logFile, 'a', 0o640);
   try {
     const child = spawn(program, [...startArguments(options), ...overrides], {
@@ -164,6 +179,7 @@ async function launch(options: ServerOptions, settings: Settings): Promise<numbe
       cwd: '/',
       env: {
         ...env,
+        ...environment,
         // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. But the
         // postmaster starts in "/", and changes directory a moment later. Until then, this variable identifies it.
         [DATA_DIRECTORY_VARIABLE]: options.dataDirectory,

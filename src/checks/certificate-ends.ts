@@ -1,0 +1,52 @@
+import type { Finding } from '../domain/switchover.js';
+import type { Milliseconds } from '../domain/time.js';
+import { byEnd, certificatesIn, describeCertificate, type HostCertificate } from '../domain/upkeep.js';
+import { valueOf, type Facts } from './observe.js';
+
+/** Normally, pgcm renews a certificate much earlier. */
+const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
+
+/**
+ * Every certificate in use, the earliest end first. What a running daemon shows counts more than the last report of its
+ * host, because a host whose renewal has stopped may not report either.
+ * @param shown the certificates of the failover API
+ * @param authority the end of the CA in this host's own file
+ */
+export function allCertificates(
+  facts: Facts,
+  shown: readonly Omit<HostCertificate, 'kind'>[],
+  authority: Date | undefined,
+): readonly HostCertificate[] {
+  const proxies = (valueOf(facts.proxies)?.proxies ?? []).flatMap(({ id, certificateExpires: expires }) =>
+    expires === undefined ? [] : [{ host: id, expires }],
+  );
+  const live = byEnd([...shown, ...proxies].map((one) => ({ ...one, kind: 'host' as const })));
+  const reported = certificatesIn((facts.hosts && valueOf(facts.hosts)) ?? []);
+  const own =
+    authority === undefined ? [] : [{ kind: 'ca' as const, host: '', expires: authority.toISOString() }];
+  const authorities = byEnd([...reported.filter(({ kind }) => kind === 'ca'), ...own]).slice(0, 1);
+  const others = new Map<string, HostCertificate>();
+  for (const one of [...live, ...reported.filter(({ kind }) => kind !== 'ca')])
+    if (!others.has(`${one.kind} ${one.host}`)) others.set(`${one.kind} ${one.host}`, one);
+  return byEnd([...authorities.map((one) => ({ ...one, host: '' })), ...others.values()]);
+}
+
+export function expiryProblems(
+  all: readonly HostCertificate[],
+  now: number,
+): readonly Omit<Finding, 'weight'>[] {
+  return all
+    .filter(({ expires }) => Date.parse(expires) < now + EXPIRY_WARNING)
+    .map((one) => ({
+      ...{ kind: 'certificate', subject: '', wayOut: wayOut(one) },
+      text: `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`,
+    }));
+}
+
+function wayOut({ kind, host }: HostCertificate): string {
+  if (kind === 'ca')
+    return 'if pgcm init created the cluster, run on a database host: pgcm certificates replace-ca';
+  if (kind === 'server')
+    return 'pgcm does not renew it: see "A certificate of your own" in docs/certificates.md';
+  return `if pgcm created this certificate, run on ${host}: systemctl start pgcm-renew && journalctl --unit pgcm-renew`;
+}

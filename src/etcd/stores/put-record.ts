@@ -1,0 +1,43 @@
+import type { Etcd } from '../client/client.js';
+import type { StoredRecord } from './stored-record.js';
+
+export async function readRecord<T>(
+  etcd: Etcd,
+  key: string,
+  record: StoredRecord<T>,
+  signal: AbortSignal,
+): Promise<T | undefined> {
+  const { kv } = await etcd.get(key, signal);
+  return kv && record.parse(kv.value, key);
+}
+
+/**
+ * Stores what `change` makes of the present value, unless that is undefined. Skips a write that would change nothing,
+ * because members watch these keys.
+ */
+export async function changeRecord<T>(
+  etcd: Etcd,
+  key: string,
+  record: StoredRecord<T>,
+  change: (read: () => T | undefined) => T | undefined,
+  signal: AbortSignal,
+): Promise<void> {
+  for (;;) {
+    const { kv } = await etcd.get(key, signal);
+    const wanted = change(() => kv && record.parse(kv.value, key));
+    const value = wanted === undefined ? undefined : record.stored(wanted, kv);
+    if (value === undefined || kv?.value.toString('utf8') === value) return;
+    const txn = { compare: [{ key, modRevision: kv?.modRevision ?? 0n }], then: [{ put: key, value }] };
+    if ((await etcd.repeatableTxn(txn, signal)).succeeded) return;
+  }
+}
+
+export function putRecord<T>(
+  etcd: Etcd,
+  key: string,
+  record: StoredRecord<T>,
+  wanted: T,
+  signal: AbortSignal,
+): Promise<void> {
+  return changeRecord(etcd, key, record, () => wanted, signal);
+}

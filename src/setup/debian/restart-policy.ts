@@ -1,0 +1,21 @@
+import { readFile } from 'node:fs/promises';
+import { removeFile } from '../../util/folders.js';
+import { packageFile } from '../../util/package-root.js';
+import type { System } from '../system.js';
+
+/** Debian's packages ask this program before they restart a service. A host has only one, so the site's own stays. */
+export const POLICY_FILE = '/usr/sbin/policy-rc.d';
+
+const isOwn = async (system: System): Promise<boolean> =>
+  (await system.read(POLICY_FILE))?.includes('\n# Written by pgcm.') === true;
+
+/** Keeps an update of PgBouncer's package from restarting it. */
+export async function installRestartPolicy(system: System): Promise<void> {
+  if ((await system.exists(POLICY_FILE)) && !(await isOwn(system))) return;
+  const script = await readFile(packageFile('templates', 'policy-rc.d'), 'utf8');
+  await system.write(POLICY_FILE, script, { owner: 'root:root', mode: 0o755 });
+}
+
+export async function removeRestartPolicy(system: System): Promise<void> {
+  if (await isOwn(system)) await removeFile(POLICY_FILE);
+}

@@ -1,0 +1,44 @@
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHash,
+  createPrivateKey,
+  hkdfSync,
+  randomBytes,
+} from 'node:crypto';
+
+/** Encrypts a secret for etcd, with AES-256-GCM. */
+
+const CIPHER = 'aes-256-gcm';
+const [NONCE_BYTES, TAG_BYTES] = [12, 16];
+
+/** The same private key gives the same result, however its file is laid out. The result does not reveal that key. */
+export function derivedKey(privateKey: string, purpose: string): Buffer {
+  const material = createPrivateKey(privateKey).export({ type: 'pkcs8', format: 'der' });
+  return Buffer.from(hkdfSync('sha256', material, 'pgcm', purpose, 32));
+}
+
+export const keyId = (key: Buffer): string => createHash('sha256').update(key).digest('hex').slice(0, 16);
+
+export function seal(text: string, key: Buffer): string {
+  const nonce = randomBytes(NONCE_BYTES);
+  const cipher = createCipheriv(CIPHER, key, nonce);
+  const body = Buffer.concat([cipher.update(text, 'utf8'), cipher.final()]);
+  return Buffer.concat([nonce, cipher.getAuthTag(), body]).toString('base64');
+}
+
+/** Returns undefined if the key is wrong, or if the text was changed. */
+export function unseal(sealed: string, key: Buffer): string | undefined {
+  const bytes = Buffer.from(sealed, 'base64');
+  try {
+    const cipher = createDecipheriv(CIPHER, key, bytes.subarray(0, NONCE_BYTES), {
+      authTagLength: TAG_BYTES,
+    });
+    cipher.setAuthTag(bytes.subarray(NONCE_BYTES, NONCE_BYTES + TAG_BYTES));
+    return Buffer.concat([cipher.update(bytes.subarray(NONCE_BYTES + TAG_BYTES)), cipher.final()]).toString(
+      'utf8',
+    );
+  } catch {
+    return undefined;
+  }
+}

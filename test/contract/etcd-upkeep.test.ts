@@ -1,0 +1,101 @@
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { after, before, describe, it } from 'node:test';
+import { parseAddress } from '../../src/domain/address.js';
+import type { Etcd } from '../../src/etcd/client/client.js';
+import { EtcdBackupStore } from '../../src/etcd/stores/backup-store.js';
+import { EtcdCoordinationStore } from '../../src/etcd/stores/coordination-store.js';
+import { EtcdHostReports } from '../../src/etcd/stores/host-reports.js';
+import { keys } from '../../src/etcd/stores/keys.js';
+import { EtcdTurnStore } from '../../src/etcd/stores/turn-store.js';
+import { keyId } from '../../src/util/seal.js';
+import { FakeLog } from '../fakes/log.js';
+import { eventually } from '../support/eventually.js';
+import { EtcdServers } from './etcd-server.js';
+import { closeClients, connect, forever } from './etcd-support.js';
+
+let servers: EtcdServers;
+let etcd: Etcd;
+before(async () => {
+  servers = await EtcdServers.start();
+  etcd = connect(servers);
+});
+after(async () => {
+  closeClients();
+  await servers.stop();
+});
+
+describe('the turn to go down', () => {
+  it('belongs to one of the hosts that ask at once, until that one ends it or stays away', async () => {
+    const store = new EtcdTurnStore(etcd);
+    const hosts = ['a', 'b', 'c'];
+    const answers = await Promise.all(
+      hosts.map((host) => store.take({ host, what: 'reboots' }, 600_000, forever)),
+    );
+    const [first = '', ...more] = hosts.filter((_, at) => answers[at] === undefined);
+    assert.deepEqual(more, []);
+    await store.release('d', forever);
+    assert.equal((await store.take({ host: 'd', what: 'reboots' }, 2_000, forever))?.host, first);
+    await store.release(first, forever);
+    assert.equal(await store.take({ host: 'd', what: 'reboots' }, 2_000, forever), undefined);
+    await eventually(async () => (await store.read(forever)) === undefined, { limit: 30_000, every: 200 });
+  });
+});
+
+describe("the repository's keys", () => {
+  const [older, newer] = [randomBytes(32), randomBytes(32)];
+  const repository = { id: 'r1', options: { 's3-key-secret': 'very-secret' }, authority: '' };
+  const store = (...own: Buffer[]): EtcdBackupStore => new EtcdBackupStore(etcd, () => Promise.resolve(own));
+  const stored = async (id = 'r1'): Promise<string> => String(await servers.get(keys.repositories + id));
+  const reports = (name: string, ...own: Buffer[]): Promise<void> =>
+    new EtcdHostReports(etcd).put(
+      { name, certificates: [], old: [], stage: '', problem: '', keys: own.map(keyId) },
+      forever,
+    );
+
+  before(async () => {
+    const coordination = new EtcdCoordinationStore(
+      etcd,
+      { pollInterval: 60_000, getTimeout: 5_000 },
+      new FakeLog(),
+    );
+    for (const name of ['a', 'b'])
+      await coordination.list(
+        { name, host: name, address: parseAddress('10.0.0.1'), port: 5432, api: '' },
+        forever,
+      );
+  });
+
+  it('stay readable for a member of an earlier release', async () => {
+    await reports('a', older);
+    await store(older).putRepository(repository, forever);
+    await store(older).sealRepositories(forever);
+    assert.deepEqual(JSON.parse(await stored()), { ...repository, format: 1 });
+  });
+
+  it('are encrypted once every member has the key', async () => {
+    await reports('b', older);
+    await store(older).sealRepositories(forever);
+    await store(older).putRepository({ ...repository, id: 'r2' }, forever);
+    for (const id of ['r1', 'r2']) {
+      assert.doesNotMatch(await stored(id), /very-secret/);
+      assert.match(await stored(id), /"format":2/);
+      assert.deepEqual(await store(older).repository(id, forever), { ...repository, id });
+    }
+    await assert.rejects(
+      store(newer).repository('r1', forever),
+      /cannot decrypt.*Copy \/etc\/pgcm\/repository.keys/,
+    );
+  });
+
+  it('get the key of a new CA once every member has it, and never an older one again', async () => {
+    await reports('a', newer, older);
+    await store(newer, older).sealRepositories(forever);
+    assert.deepEqual(await store(older).repository('r1', forever), repository);
+    await reports('b', newer, older);
+    await store(newer, older).sealRepositories(forever);
+    await reports('b', older);
+    for (const host of [store(newer, older), store(older)]) await host.sealRepositories(forever);
+    assert.deepEqual(await store(newer).repository('r1', forever), repository);
+  });
+});

@@ -151,6 +151,14 @@ export class Hosts {
     await this.control(host, 'start');
   }
 
+  /** Tells the host to reboot, and waits until it has. Its shutdown may wait for other hosts. */
+  async reboot(host: string, onState: (state: 'off' | 'on') => void = () => undefined): Promise<void> {
+    await runChecked('nsenter', this.entrance(host, 'shut-down-for-reboot'), { timeoutMs: 30 * 60_000 });
+    onState('off');
+    await this.start(host);
+    onState('on');
+  }
+
   /** Unplugs the network cable. */
   async cut(host: string): Promise<void> {
     await this.control(host, 'cut');

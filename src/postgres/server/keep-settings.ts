@@ -44,13 +44,17 @@ export async function keepSettings(
   { isGuarded, log }: { readonly isGuarded: boolean; readonly log: Log },
 ): Promise<void> {
   const { dataDirectory, member } = options;
-  const needed = neededSettings(options, duty, await readSettings(dataDirectory));
-  const inUse = await settingsInUse(connection, [...Object.keys(needed), ...WAL_TIMEOUTS, NAMES]);
+  const asked = Object.keys(neededSettings(options, duty, await readSettings(dataDirectory)));
+  const inUse = await settingsInUse(connection, [...asked, ...WAL_TIMEOUTS, NAMES]);
   // The role may have changed since the caller looked. The barrier of a standby would stop the commits of a primary.
   if (inUse.get(NAMES)?.['recovery'] !== (duty.role === 'standby')) return;
+  // What pgcm needs depends on the file, which may have changed during the query. One reading decides both.
   const written = await readSettings(dataDirectory);
+  const needed = Object.entries(neededSettings(options, duty, written)).filter(([name]) =>
+    asked.includes(name),
+  );
   const valueOf = (name: string): string => textOf(inUse.get(name)?.['setting']);
-  const differing = Object.entries(needed).filter(([name, value]) => {
+  const differing = needed.filter(([name, value]) => {
     const { context, source } = inUse.get(name) ?? {};
     if (context === 'postmaster') return isGuarded && written[name] !== value;
     const shown = value === OWN_ON ? 'on' : value;

@@ -61,6 +61,8 @@ describe('updates of the operating system, on hosts that an earlier release has 
       preinstalled,
       keepsDebiansPgbouncer: false,
     });
+    // The test's own clients run as transient units.
+    await onAll(names, `echo '$nrconf{override_rc}{qr(^run-)} = 0;' >/etc/needrestart/conf.d/test.conf`);
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
     await sql(

@@ -2,7 +2,6 @@ import { isIP } from 'node:net';
 import { domainToASCII } from 'node:url';
 import { quote } from '../domain/address.js';
 import { PgcmError } from '../domain/errors.js';
-import { certificatesIn } from '../domain/upkeep.js';
 import { CERTIFICATE_NAME, EtcdCertificateStore, MOST_NAMES } from '../etcd/stores/certificate-store.js';
 import { EtcdHostReports } from '../etcd/stores/host-reports.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
@@ -42,7 +41,7 @@ export const run: Command<'certificates'> = async (context) => {
         .map(nameIn),
     ),
   ];
-  requireRoot('certificates');
+  requireRoot(`certificates ${action}`);
   const system = new System(signal);
   const authority = await readAuthority(system);
   if (authority === undefined)
@@ -69,8 +68,9 @@ function nameIn(word: string): string {
 }
 
 async function list(etcd: Etcd, { signal, stdout }: Context): Promise<number> {
-  const all = certificatesIn(await new EtcdHostReports(etcd).list(signal));
-  const rows = all.map(({ host, kind, expires }) => [host, kind, expires.slice(0, 10)]);
+  const rows = (await new EtcdHostReports(etcd).list(signal)).flatMap(({ name, certificates }) =>
+    certificates.map(({ kind, expires }) => [name, kind, expires.slice(0, 10)]),
+  );
   const names = (await new EtcdCertificateStore(etcd).names(signal)) ?? [];
   const table =
     rows.length === 0

@@ -40,7 +40,9 @@ const REFUSED = 'the switchover was refused, and pgcm tries again';
 function afterFailure({ operation: { phase, from, failure, steps }, waited }: World): Next {
   const refusals = steps.filter((text) => text.startsWith(REFUSED)).length;
   if (!/^(check|lock):/.test(failure) || refusals + 1 >= MOST_REFUSALS) {
-    return end('stopped', `the primary is still ${from}: ${failure}`);
+    // The --force of an operation never overrides the checks of its switchover.
+    const why = failure.replace(/use --force$/, 'run: pgcm failover --force');
+    return end('stopped', `the primary is still ${from}: ${why}`);
   }
   if (waited < REFUSAL_PAUSE) return wait('pgcm can try the switchover again');
   return step(phase, `${REFUSED}: ${failure}`, { failure: '' });

@@ -8,7 +8,8 @@ import {
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { execOk } from '../util/exec.js';
+import { PgcmError } from '../domain/errors.js';
+import { exec, execOk } from '../util/exec.js';
 import { removeTree } from '../util/folders.js';
 import type { Milliseconds } from '../domain/time.js';
 import { certificatesOfPem, endOf, hasIssued } from '../util/chains.js';
@@ -35,6 +36,7 @@ export interface Authority {
 const DAYS = 365;
 const AUTHORITY_DAYS = 20 * 365;
 const DAY: Milliseconds = 24 * 3_600_000;
+const OPENSSL_TIMEOUT: Milliseconds = 10_000;
 
 /** Each certificate is valid from this long before it is made, so that it works even if a clock is wrong. */
 const BACKDATING: Milliseconds = DAYS * DAY;
@@ -74,6 +76,7 @@ export function selfSigned(key: string, signal: AbortSignal): Promise<string> {
 /**
  * Issues a certificate for a host. `publicKey` is that host's public key in PEM format.
  * @param before the certificate that it replaces. The new one ends no earlier, even if the clock is years behind.
+ * @throws PgcmError `refused` if the CA may not sign it. So no host gives up a certificate for one that does not work.
  */
 export async function sign(
   { cert, key }: Authority,
@@ -99,7 +102,41 @@ export async function sign(
     '-days',
     String(Math.max(DAYS, ...left.slice(0, 1))),
   ];
-  return openssl(files, ['-new', ...issuer, ...subject], key, signal);
+  const issued = await openssl(files, ['-new', ...issuer, ...subject], key, signal);
+  for (const purpose of ['sslclient', ...(names.length > 0 ? ['sslserver'] : [])]) {
+    const problem = await rejection(issued, cert, purpose, signal);
+    if (problem === undefined) continue;
+    const whom = addresses.join(', ') || commonName;
+    const text = `the CA may not sign a certificate for ${whom}. OpenSSL says: ${problem}`;
+    throw new PgcmError('refused', text);
+  }
+  return issued;
+}
+
+/** Why a peer would not accept the certificate. Its dates do not count, because the clock may be wrong. */
+function rejection(
+  issued: string,
+  trusted: string,
+  purpose: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const all = certificatesOfPem(trusted);
+  const isComplete = all.every((one) => all.some((issuer) => hasIssued(issuer, one)));
+  return withFiles({ issued, trusted }, async (folder) => {
+    const trust = ['-CAfile', join(folder, 'trusted'), '-no-CApath', '-no-CAstore'];
+    // Level 2 is what Debian asks of a connection: no SHA-1, and no RSA key below 2048 bits.
+    const rules = [
+      '-no_check_time',
+      '-auth_level',
+      '2',
+      '-purpose',
+      purpose,
+      ...(isComplete ? [] : ['-partial_chain']),
+    ];
+    const args = ['verify', ...trust, ...rules, join(folder, 'issued')];
+    const { status, stderr } = await exec('openssl', args, { signal, timeout: OPENSSL_TIMEOUT });
+    return status === 0 ? undefined : (/lookup: *(.*)/.exec(stderr)?.[1] ?? stderr.trim());
+  });
 }
 
 /** The certificate that belongs to the key. The file may also have the CAs above it, and one that is being replaced. */
@@ -126,21 +163,34 @@ export async function bridgeTo(next: Authority, former: Authority, signal: Abort
 }
 
 /** Node.js cannot create certificates, so openssl does it. `files` maps each input file's name to its content. */
-async function openssl(
+function openssl(
   files: Readonly<Record<string, string>>,
   args: readonly string[],
   signingKey: string,
   signal: AbortSignal,
 ): Promise<string> {
-  // The folder will hold the CA's private key. mkdtemp makes it accessible only to the current user.
-  const folder = await mkdtemp(join(tmpdir(), 'pgcm-certificate-'));
-  try {
-    for (const [name, content] of Object.entries(files)) await writeFile(join(folder, name), content);
+  return withFiles(files, async (folder) => {
     const inFolder = args.map((arg) => (arg in files ? join(folder, arg) : arg));
     const out = join(folder, 'new.crt');
     const fixed = ['x509', '-extfile', join(folder, 'extensions'), '-out', out];
-    await execOk('openssl', [...fixed, ...inFolder], { signal, timeout: 10_000, what: 'openssl x509' });
+    await execOk('openssl', [...fixed, ...inFolder], {
+      signal,
+      timeout: OPENSSL_TIMEOUT,
+      what: 'openssl x509',
+    });
     return backdated(await readFile(out, 'utf8'), signingKey, Date.now() - BACKDATING);
+  });
+}
+
+async function withFiles<T>(
+  files: Readonly<Record<string, string>>,
+  work: (folder: string) => Promise<T>,
+): Promise<T> {
+  // The folder may hold the CA's private key. mkdtemp makes it accessible only to the current user.
+  const folder = await mkdtemp(join(tmpdir(), 'pgcm-certificate-'));
+  try {
+    for (const [name, content] of Object.entries(files)) await writeFile(join(folder, name), content);
+    return await work(folder);
   } finally {
     await removeTree(folder);
   }

@@ -10,11 +10,10 @@ import { newChange } from '../setup/authority-change.js';
 import { newAuthority, signerIn, type Authority } from '../setup/certificates.js';
 import { places } from '../setup/places.js';
 import type { System } from '../setup/system.js';
-import { certificatesOfPem, endOf, hasIssued } from '../util/chains.js';
 import { LogOnce } from '../util/log-once.js';
-import { chainFor, readPemFile } from '../util/pem.js';
 import { until } from '../util/until.js';
 import { allHosts } from './cluster-jobs.js';
+import { describeAuthority, readOwnAuthority } from './own-authority.js';
 
 export interface Replacement {
   readonly system: Pick<System, 'run'>;
@@ -54,7 +53,7 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
     if (own !== undefined && own.cert !== change.next)
       throw new PgcmError(
         'refused',
-        'the CA is being replaced by another one. To watch that, run: pgcm certificates replace-ca',
+        'an earlier replacement of the CA is not finished, so your files were not used. To watch it, run: pgcm certificates replace-ca',
       );
     say('The CA is already being replaced.');
   } else {
@@ -68,8 +67,9 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
       .filter(({ certificates }) => certificates.some(({ kind }) => kind === 'server'))
       .map(({ name }) => name);
     say(
-      `pgcm ${isDryRun ? 'would replace' : 'replaces'} the CA on ${hosts.join(', ')}. It restarts etcd, one host at a time, and its own services. Clients notice nothing.`,
+      `pgcm ${isDryRun ? 'would replace' : 'replaces'} the CA on ${hosts.join(', ')}. It restarts etcd, one host at a time, and its own services. Clients notice nothing. It waits for a host that is off.`,
     );
+    if (own !== undefined) say(describeAuthority(own));
     if (kept.length > 0)
       say(
         `PostgreSQL on ${kept.join(', ')} has a certificate of your own. pgcm waits in the second step until you have replaced it.`,
@@ -137,29 +137,4 @@ async function watch(given: Replacement): Promise<void> {
     return false;
   };
   await until(isDone, { what: 'watching the replacement of the CA', every: INTERVAL }, given.signal);
-}
-
-/** @throws PgcmError `usage` unless hosts could work with this CA */
-export async function readOwnAuthority(files: Authority, signal: AbortSignal): Promise<Authority> {
-  if (files.cert === '' || files.key === '')
-    throw new PgcmError('usage', 'your own CA needs both --ca-cert and --ca-key');
-  const [{ pem: all, damage }, { pem: key }] = [
-    await readPemFile(files.cert, 'certificate', signal),
-    await readPemFile(files.key, 'private key', signal),
-  ];
-  if (damage !== undefined) throw new PgcmError('usage', damage);
-  const cert = chainFor(key, all)?.toString();
-  if (cert === undefined)
-    throw new PgcmError('usage', `${files.key} is not the private key of the certificate in ${files.cert}`);
-  const wrong = (why: string): PgcmError => new PgcmError('usage', `${files.cert}: ${why}`);
-  if (!new X509Certificate(cert).ca) throw wrong('this is not the certificate of a CA');
-  const chain = certificatesOfPem(cert);
-  for (const one of chain) {
-    if (Date.parse(one.validFrom) > Date.now() || endOf(one) < Date.now())
-      throw wrong(`a certificate in it is valid only from ${one.validFrom} to ${one.validTo}`);
-    // PostgreSQL's clients and PgBouncer accept only a chain that ends with a root.
-    if (!chain.some((issuer) => hasIssued(issuer, one)))
-      throw wrong(`add the certificate of the CA above it: ${one.issuer.replaceAll('\n', ', ')}`);
-  }
-  return { cert, key: key.toString() };
 }

@@ -19,7 +19,7 @@ import {
 import { readAuthority, signOwnCertificate } from '../../src/setup/identity.js';
 import { places } from '../../src/setup/places.js';
 import type { System } from '../../src/setup/system.js';
-import { readOwnAuthority } from '../../src/upkeep/replace-ca.js';
+import { readOwnAuthority } from '../../src/upkeep/own-authority.js';
 import { authorityEnd } from '../../src/util/chains.js';
 
 const never = new AbortController().signal;
@@ -218,8 +218,8 @@ describe('a replacement of the CA', () => {
   });
 
   it('refuses files that the hosts could not work with', async () => {
-    const root = siteAuthority('root', ...EC);
-    const signed = ['-CA', join(folder, 'root.crt'), '-CAkey', join(folder, 'root.key')];
+    const root = siteAuthority('root', ...EC, '-days', '90');
+    const signed = ['-days', '90', '-CA', join(folder, 'root.crt'), '-CAkey', join(folder, 'root.key')];
     const middle = siteAuthority('middle', ...EC, ...signed);
     const leaf = siteAuthority(
       'leaf',
@@ -237,6 +237,47 @@ describe('a replacement of the CA', () => {
     await assert.rejects(read({ ...leaf, cert: leaf.cert + root.cert }), /not the certificate of a CA/);
     const saved = await read({ cert: (root.cert + middle.cert).replaceAll('\n', '\r\n'), key: middle.key });
     assert.equal(saved.cert, middle.cert + root.cert);
+  });
+
+  const limited = [
+    [
+      'may sign only some names',
+      /subtree violation/,
+      ...EC,
+      '-addext',
+      'nameConstraints=critical,permitted;DNS:example.com',
+    ],
+    [
+      'may sign only some addresses',
+      /subtree violation/,
+      ...EC,
+      '-addext',
+      'nameConstraints=permitted;IP:127.0.0.0/255.0.0.0',
+    ],
+    ['may sign only for servers', /purpose/, ...EC, '-addext', 'extendedKeyUsage=serverAuth'],
+    ['may sign only for clients', /purpose/, ...EC, '-addext', 'extendedKeyUsage=clientAuth'],
+    ['has a weak key', /too weak/, '-newkey', 'rsa:1024'],
+    ['expires tomorrow', /another week/, ...EC, '-days', '1'],
+  ] as const;
+  for (const [what, reason, ...args] of limited) {
+    it(`refuses a CA that ${what}, also above the one that signs`, async () => {
+      const root = siteAuthority('root', '-days', '90', ...args);
+      const signed = ['-CA', join(folder, 'root.crt'), '-CAkey', join(folder, 'root.key')];
+      const middle = siteAuthority('middle', '-days', '90', ...EC, ...signed);
+      for (const { cert, key } of [root, { ...middle, cert: middle.cert + root.cert }]) {
+        const files = { cert: file('given.crt', cert), key: file('given.key', key) };
+        await assert.rejects(readOwnAuthority(files, never), reason);
+      }
+    });
+  }
+
+  it('signs no certificate that the other hosts would refuse', async () => {
+    const limits = 'nameConstraints=excluded;IP:10.0.0.0/255.0.0.0';
+    const root = siteAuthority('root', ...EC, '-addext', limits);
+    await assert.rejects(
+      sign(root, publicKeyOf(newKey()), subject, never),
+      /for 10\.0\.0\.1.*subtree violation/,
+    );
   });
 });
 

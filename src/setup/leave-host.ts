@@ -52,6 +52,9 @@ export async function keep(system: System, path: string): Promise<void> {
  * @returns a note about such WAL
  */
 export async function deleteState(system: System, dataDirectory: string): Promise<string | undefined> {
+  // Each start of etcd or of a renewal starts these again, so they are stopped once more at the end.
+  await system.succeeds('systemctl', ['stop', 'pgcm-upkeep', 'pgcm-hand-over']);
+  await system.succeeds('systemctl', ['reset-failed', 'pgcm-upkeep']);
   let note: string | undefined;
   for (const spool of await WalSpool.all({ stateDirectory: places.state })) {
     if ((await spool.names()).length === 0) continue;

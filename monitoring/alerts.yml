@@ -106,6 +106,7 @@ groups:
         expr: >-
           pgcm_etcd_alarms > 0 or pgcm_config_errors > 0 or pgcm_report_outdated == 1
           or pgcm_member_unfit == 1 or pgcm_replica_replay_paused == 1 or pgcm_replica_lag_bytes > 1e9
+          or pgcm_etcd_members_down > 0 or pgcm_member_rehearsal_failures > 0 or pgcm_proxy_rehearsal_failures > 0
         for: 2m
         labels: { severity: critical }
         annotations:

@@ -1,5 +1,6 @@
 import type { NodeInspection } from '../domain/inspection.js';
 import type { NodeApi, NodeHealth } from '../domain/node-api.js';
+import type { MemberRehearsal } from '../domain/rehearsal.js';
 
 export type Answer<T> =
   | { readonly kind: 'answer'; readonly value: T }
@@ -21,6 +22,8 @@ export interface NodeFacts {
   readonly name: string;
   readonly health: Answer<NodeHealth>;
   readonly inspection: Answer<NodeInspection>;
+  /** Absent unless the command has asked for it. */
+  readonly rehearsal?: Answer<MemberRehearsal>;
   /**
    * When `pgcm supervise` runs outside the database hosts, every instance can act for all members. So a switchover
    * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager.

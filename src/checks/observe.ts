@@ -17,13 +17,14 @@ import type {
   TopologyStore,
 } from '../domain/stores.js';
 import type { PublishedTopology } from '../domain/published-topology.js';
-import type { PauseRequest, SeenProxy } from '../domain/switchover.js';
+import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
-import { manyListeners, runWithDeadline } from '../util/deadline.js';
+import { manyListeners, runWithDeadline, withEither } from '../util/deadline.js';
 import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { Answer, NodeFacts } from './node-facts.js';
 import type { CaChange, HostReport, HostReports } from '../domain/upkeep.js';
+import type { Voter } from '../domain/rehearsal.js';
 
 /** What each value in etcd is called in messages. */
 const inEtcd = {
@@ -57,8 +58,8 @@ export interface Facts {
   /** Only `pgcm status` reads these two. */
   readonly hosts?: Answer<readonly HostReport[]>;
   readonly caChange?: Answer<CaChange | undefined>;
-  /** The number of voting etcd members. */
-  readonly voters: Answer<number>;
+  /** Undefined if this host cannot ask them. */
+  readonly voters: Answer<readonly Voter[] | undefined>;
   /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */
   readonly alarms: Answer<readonly string[]>;
 }
@@ -75,7 +76,7 @@ export interface Sources {
   readonly entitlements?: Pick<EntitlementStore, 'read'>;
   readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
   readonly alarms?: EtcdAlarms | undefined;
-  readonly etcdMembers?: { voters(signal: AbortSignal): Promise<number> };
+  readonly etcdMembers?: { voters(signal: AbortSignal): Promise<readonly Voter[] | undefined> };
   readonly lookout?: Lookout | undefined;
   readonly hosts?: HostReports;
   readonly certificates?: { caChange(signal: AbortSignal): Promise<CaChange | undefined> };
@@ -88,7 +89,15 @@ export interface Timeouts {
   readonly inspection: Milliseconds;
   /** If undefined, the health checks are skipped. */
   readonly health?: Milliseconds;
+  /** How old the results of the members' rehearsals may be. If undefined, they are not asked for. */
+  readonly rehearsalAge?: Milliseconds | undefined;
 }
+
+/** A member tries a silent one twice, and logs in to many databases. */
+export const REHEARSAL_TIMEOUT: Milliseconds = 15_000;
+
+/** The regular rounds of a member are enough for a view that is refreshed all the time. */
+export const REGULAR_REHEARSAL: Milliseconds = 120_000;
 
 /**
  * Queries etcd and all nodes in parallel, and changes nothing. Failed queries are recorded in the result. Throws only
@@ -112,7 +121,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     read(sources.proxies, (store, on) => store.seen(on)),
     read(sources.history, (store, on) => store.list(on)),
     read(sources.lockView, (store, on) => store.owner(on)),
-    read(sources.requests, (store, on) => store.read(on)),
+    read(sources.requests, async (store, on) => pauseIn(await store.read(on))),
     read(sources.entitlements, (store, on) => store.read(on)),
     coordinating,
     read(sources.etcdMembers, (members, on) => members.voters(on)),
@@ -183,11 +192,22 @@ async function perMember(
 async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): Promise<NodeFacts> {
   const { health: limit = 0, inspection: timeout } = timeouts;
   const check = timeouts.health && ((on: AbortSignal) => api.healthCheck(limit, on));
+  const [{ rehearse }, { rehearsalAge: age }] = [api, timeouts];
+  const needless = new AbortController();
+  const rehearsing =
+    rehearse &&
+    age !== undefined &&
+    withEither(signal, needless.signal, (on) =>
+      ask((within) => rehearse(age, REHEARSAL_TIMEOUT, within), api.endpoint, REHEARSAL_TIMEOUT, on),
+    ).catch(() => undefined);
   const [health, inspection] = await Promise.all([
     ask(check || undefined, api.endpoint, limit, signal),
     ask((on) => api.inspect(timeout, on), api.endpoint, timeout, signal),
   ]);
-  return { api, name: valueOf(inspection)?.node || (valueOf(health)?.node ?? ''), health, inspection };
+  if (valueOf(inspection)?.postgres === undefined) needless.abort();
+  const rehearsal = await rehearsing;
+  const name = valueOf(inspection)?.node || (valueOf(health)?.node ?? '');
+  return { api, name, health, inspection, ...(rehearsal && { rehearsal }) };
 }
 
 /** Runs one query with a deadline. Throws only if the caller aborts. */

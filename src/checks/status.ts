@@ -16,6 +16,7 @@ import {
   labelOf,
   movesOf,
   observe,
+  REGULAR_REHEARSAL,
   silentInEtcd,
   reportOf,
   silentNodes,
@@ -91,6 +92,8 @@ const PASSING: ReadonlySet<string> = new Set([
   'outdated-report',
   'unfit',
   'not-checked',
+  'clients-shut-out',
+  'replication-shut-out',
 ]);
 
 const SETTLE_INTERVAL: Milliseconds = 250;
@@ -106,8 +109,9 @@ async function observeUntilSettled(
   signal: AbortSignal,
 ): Promise<{ readonly facts: Facts; readonly findings: readonly Finding[] }> {
   const [began, date] = [monotonic(), now().getTime()];
-  for (;;) {
-    const facts = await observe(sources, timeouts, signal);
+  // A single look has the members rehearse now.
+  for (let rehearsalAge = settle > 0 ? 0 : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
+    const facts = await observe(sources, { ...timeouts, rehearsalAge }, signal);
     const findings = statusFindings(facts, (run) => hasEnded(run, facts)).filter(
       ({ subject }) => !isReserve(subject, facts),
     );
@@ -170,7 +174,6 @@ export async function clusterStatus(
     gaps,
     backups: backups.picture,
     notes: [
-      ...notesAbout(facts),
       ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
       ...backups.notes.map(oneLine),
       ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
@@ -210,23 +213,6 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
     const expires = api.certificateExpires?.();
     return expires === undefined ? [] : [{ host, expires: expires.toISOString() }];
   });
-}
-
-/** etcd needs this many voting members to survive the loss of one member. */
-const ENOUGH_VOTERS = 3;
-
-function notesAbout(facts: Facts): ClusterStatus['notes'] {
-  const voters = valueOf(facts.voters) ?? ENOUGH_VOTERS;
-  const isNative = (valueOf(facts.coordination)?.reports ?? []).length > 0;
-  if (!isNative || voters >= ENOUGH_VOTERS) return [];
-  const loss =
-    voters === 1
-      ? 'only one voting member. If its host is lost'
-      : `only ${voters} voting members. If the host of one of them is lost`;
-  return [
-    `etcd has ${loss}, no standby can be promoted. ` +
-      'If pgcm created this etcd, add a database host. To get the join command, run: pgcm token',
-  ];
 }
 
 /**

@@ -181,7 +181,10 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'refused because a check failed or another failover holds the lock. Nothing was changed. With --dry-run: the failover would be refused',
       ],
       ['4', 'failed and undone: clients continue on the old primary and saw no error'],
-      ['5', 'failed after the move had begun: the message describes the current state'],
+      [
+        '5',
+        'failed after the move had begun, or clients cannot use the new primary: the message describes the current state',
+      ],
       ['6', 'finished or undone, but something is left to clean up: the message says what'],
       [interrupted[0], `${interrupted[1]} before the move: all changes were undone`],
     ],

@@ -19,7 +19,8 @@ import { describeDryRun, dryRun } from '../switchover/dry-run.js';
 import type { Interrupt } from '../switchover/outcome.js';
 import type { Step } from '../switchover/pipeline.js';
 import { describeReport } from '../switchover/report.js';
-import { runSwitchover, switchoverSteps } from '../switchover/switchover.js';
+import { switchoverSteps } from '../switchover/switchover.js';
+import { switchOverOrBack } from '../switchover/way-back.js';
 import { switchoverReport } from '../etcd/stores/history-store.js';
 import { planJson } from './text/json.js';
 import { Interrupted } from '../util/interrupt.js';
@@ -99,7 +100,7 @@ export async function runFailover(
       stdout.write(config.json ? `${planJson(plan)}\n` : describeDryRun(plan));
       return plan.status;
     }
-    const report = await runSwitchover(context, { signal, of: interruptOf }, steps);
+    const report = await switchOverOrBack(context, { signal, of: interruptOf }, steps);
     stdout.write(config.json ? `${switchoverReport.serialise(report)}\n` : describeReport(report));
     return report.status;
   } finally {

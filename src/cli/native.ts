@@ -51,6 +51,8 @@ import { buildId } from './version.js';
 import { EtcdHostReports } from '../etcd/stores/host-reports.js';
 import { EtcdSortOrderStore } from '../etcd/stores/sort-order-store.js';
 import { PostgresCollations } from '../postgres/server/collations.js';
+import { places } from '../setup/places.js';
+import { memberTrials } from './trials.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -123,6 +125,13 @@ export async function nativeOptions(
     disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
     sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
     probes: new PostgresLoginProbes(local),
+    trials: memberTrials(
+      options,
+      etcd,
+      config['etcd-tls-cert'] === places.cert && identity.tls
+        ? { address: self.address, pem: identity.tls }
+        : undefined,
+    ),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     record,

@@ -16,7 +16,7 @@ export function endpointsOf(
   config: ConfigOf<'proxy'>,
   pooled: PgBouncerIni,
   abilities: BouncerAbilities,
-): EndpointParts {
+): EndpointParts & { readonly session: { readonly bouncer: PgBouncer } | undefined } {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
     name: EndpointName,

@@ -32,7 +32,7 @@ export interface ProxyHttpParts {
 /** Creates the HTTP server of a proxy. Returns undefined if the option `http-address` is set to `off`. */
 export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { address, daemon, etcd, vitals, version, log } = parts;
-  const { proxy, pauses, hold, outputs } = daemon;
+  const { proxy, pauses, hold, outputs, rehearsal } = daemon;
   const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
   return httpEndpoint({
     ...{ daemon: 'proxy', address, vitals, log, ready: () => answers.ready() },
@@ -46,6 +46,7 @@ export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
       pauses,
       hold,
       outputs,
+      rehearsal,
     }),
   });
 }

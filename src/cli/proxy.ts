@@ -40,6 +40,7 @@ import { endpointsOf } from './proxy-endpoints.js';
 import { proxyHttp } from './proxy-http.js';
 import { copyRules } from './proxy-rules.js';
 import { version } from './version.js';
+import { proxyTrials } from './trials.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config);
@@ -59,6 +60,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
   const probe = routeProbe(config, toPostgres);
+  const endpoints = endpointsOf(config, bouncerConfig, abilities);
+  const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
     certificateExpires: () => etcdTls?.expires,
@@ -71,7 +74,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     bouncers,
     connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,
-    endpoints: endpointsOf(config, bouncerConfig, abilities),
+    endpoints,
+    trials: proxyTrials(config, etcd, writing, toPostgres),
     outputs: config.output.map((output) => new TemplatedOutput(output)),
     replicas: {
       maxLag: config['max-replica-lag'],

@@ -14,6 +14,7 @@ import {
   alarmMetric,
   checkupMetrics,
   CheckupWatch,
+  votersMetric,
   type CheckupWatchOptions,
 } from '../member/observing/checkup-watch.js';
 import type { ClusterWatch } from '../member/observing/cluster-watch.js';
@@ -34,13 +35,14 @@ import {
 import { httpEndpoint } from './http.js';
 import type { WebPage } from './web-page.js';
 import { careMetrics } from '../member/observing/care-metrics.js';
+import { askVoters } from '../etcd/voters.js';
 
 export interface SuperviseHttpParts {
   readonly config: Pick<
     ConfigOf<'supervise'>,
     'http-address' | 'max-replica-lag' | 'etcd-timeout' | 'pgbouncer-timeout'
   >;
-  readonly etcd: Pick<Etcd, 'heardAt' | 'call'>;
+  readonly etcd: Etcd;
   readonly local: Omit<NonNullable<CheckupWatchOptions['local']>, 'postgres'>;
   readonly history: HistoryFeed;
   readonly hosts?: CheckupWatchOptions['hosts'];
@@ -74,7 +76,11 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, daemon, web } = parts;
   const { cluster, publisher, janitor } = daemon;
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
-  const checkups = new CheckupWatch({ alarms: etcdAlarms(etcd), etcdTimeout: config['etcd-timeout'] });
+  const checkups = new CheckupWatch({
+    alarms: etcdAlarms(etcd),
+    voters: (on) => askVoters(etcd, on),
+    etcdTimeout: config['etcd-timeout'],
+  });
   const server = httpEndpoint({
     daemon: 'supervise',
     address: config['http-address'],
@@ -110,6 +116,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
   const checkups = new CheckupWatch({
     alarms: etcdAlarms(etcd),
+    voters: (on) => askVoters(etcd, on),
     etcdTimeout: config['etcd-timeout'],
     local: { ...parts.local, postgres },
     hosts: parts.hosts,
@@ -170,6 +177,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
     ]),
     ...superviseMetrics(parts),
     alarmMetric(parts),
+    votersMetric(parts),
     ...checkupMetrics(parts),
     ...careMetrics(parts),
     ...pauseMetrics(keeper),
@@ -198,6 +206,7 @@ export function remoteMetricsOf(
     sourceMetric(clusterSources(parts)),
     ...clusterMetrics(parts),
     alarmMetric(parts),
+    votersMetric(parts),
   ];
 }
 

@@ -6,7 +6,7 @@ import type { ConfigOf } from '../config/options.js';
 import { describeError } from '../domain/errors.js';
 import type { Log } from '../domain/log.js';
 import type { NodeApi } from '../domain/node-api.js';
-import { EtcdAdmin } from '../etcd/admin.js';
+import { askVoters } from '../etcd/voters.js';
 import { etcdAlarms } from '../etcd/alarms.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
@@ -53,7 +53,7 @@ async function collect(config: Config): Promise<never> {
       history: new EtcdHistoryStore(etcd),
       journal: new EtcdJournal(etcd),
       entitlements: entitlementStore(etcd, config, log),
-      etcdMembers: new EtcdAdmin(etcd),
+      etcdMembers: { voters: (on) => askVoters(etcd, on) },
       alarms: etcdAlarms(etcd),
       ...careSources(etcd, apiTls),
     },

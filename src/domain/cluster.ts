@@ -9,6 +9,7 @@ import type { SyncPolicy } from './spec.js';
 import type { Milliseconds } from './time.js';
 import type { Member, Topology } from './topology.js';
 import type { BundlePart } from './upgrade.js';
+import type { MemberRehearsal } from './rehearsal.js';
 
 /** The cluster as the cluster manager shows it on this host. */
 export interface ClusterView {
@@ -134,7 +135,7 @@ export interface BuiltInManager {
   /** Undefined if an external cluster manager decides whether a host is lost. */
   readonly standbyHosts?: StandbyHostCheck | undefined;
 
-  /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
+  /** Whether pgcm runs on this standby, reports nothing against its promotion, and no other rehearses better. */
   readonly couldTakeOver: (member: string) => boolean;
 
   /**
@@ -157,6 +158,8 @@ export interface BuiltInManager {
   readonly coordination?: () => Coordination | undefined;
 
   readonly syncPolicy?: () => SyncPolicy;
+
+  readonly rehearse?: (maxAge: Milliseconds, signal: AbortSignal) => Promise<MemberRehearsal>;
 
   readonly upgradeFile?: ((part: BundlePart) => Promise<Buffer | undefined>) | undefined;
 

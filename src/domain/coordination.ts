@@ -24,6 +24,14 @@ export interface ListedMember {
   readonly api: string;
 }
 
+/** What a member tells the others about the rehearsal. */
+export interface RehearsalStanding {
+  /** How many failures concern this standby as the primary, whichever host has found them. */
+  readonly failures: number;
+  /** The members to which this one cannot open a replication connection. */
+  readonly unreached: readonly string[];
+}
+
 /**
  * The PostgreSQL status that a member publishes in etcd. etcd deletes this report a few seconds after the member's
  * `pgcm supervise` exits.
@@ -85,6 +93,8 @@ export interface MemberReport {
   /** Absent in the reports of earlier builds, and with another cluster manager. */
   readonly limits?: readonly LayoutLimit[] | undefined;
   readonly job?: Job | undefined;
+  /** Absent if the rehearsal has found nothing, and in the reports of earlier builds. */
+  readonly rehearsal?: RehearsalStanding | undefined;
   /** The newest format that this build can read. Absent means 1. */
   readonly knowsFormat?: number | undefined;
 }

@@ -9,6 +9,9 @@ export const events = {
   configFileLoaded: 'config_file.loaded',
   configWarning: 'config.warning',
 
+  rehearsalFailed: 'rehearsal.failed',
+  rehearsalPassed: 'rehearsal.passed',
+
   serverListen: 'server.listen',
   serverInsecure: 'server.insecure',
   serverRequest: 'server.request',

@@ -6,6 +6,7 @@ import type { NodeInspection } from './inspection.js';
 import type { Mandate } from './mandate.js';
 import type { Milliseconds } from './time.js';
 import type { BundlePart } from './upgrade.js';
+import type { MemberRehearsal } from './rehearsal.js';
 
 export interface PartHealth {
   /** The checked component: `pgbouncer`, `postgres`, `etcd`, or the name of the cluster manager. */
@@ -92,6 +93,8 @@ export interface NodeService {
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
   /** Returns undefined if the file does not exist yet. Only a native cluster has this call. */
   upgradeFile?(part: BundlePart): Promise<Buffer | undefined>;
+  /** Returns the results of a rehearsal that began within `maxAge`. Only where pgcm runs PostgreSQL. */
+  rehearse?(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal>;
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   /**
    * Ends the pause, so that the clients of PgBouncer continue. If `target` is given, first waits until PgBouncer points
@@ -149,6 +152,11 @@ export interface NodeApi {
   unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;
   recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
   upgradeFile?(part: BundlePart, timeout: Milliseconds, signal: AbortSignal): Promise<Buffer | undefined>;
+  readonly rehearse?: (
+    maxAge: Milliseconds,
+    timeout: Milliseconds,
+    signal: AbortSignal,
+  ) => Promise<MemberRehearsal>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   resume(

@@ -3,6 +3,7 @@ import type { BouncerInspection } from './inspection.js';
 import type { Revision } from './route.js';
 import type { PooledTool } from './session-use.js';
 import type { Milliseconds } from './time.js';
+import type { ProxyRehearsal } from './rehearsal.js';
 
 /*
  * The records that pgcm keeps in etcd. The schemas in src/etcd/stores/ convert them to JSON, and the compiler checks
@@ -43,6 +44,13 @@ export interface PauseRequest {
   readonly closeSessions?: boolean | undefined;
   /** All members will stop, for a major upgrade. So readers wait too, and PgBouncer's own limits for a wait do not apply. */
   readonly isOutage?: boolean | undefined;
+  /** Asks each proxy to rehearse now, and to report this id with the results. */
+  readonly rehearsal?: string | undefined;
+}
+
+/** A request with the attempt 0 asks only for a rehearsal, and is no pause request in any other respect. */
+export function pauseIn(request: PauseRequest | undefined): PauseRequest | undefined {
+  return request?.attempt === 0 ? undefined : request;
 }
 
 /** How a proxy has reacted to a pause request. */
@@ -111,6 +119,8 @@ export interface ProxyState {
   readonly pooledTools?: readonly PooledTool[] | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
+  /** Older versions do not rehearse. */
+  readonly rehearsal?: ProxyRehearsal | undefined;
   /** The current error, or an empty string if there is none. */
   readonly error: string;
 }

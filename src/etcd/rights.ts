@@ -13,7 +13,7 @@ export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
 export const etcdRights = {
   supervise: {
     readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
-    // Only the web page reads the last three.
+    // Only the web page reads the last two.
     read: ['lock', 'history', 'repositories', 'upkeep', 'proxies', 'proxiesSeen', 'request'],
   },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },

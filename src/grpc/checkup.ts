@@ -3,8 +3,9 @@ import type { Checkup, UnloggedTables } from '../domain/checkup.js';
 import { sessionFeatures } from '../domain/session-use.js';
 import { object } from '../util/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
+import { rehearsalParts, type MemberRehearsal } from '../domain/rehearsal.js';
 
-/** Converts the messages Checkup and UnloggedTablesResponse of proto/failover.proto to their types and back. */
+/** Converts the messages about checkups, unlogged tables and rehearsals in proto/failover.proto to their types and back. */
 
 /** Long texts are cut, not refused: one odd line in a configuration file must not fail the whole inspection. */
 const text = z.string().overwrite((value) => value.slice(0, 1_000));
@@ -84,4 +85,13 @@ export const unloggedTablesResponse: z.ZodType<UnloggedTables> = object({
   names: many(text),
   count: integer,
   skipped: many(text),
+});
+
+export const rehearseRequest = object({ max_age_ms: integer });
+
+export const rehearseResponse: z.ZodType<MemberRehearsal> = object({
+  failures: many(
+    object({ part: oneOf([...rehearsalParts, 'unknown'], 'unknown'), member: text, about: text, why: text }),
+  ),
+  untried: integer,
 });

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../domain/time.js';
 import type { Pem } from '../util/certificates.js';
 import { runWithDeadline } from '../util/deadline.js';
 import { tlsHost } from '../util/tls-host.js';
-import { unloggedTablesResponse } from './checkup.js';
+import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
 import { inspectResponse } from './inspection.js';
 import {
@@ -99,7 +99,14 @@ function caller(
   };
 }
 
-type Observer = 'healthCheck' | 'inspect' | 'unloggedTables' | 'recordSeen' | 'upgradeFile' | 'probe';
+type Observer =
+  | 'healthCheck'
+  | 'inspect'
+  | 'unloggedTables'
+  | 'rehearse'
+  | 'recordSeen'
+  | 'upgradeFile'
+  | 'probe';
 
 /** Calls that return the state of the node. */
 function observers(call: Call): Pick<NodeApi, Observer> {
@@ -122,6 +129,8 @@ function observers(call: Call): Pick<NodeApi, Observer> {
     async unloggedTables(timeout, signal) {
       return await call('unlogged_tables', {}, unloggedTablesResponse, timeout, signal);
     },
+    rehearse: (maxAge, timeout, signal) =>
+      call('rehearse', rehearseRequest.encode({ maxAge }), rehearseResponse, timeout, signal),
     async recordSeen(timeout, signal) {
       const seen = await call('record_seen', {}, recordSeenResponse, timeout, signal);
       return seen.system === '' ? undefined : seen;

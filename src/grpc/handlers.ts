@@ -9,7 +9,7 @@ import type { Mandate } from '../domain/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import { requireOperator, type Caller } from './access.js';
-import { unloggedTablesResponse } from './checkup.js';
+import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
 import { inspectResponse } from './inspection.js';
 import {
@@ -110,6 +110,10 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
     unlogged_tables: unary('unlogged_tables', anyMessage, async (_request, signal, call) => {
       const found = await serviceWith(node, 'unloggedTables', call).unloggedTables(signal);
       return unloggedTablesResponse.encode(found) as object;
+    }),
+    rehearse: unary('rehearse', rehearseRequest, async ({ maxAge }, signal, call) => {
+      const found = await serviceWith(node, 'rehearse', call).rehearse?.(maxAge, signal);
+      return (found && rehearseResponse.encode(found)) as object;
     }),
     record_seen: unary('record_seen', anyMessage, async (_request, signal, call) => {
       const seen = await serviceWith(node, 'recordSeen', call).recordSeen(signal);

@@ -99,6 +99,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     ...{ manager, cluster, routes, bouncers, postgres, gate, rejoin, log },
     recordSeen: outside.recordSeen,
     upgradeFile: manager.builtIn?.upgradeFile,
+    rehearse: manager.builtIn?.rehearse,
     doctor: outside.doctor,
     prefer: (member) => replication.prefer(member),
     onPrepared: (mandate) => orphanRejoin.serves(mandate),

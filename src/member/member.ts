@@ -48,6 +48,8 @@ import { SharedState, type SharedStateOptions } from './control/shared.js';
 import { SilentHosts } from './observing/silent-hosts.js';
 import { Upgrading, type UpgradingOptions } from './control/upgrading.js';
 import { SortOrderWatch, type SortOrderWatchOptions } from './observing/sort-order-watch.js';
+import { isOutdone, type MemberTrials } from '../domain/rehearsal.js';
+import { Rehearsal } from './observing/rehearsal.js';
 
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -58,6 +60,7 @@ export interface MemberOptions {
   readonly disks: Disks;
   readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;
+  readonly trials: MemberTrials;
   readonly lastKnown: LastKnownStore;
   readonly replication: ReplicationControl;
   readonly record: EntitlementStore;
@@ -262,6 +265,10 @@ export class Member {
       ...{ member, shared, opinion, readers, orders, registration: options.registration },
       diskHangs: () => disk.hangs || logins.hangs,
     });
+    const rehearsal = new Rehearsal({
+      ...{ member, shared, log, trials: options.trials },
+      onChange: (standing) => reporter.showRehearsal(standing),
+    });
     const etcdLeader = new EtcdLeader({
       ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, moveLeader: options.moveLeader },
       needed: () => [...(shared.trusted?.entitled.keys() ?? [])].flatMap((name) => shared.member(name) ?? []),
@@ -279,6 +286,7 @@ export class Member {
       etcdLeader,
       disk,
       logins,
+      rehearsal,
       readers,
       this.#lastKnown,
       {
@@ -313,7 +321,10 @@ export class Member {
       syncPolicy: () => shared.syncPolicy,
       longestSilence: () => host.longestSilence,
       couldTakeOver: (name) =>
-        shared.report(name)?.state === 'standby' && shared.report(name)?.unfit === undefined,
+        shared.report(name)?.state === 'standby' &&
+        shared.report(name)?.unfit === undefined &&
+        !isOutdone(name, shared.coordination?.reports ?? [], shared.coordination?.spec),
+      rehearse: (maxAge, signal) => rehearsal.result(maxAge, signal),
     };
   }
 

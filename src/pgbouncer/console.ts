@@ -14,6 +14,8 @@ import {
   type Row,
 } from './console-connection.js';
 import type { Dialect } from './dialect.js';
+import type { ClientWay } from '../domain/rehearsal.js';
+import { waysTo } from './client-ways.js';
 
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -67,6 +69,11 @@ export class PgBouncer implements Bouncer {
   async pools(signal: AbortSignal): Promise<readonly BouncerPool[]> {
     const rows = await this.#console.ask('SHOW POOLS', signal);
     return rows.map((row) => this.#pool(row)).filter(({ database }) => database !== this.#options.database);
+  }
+
+  /** See `waysTo`. */
+  ways(primary: string, usualPort: number | undefined, signal: AbortSignal): Promise<readonly ClientWay[]> {
+    return waysTo(this.#console, primary, usualPort, signal);
   }
 
   async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {

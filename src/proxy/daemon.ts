@@ -26,6 +26,8 @@ import { RouteViews, type ReplicaRules } from './route-views.js';
 import { StandbyWatch, type StandbyWatchOptions } from './standby-watch.js';
 import { TopologyFeed } from './topology-feed.js';
 import { isLost, TroubleWatch } from './trouble-watch.js';
+import type { ProxyRehearsal, ProxyTrials } from '../domain/rehearsal.js';
+import { Rehearsal } from './rehearsal/rehearsal.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -47,6 +49,7 @@ export interface ProxyParts {
   readonly clients?: Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules'> | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
+  readonly trials?: ProxyTrials;
   readonly hold: HoldParts;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
@@ -82,6 +85,7 @@ export interface ProxyDaemon {
   readonly pauses: PauseManager;
   readonly hold: HoldWatch;
   readonly outputs: readonly Latest<OutputState>[];
+  readonly rehearsal: Latest<ProxyRehearsal> | undefined;
 }
 
 /** How long clients wait for a new primary when hold-timeout is `auto` and the cluster's failover time is unknown. */
@@ -110,6 +114,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
+ *     Rehearsal            tries whether this host's clients could use each member
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
@@ -200,6 +205,13 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const pooled =
     parts.connections &&
     new PooledWatch({ connections: parts.connections, isPaused: () => pauses.paused, log });
+  const rehearsal =
+    parts.trials &&
+    new Rehearsal({
+      ...{ trials: parts.trials, verified, topology: topologies.latest, asked: requests.rehearsal, log },
+      viewOf: (host) => views.of(host),
+      isPaused: () => pauses.paused,
+    });
   const { identity, registration } = parts;
   const registrar = new Registrar({
     registration,
@@ -214,6 +226,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     endpoints: others.states,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     pooledTools: pooled?.tools,
+    rehearsal: rehearsal?.state,
     timeout,
   });
   const control = new ProxyControl({
@@ -242,11 +255,13 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ...outputs,
       ...(clients ? [clients] : []),
       ...(standbys ? [standbys] : []),
+      ...(rehearsal ? [rehearsal] : []),
     ],
     control,
     proxy,
     pauses,
     hold,
     outputs: outputs.map(({ state }) => state),
+    rehearsal: rehearsal?.state,
   };
 }

@@ -5,6 +5,7 @@ import type { HoldWatch } from './hold-watch.js';
 import type { OutputState } from './outputs/output-updater.js';
 import type { RouteApplier } from './route-applier.js';
 import type { RouteState } from './route-applier.js';
+import type { ProxyRehearsal } from '../domain/rehearsal.js';
 
 export interface ProxyMetricsSources {
   readonly proxy: Pick<
@@ -13,11 +14,12 @@ export interface ProxyMetricsSources {
   >;
   readonly hold: Pick<HoldWatch, 'state' | 'counts'>;
   readonly outputs: readonly Latest<OutputState>[];
+  readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
 }
 
 const STATES = ['waiting', 'applying', 'failing', 'applied'] as const satisfies readonly RouteState['kind'][];
 
-export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): readonly Metric[] {
+export function proxyMetrics({ proxy, hold, outputs, rehearsal }: ProxyMetricsSources): readonly Metric[] {
   return [
     gauge(
       'pgcm_route_revision',
@@ -39,6 +41,11 @@ export function proxyMetrics({ proxy, hold, outputs }: ProxyMetricsSources): rea
       'pgcm_route_state',
       'What the proxy is doing with the newest route. The current state has the value 1, all other states have 0.',
       () => STATES.map((state) => [state, proxy.state.kind === state]),
+    ),
+    gauge(
+      'pgcm_proxy_rehearsal_failures',
+      'Number of things that a failover would need of this host, and that do not work, such as the login to a member.',
+      () => rehearsal?.value.failures.length,
     ),
     counterBy('bouncer', 'pgcm_reloads_total', 'Successful RELOADs of each PgBouncer.', () => [
       ...proxy.reloads,

@@ -4,7 +4,7 @@ import type { Log } from '../domain/log.js';
 import type { Revision } from '../domain/route.js';
 import type { RouteProbe } from '../domain/route-probe.js';
 import type { PauseRequests } from '../domain/stores.js';
-import type { PauseRequest, ProxyPause, ProxyWaits } from '../domain/switchover.js';
+import { pauseIn, type PauseRequest, type ProxyPause, type ProxyWaits } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseReason } from '../pgbouncer/pausing/active-pauses.js';
 import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
@@ -85,6 +85,8 @@ export class PauseRequestHandler implements Service {
   readonly pause = new Latest<ProxyPause>({ kind: 'running' });
   /** How long clients waited in the last switchover. */
   readonly waits = new Latest<ProxyWaits | undefined>(undefined);
+  /** The id of the rehearsal that a switchover asks for. */
+  readonly rehearsal = new Latest<string | undefined>(undefined);
   /**
    * Resolves after the first read from etcd. If that read finds a pause request, the promise also waits for the attempt
    * to pause the clients.
@@ -118,7 +120,9 @@ export class PauseRequestHandler implements Service {
     if (failure !== undefined) throw failure.error;
   }
 
-  #onRequest(request: PauseRequest | undefined): void {
+  #onRequest(stored: PauseRequest | undefined): void {
+    if (stored?.rehearsal !== this.rehearsal.value) this.rehearsal.set(stored?.rehearsal);
+    const request = pauseIn(stored);
     const before = this.#reading.value;
     if (before !== undefined && isSame(before.request, request)) return;
     this.#reading.set({ request, at: monotonic() });

@@ -15,6 +15,7 @@ import { anyChanged, Latest } from '../util/latest.js';
 import { runServices, type Service } from '../util/service-group.js';
 import type { RouteState, VerifiedRoute } from './route-applier.js';
 import { WriteBudget } from './write-budget.js';
+import type { ProxyRehearsal } from '../domain/rehearsal.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;
@@ -35,6 +36,7 @@ export interface RegistrarOptions {
   readonly endpoints?: readonly Latest<EndpointState>[];
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
+  readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -109,6 +111,7 @@ export class Registrar implements Service {
       endpoints = [],
       backends,
       pooledTools,
+      rehearsal,
       batchDelay = BATCH_DELAY,
     } = this.#options;
     while (!signal.aborted) {
@@ -130,7 +133,9 @@ export class Registrar implements Service {
           hold,
           this.#inspections,
           ...endpoints,
-          ...[backends?.pooled, backends?.sessions, pooledTools].filter((latest) => latest !== undefined),
+          ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
+            (latest) => latest !== undefined,
+          ),
         ],
         signal,
       );
@@ -144,10 +149,11 @@ export class Registrar implements Service {
 
   /**
    * Whether this state must be published immediately. `pgcm failover` waits to hear that clients were paused or
-   * resumed. Other changes are not urgent.
+   * resumed, and for the results of its rehearsal. Other changes are not urgent.
    */
-  #isUrgent({ pause }: ProxyState): boolean {
-    return this.#published === undefined || !isDeepStrictEqual(pause, this.#published.pause);
+  #isUrgent({ pause, rehearsal }: ProxyState): boolean {
+    const before = this.#published;
+    return !isDeepStrictEqual(pause, before?.pause) || rehearsal?.answers !== before?.rehearsal?.answers;
   }
 
   /**
@@ -189,6 +195,7 @@ export class Registrar implements Service {
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
+      ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),
       error: troubleOf(routes.states.value),
     };
   }

@@ -22,7 +22,7 @@ import type { Finding } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { CheckOptions } from '../checks/findings/all.js';
 import { primaryNode, valueOf, type Facts, type Sources } from '../checks/observe.js';
-import type { Watched } from './watched.js';
+import { Watched } from './watched.js';
 
 export interface SwitchoverOptions extends CheckOptions {
   readonly healthCheckTimeout: Milliseconds;
@@ -118,7 +118,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
   /**
-   * The etcd watches. The step `pause` opens them before it pauses clients. They stay open until the switchover ends.
+   * The etcd watches. They are opened before clients are paused. They stay open until the switchover ends.
    */
   watched: { readonly proxies: Watched<ProxyListing>; readonly route: Watched<RouteReading> } | undefined;
   /** Set by the step `pause` before the first PgBouncer is paused. */
@@ -126,6 +126,8 @@ export interface SwitchoverContext extends SwitchoverPorts {
   move: Move;
   /** The node that accepts writes after a failed move. Undefined unless pgcm found exactly one such node. */
   writable: string | undefined;
+  /** Set by the step `verify` if clients cannot use the new primary. */
+  unusable: { readonly isOldBetter: boolean } | undefined;
 }
 
 export function newContext(
@@ -147,7 +149,17 @@ export function newContext(
     pausing: undefined,
     move: { kind: 'not-begun' },
     writable: undefined,
+    unusable: undefined,
   };
+}
+
+/** Opens the watches of etcd, unless they are open. */
+export function openWatches(context: SwitchoverContext): NonNullable<SwitchoverContext['watched']> {
+  const { routes, proxies } = context;
+  return (context.watched ??= {
+    proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
+    route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
+  });
 }
 
 /** The number of the current attempt to pause the clients. The first is 1. */

@@ -14,7 +14,7 @@ export async function dryRun(
   steps: readonly Step<SwitchoverContext>[],
   signal: AbortSignal,
 ): Promise<SwitchoverPlan> {
-  const refusals = await examine(context, signal);
+  const refusals = await examine(context, signal, 0);
   const { plan, facts, findings } = context;
   const reports = (facts && valueOf(facts.history))?.reports ?? [];
   return {

@@ -8,11 +8,12 @@ import { blockingFindings, switchoverFindings } from '../checks/findings/all.js'
 import { describeFinding } from '../checks/findings/finding.js';
 import { unloggedFindings } from '../checks/findings/losses.js';
 import { chooseTarget } from '../checks/findings/standbys.js';
-import { addressOf, ask, observe, primaryNode, valueOf } from '../checks/observe.js';
+import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../checks/observe.js';
 import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
+import { rehearsalKinds } from '../checks/findings/rehearsal.js';
 
 /**
  * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
@@ -26,16 +27,26 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
 /**
  * Reads the state of the cluster once. Sets `context.facts` (that state), `context.findings` (any problems), and
  * `context.plan` (the old and the new primary).
+ * @param rehearsalAge see `Timeouts`
  * @returns the findings that block the switchover
  */
-export async function examine(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {
+export async function examine(
+  context: SwitchoverContext,
+  signal: AbortSignal,
+  rehearsalAge?: Milliseconds,
+): Promise<readonly Finding[]> {
   const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
   const { probeHost: probe, ofCaller = [] } = context;
   if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
   const lookout = probe && { probe, known: context.facts?.absent ?? [] };
   context.facts = await observe(
     { apis, routes, topology, proxies, history, lockView, coordination, alarms, lookout },
-    { etcd: options.etcdTimeout, inspection: inspectionTimeout(options), health: options.healthCheckTimeout },
+    {
+      etcd: options.etcdTimeout,
+      inspection: inspectionTimeout(options),
+      health: options.healthCheckTimeout,
+      rehearsalAge,
+    },
     signal,
   );
   context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
@@ -95,6 +106,7 @@ const settling: Readonly<Record<string, Milliseconds>> = {
   'replay-lag': 5_000,
   unfit: 5_000,
   'slot-not-ready': 20_000,
+  'replication-shut-out': 3_000,
 };
 
 /** The primary ends the walsender of a dead host by itself, within this time. */
@@ -109,7 +121,12 @@ const INTERVAL: Milliseconds = 300;
 
 /** The longest time that `examineUntilSettled` takes. */
 export function settleTimeout(options: SwitchoverOptions): Milliseconds {
-  return Math.max(...Object.values(settling)) + 3 * inspectionTimeout(options) + 2 * options.etcdTimeout;
+  return (
+    Math.max(...Object.values(settling)) +
+    3 * inspectionTimeout(options) +
+    REHEARSAL_TIMEOUT +
+    2 * options.etcdTimeout
+  );
 }
 
 /**
@@ -124,7 +141,10 @@ export async function examineUntilSettled(
   const startedAt = monotonic();
   let logged = '';
   for (;;) {
-    const refusals = await examine(context, signal);
+    // Only the rehearsal under the lock counts, because only then do the proxies repeat theirs.
+    const isLocked = context.held !== undefined;
+    const found = await examine(context, signal, isLocked ? 0 : undefined);
+    const refusals = found.filter(({ kind }) => isLocked || !rehearsalKinds.has(kind));
     if (refusals.length === 0) return refusals;
     const waited = monotonic() - startedAt;
     if (refusals.some((finding) => waited >= patienceFor(finding, context))) {

@@ -26,7 +26,7 @@ export interface Interrupt {
 }
 
 type State = Pick<SwitchoverContext, 'move' | 'plan' | 'pausing' | 'writable'> &
-  Partial<Pick<SwitchoverContext, 'findings'>>;
+  Partial<Pick<SwitchoverContext, 'findings' | 'unusable'>>;
 
 export function outcomeOf(
   { failure, cleanupFailures }: PipelineResult,
@@ -39,6 +39,11 @@ export function outcomeOf(
     'target' in move ? `${move.target.name} (${move.target.address})` : (plan?.target ?? 'the target');
   if (failure === undefined) {
     if (left === '') return outcome('done', `the primary is ${target}`);
+    if (context.unusable !== undefined)
+      return outcome(
+        'failed-after-move',
+        `the primary was moved to ${target}, but clients cannot use it: ${left}`,
+      );
     return outcome('cleanup-left', `the primary is ${target}, but a step after the move failed: ${left}`);
   }
   const why = `${failure.step}: ${describeError(failure.error)}`;

@@ -17,6 +17,7 @@ import { migrate } from './steps/migrate.js';
 import { pause } from './steps/pause.js';
 import { protect } from './steps/protect.js';
 import { rejoin } from './steps/rejoin.js';
+import { verify } from './steps/verify.js';
 
 /**
  * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here.
@@ -39,6 +40,7 @@ export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
   undoing(migrate), // unmigrate
   rejoin,
   protect,
+  verify,
   undoing(lock), // unlock
 ];
 

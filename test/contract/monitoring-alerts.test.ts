@@ -60,6 +60,9 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ...['etcd_alarms', 'config_errors', 'report_outdated', 'member_unfit', 'replica_replay_paused'].map(
     (name) => ['PgcmFailoverEndangered', { [`pg02 pgcm_${name}`]: 1 }] as const,
   ),
+  ...['etcd_members_down', 'member_rehearsal_failures', 'proxy_rehearsal_failures'].map(
+    (name) => ['PgcmFailoverEndangered', { [`pg02 pgcm_${name}`]: 1 }] as const,
+  ),
   ['PgcmFailoverEndangered', { 'pg02 pgcm_replica_lag_bytes': 2e9 }],
   ['PgcmDiskFull', { 'pg01 pgcm_disk_free_bytes disk=wal': 9 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_failing queue=spool': 1 }],

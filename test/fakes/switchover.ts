@@ -20,6 +20,7 @@ import { FakeLog } from './log.js';
 import { FakePauseRequests } from './pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from './proxies.js';
 import { FakeRoutes } from './routes.js';
+import type { Failure } from '../../src/domain/rehearsal.js';
 
 /**
  * One action that the fake cluster has recorded. There are two kinds:
@@ -75,6 +76,10 @@ export class FakeCluster {
   readonly faults = new Map<string, (signal: AbortSignal) => Promise<void>>();
   /** Proxies that ignore pause requests and new addresses of the primary. */
   readonly deaf = new Set<string>();
+  /** If set, the proxies that join rehearse when they are asked to, with this result. */
+  proxyFailures: ((proxy: string) => readonly Failure[]) | undefined;
+  /** What the rehearsal of each node finds. */
+  nodeFailures: (node: string) => readonly Failure[] = () => [];
   /** Called after a request to move the primary was accepted. By default, the target is promoted at once. */
   onMove = (target: string): void => this.promote(target);
   /** Called after a node has paused its PgBouncer. */
@@ -99,7 +104,8 @@ export class FakeCluster {
 
   /** Registers a proxy. If a pause has already been requested, the proxy obeys that request. */
   join(id: string): void {
-    this.proxies.put(proxyOf(id, { route: this.#route(), repeatsPauses: this.proxiesRepeat }));
+    const rehearsal = this.proxyFailures && { rehearsal: { failures: [] } };
+    this.proxies.put(proxyOf(id, { route: this.#route(), repeatsPauses: this.proxiesRepeat, ...rehearsal }));
     this.#obey();
   }
 
@@ -121,7 +127,10 @@ export class FakeCluster {
         const released =
           request?.phase === 'abort' ||
           (request?.phase === 'release' && (route?.revision ?? 0n) >= (request.release ?? 0n));
-        if (request === undefined || released) {
+        if (request?.rehearsal !== undefined && proxy.rehearsal !== undefined) {
+          const rehearsal = { failures: this.proxyFailures?.(proxy.id) ?? [], answers: request.rehearsal };
+          this.proxies.put({ ...proxy, rehearsal });
+        } else if (request === undefined || released) {
           if (this.paused.delete(proxy.id)) this.deeds.push(`resume ${proxy.id} ${route?.address ?? ''}`);
           this.#tell(proxy, running);
         } else if (request.phase === 'pause' && proxy.pause.kind === 'running') {
@@ -315,6 +324,7 @@ export class FakeCluster {
     return {
       endpoint: `${name}:8080`,
       unloggedTables: () => Promise.resolve({ names: [], count: 0, skipped: [] }),
+      rehearse: () => Promise.resolve({ failures: this.nodeFailures(name), untried: 0 }),
       recordSeen: () => Promise.resolve(undefined),
       healthCheck: async (_timeout, signal): Promise<NodeHealth> => {
         await act(`health ${name}`, signal);

@@ -31,6 +31,7 @@ export const stepNames = [
   'unmigrate',
   'rejoin',
   'protect',
+  'verify',
   'unlock',
 ] as const;
 export type StepName = (typeof stepNames)[number];
@@ -59,6 +60,7 @@ export const holdPointOf: Readonly<Record<StepName, HoldPoint>> = {
   unmigrate: 'begin',
   rejoin: 'begin',
   protect: 'begin',
+  verify: 'begin',
   unlock: 'begin',
 };
 

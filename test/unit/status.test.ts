@@ -185,22 +185,58 @@ describe('the status of a healthy cluster', () => {
     }
   });
 
-  it('adds a note if a native cluster has too few etcd members for automatic failover', async () => {
+  describe("etcd's majority", () => {
     const report = { name: 'pg01', state: 'primary', streams: false, record: 1, position: 0n, doing: 'wait' };
     const reports = [{ ...report, primaryOf: 1, asks: 0, answers: 0 }];
     const coordination = {
       read: () => Promise.resolve({ members: [], moves: [], maintenance: false, reports }),
     };
-    const notes = async (voters: number, more: Partial<Sources> = { coordination }): Promise<unknown> => {
-      const status = await look(never, { ...more, etcdMembers: { voters: () => Promise.resolve(voters) } });
-      assert.equal(isWell(status), true);
-      return status.notes;
+    /** A name that begins with `!` does not answer. */
+    const lookWith = (voters: readonly string[] | undefined, more: Partial<Sources> = { coordination }) => {
+      const found = voters?.map((name) => ({
+        ...{ name: name.replace('!', ''), works: !name.startsWith('!') },
+        hosts: [addressOf(name)],
+      }));
+      return look(never, { ...more, etcdMembers: { voters: () => Promise.resolve(found) } });
     };
-    assert.match(String(await notes(1)), /only one voting member\. If its host is lost/);
-    assert.match(String(await notes(2)), /only 2 voting members/);
-    assert.deepEqual(await notes(3), []);
-    // With another cluster manager, automatic failover does not depend on the size of pgcm's etcd.
-    assert.deepEqual(await notes(1, {}), []);
+
+    it('three voters that answer are enough, and one of them may be a witness', async () => {
+      const status = await lookWith(['pg01', 'pg02', 'witness9']);
+      assert.deepEqual([status.wrong, status.notes], [[], []]);
+    });
+
+    it('a voter that does not answer is a problem, because the list of members still has it', async () => {
+      const { wrong } = await lookWith(['pg01', 'pg02', '!witness9']);
+      assert.match(String(wrong), /^witness9: .*does not answer.*pg01 is lost, etcd has no majority/);
+    });
+
+    it("a silent voter on the primary's host is a problem too, but not for a failover", async () => {
+      const { wrong } = await lookWith(['!pg01', 'pg02', 'pg03']);
+      assert.match(String(wrong), /^pg01: this member of etcd/);
+      assert.doesNotMatch(String(wrong), /no failover/);
+    });
+
+    it("too few voters are a problem if the primary's host has one, with any cluster manager", async () => {
+      assert.match(String((await lookWith(['pg01'])).wrong), /only one voting member.*no failover/);
+      assert.match(
+        String((await lookWith(['pg01', 'pg02'], {})).wrong),
+        /only 2 voting members.*no failover/,
+      );
+    });
+
+    it('too few voters on other hosts are a note in a native cluster', async () => {
+      const status = await lookWith(['pg02']);
+      assert.equal(isWell(status), true);
+      assert.match(String(status.notes), /only one voting member/);
+      assert.deepEqual((await lookWith(['etcd9'], {})).notes, []);
+    });
+
+    it('says so if it cannot ask the voters', async () => {
+      assert.match(
+        String((await lookWith(undefined)).notes),
+        /cannot tell whether each member of etcd works/,
+      );
+    });
   });
 
   it('explains that failover is blocked if every member in the entitlement record is stopped', async () => {

@@ -219,6 +219,7 @@ describe('a switchover with problems', () => {
         'unmigrate',
         'rejoin',
         'protect',
+        'verify',
         'unlock',
       ],
     );

@@ -34,6 +34,8 @@ import {
 import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
 import { careFindings } from './care.js';
+import { majorityFindings } from './majority.js';
+import { rehearsalConcerns, rehearsalFindings } from './rehearsal.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -73,6 +75,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...brokenEndpointFindings(facts, notice),
     ...lostBackupFindings(facts),
     ...checkupFindings(facts, options),
+    ...(options.isOutage === true ? [] : rehearsalFindings(facts, chooseTarget(facts, options))),
   ];
   const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];
   return order.flatMap((weight) => all.filter((finding) => finding.weight === weight));
@@ -121,14 +124,18 @@ function readinessFindings(facts: Facts, ofMembers: readonly Finding[]): readonl
     endangers === 'always' || (endangers === 'needed' && needed.includes(subject));
   return [
     ...alarmFindings(facts),
+    ...majorityFindings(facts),
     ...commitFindings(facts),
     ...postgresErrorFindings(facts),
     ...ofMembers,
     ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
     ...outdatedFindings(facts),
-    ...[...concernsOf(facts), ...accessConcerns(facts), ...uncheckedConcerns(facts)].map((concern) =>
-      weighed(concern, isDanger(concern) ? 'forbids' : 'notice'),
-    ),
+    ...[
+      ...concernsOf(facts),
+      ...accessConcerns(facts),
+      ...uncheckedConcerns(facts),
+      ...rehearsalConcerns(facts),
+    ].map((concern) => weighed(concern, isDanger(concern) ? 'forbids' : 'notice')),
     ...differenceFindings(facts),
   ];
 }

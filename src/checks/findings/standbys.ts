@@ -6,6 +6,7 @@ import type { Finding } from '../../domain/switchover.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
 import { forbids, notice } from './finding.js';
+import { drawbacksOf } from './rehearsal.js';
 
 export interface TargetOptions {
   /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
@@ -44,8 +45,16 @@ export function standbyFindings(facts: Facts, options: TargetOptions): readonly 
 
 /** The member to move the primary to; undefined when none is safe now. */
 export function chooseTarget(facts: Facts, { to, maxLag }: TargetOptions): string | undefined {
-  const names = safe(candidatesOf(facts, { to, maxLag })).filter((name) => to === undefined || name === to);
-  return names.find((name) => !isSlowToPromote(facts, name, maxLag)) ?? names[0];
+  const usual = bestOf(safe(candidatesOf(facts, { to, maxLag })), { to, maxLag }, facts);
+  if (usual === undefined || to !== undefined || drawbacksOf(usual, facts).length === 0) return usual;
+  // The primary may not have replaced its synchronous standby yet. A switchover to a named member does that.
+  return bestOf([usual, ...safe(candidatesOf(facts, { to: usual, maxLag }))], { to, maxLag }, facts);
+}
+
+function bestOf(names: readonly string[], { to, maxLag }: TargetOptions, facts: Facts): string | undefined {
+  const cost = (name: string): number =>
+    2 * drawbacksOf(name, facts).length + Number(isSlowToPromote(facts, name, maxLag));
+  return names.filter((name) => to === undefined || name === to).sort((a, b) => cost(a) - cost(b))[0];
 }
 
 function safe(candidates: readonly Candidate[]): readonly string[] {

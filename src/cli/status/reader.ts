@@ -4,7 +4,7 @@ import type { ConfigOf } from '../../config/options.js';
 import type { Log } from '../../domain/log.js';
 import type { JournalEntry } from '../../domain/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { EtcdAdmin } from '../../etcd/admin.js';
+import { askVoters } from '../../etcd/voters.js';
 import { etcdAlarms } from '../../etcd/alarms.js';
 import type { Etcd } from '../../etcd/client/client.js';
 import { EtcdHistoryStore } from '../../etcd/stores/history-store.js';
@@ -88,7 +88,7 @@ export class StatusReader {
         history: new EtcdHistoryStore(etcd),
         entitlements: entitlementStore(etcd, config, log),
         coordination: coordinationStore(etcd, config, log),
-        etcdMembers: new EtcdAdmin(etcd),
+        etcdMembers: { voters: (on) => askVoters(etcd, on) },
         alarms: etcdAlarms(etcd),
         ...careSources(etcd, this.#identity.tls),
         apis: this.#connect(endpoints),

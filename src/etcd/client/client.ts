@@ -8,7 +8,7 @@ import { runWithDeadline } from '../../util/deadline.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
-import { answers, moveLeader, requireLeader, standingOf, type LeaderWish } from './leader.js';
+import { answers, moveLeader, requireLeader, standingOf, type Standing, type LeaderWish } from './leader.js';
 import { Member, type Limits } from './member.js';
 import { hostOf, Members } from './members.js';
 import { ReadTogether } from './read-together.js';
@@ -282,6 +282,18 @@ export class Etcd {
       allAnswer: async () => (await this.silentMembers(this.timeout, signal)).length === 0,
       standings: (urls) => this.#members.askAll(urls, (member) => standingOf(member, limits)),
     });
+  }
+
+  /** Asks the known members, and those at these URLs. Leaves out whoever does not answer within `timeout`. */
+  standings(
+    urls: readonly string[],
+    timeout: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<readonly (Standing & { readonly url: string })[]> {
+    return this.#members.askAll(urls, async (member) => ({
+      ...(await standingOf(member, { signal, timeout })),
+      url: member.url,
+    }));
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */

@@ -126,11 +126,22 @@ export const memberReport = new StoredRecord<MemberReport>(
         MOST_LIMITS,
         "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",
       ).optional(),
+      rehearsal: object({
+        failures: count(
+          'How many failures concern this standby as the primary, whichever host has found them.',
+        ),
+        unreached: list(name(''), 10, 'The members to which it cannot open a replication connection.'),
+      })
+        .optional()
+        .meta({
+          description: 'What the rehearsal of a failover has found. Omitted if it has found nothing.',
+        }),
       job: job.optional().meta({
         description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
       }),
     }),
     'job',
+    'rehearsal',
     'limits',
     'knowsFormat',
     'isOldProgram',

@@ -48,7 +48,11 @@ export const pauseRequest = new StoredRecord(
       is_outage: flag(
         "True for a major upgrade, in which all members stop. Readers wait too, and PgBouncer's own limits for a wait are lifted.",
       ).optional(),
+      rehearsal: id(
+        'Asks each proxy to try all members now, and to report this id with the results. Before the first pause, the request has the phase `abort` and the attempt 0, and asks for nothing else.',
+      ).optional(),
     }),
+    'rehearsal',
     'isOutage',
     'attempt',
     'closeSessions',

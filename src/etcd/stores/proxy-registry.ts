@@ -28,6 +28,8 @@ import {
 } from './json-record.js';
 import { refuseNewer, StoredRecord, whyNewer } from './stored-record.js';
 import { keys } from './keys.js';
+import type { Failure } from '../../domain/rehearsal.js';
+import { proxyRehearsal } from './rehearsal-records.js';
 
 const kind = <const K extends string>(value: K, description: string): z.ZodLiteral<K> =>
   z.literal(value).meta({ description });
@@ -166,6 +168,9 @@ export const proxyState = new StoredRecord(
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
+      rehearsal: proxyRehearsal.optional().meta({
+        description: 'The results of the rehearsal. Older versions of pgcm do not write this field.',
+      }),
       error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
     }),
     'repeatsPauses',
@@ -176,6 +181,7 @@ export const proxyState = new StoredRecord(
     'backends',
     'pooledTools',
     'preparesStatements',
+    'rehearsal',
   ),
 );
 
@@ -247,6 +253,20 @@ export class EtcdProxyRegistry implements ProxyRegistry {
   async #read(prefix: string, signal: AbortSignal): Promise<readonly KeyValue[]> {
     return (await this.#etcd.read({ prefix }, signal, this.#options.getTimeout)).kvs;
   }
+}
+
+export async function countProxies(etcd: Etcd, signal: AbortSignal): Promise<number> {
+  return (await etcd.read({ prefix: keys.proxies, keysOnly: true }, signal)).kvs.length;
+}
+
+/** See `MemberTrials.ofProxies`. Parses only the records that have a failure, because there can be thousands. */
+export async function proxyFailures(
+  etcd: Etcd,
+  signal: AbortSignal,
+): Promise<{ readonly proxies: number; readonly failures: readonly Failure[] }> {
+  const { kvs } = await etcd.getPrefix(keys.proxies, signal);
+  const { values } = stateReader().read(kvs.filter(({ value }) => value.includes('"failures":[{')));
+  return { proxies: kvs.length, failures: values.flatMap(({ rehearsal }) => rehearsal?.failures ?? []) };
 }
 
 export interface ProxyIdentity {

@@ -30,6 +30,7 @@ import { prepareTarget, type TargetParts } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
 import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
 import type { BundlePart } from '../../domain/upgrade.js';
+import type { MemberRehearsal } from '../../domain/rehearsal.js';
 
 export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
   readonly cluster: Pick<ClusterWatch, 'recent' | 'addressOf' | 'known'>;
@@ -38,6 +39,7 @@ export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
   readonly rejoin: Pick<Rejoin, 'run'>;
   readonly recordSeen: NodeService['recordSeen'];
   readonly upgradeFile?: NodeService['upgradeFile'];
+  readonly rehearse?: NodeService['rehearse'];
   /**
    * Called when a switchover is about to move the primary away from this node. There may be several calls for one
    * switchover.
@@ -91,6 +93,12 @@ export class SuperviseNode implements NodeService {
     const { doctor } = this.#parts;
     if (doctor === undefined) throw new PgcmError('refused', 'pgcm has no login for PostgreSQL');
     return await doctor.unloggedTables(signal);
+  }
+
+  async rehearse(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal> {
+    const { rehearse } = this.#parts;
+    if (rehearse === undefined) throw new PgcmError('unsupported', 'pgcm does not run this PostgreSQL');
+    return await rehearse(maxAge, signal);
   }
 
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined> {

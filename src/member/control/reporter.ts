@@ -34,6 +34,7 @@ export class Reporter {
   #missesPrimary = false;
   #job: Job | undefined;
   #limits: MemberReport['limits'];
+  #rehearsal: MemberReport['rehearsal'];
 
   constructor(options: ReporterOptions) {
     this.#options = options;
@@ -70,6 +71,11 @@ export class Reporter {
     this.publish();
   }
 
+  showRehearsal(standing: MemberReport['rehearsal']): void {
+    this.#rehearsal = standing;
+    this.publish();
+  }
+
   /** Each new report wakes all members, so the progress is rounded. */
   showJob(job: Job | undefined): void {
     this.#job = job && { ...job, percent: job.percent - (job.percent % 5) };
@@ -91,6 +97,7 @@ export class Reporter {
       ...{ asks: question, answers: isPrimary ? answer : 0 },
       ...{ readers: readers.state, drain: readers.request },
       ...(this.#limits && { limits: this.#limits }),
+      ...(this.#rehearsal && { rehearsal: this.#rehearsal }),
       ...(this.#job && { job: this.#job }),
     });
   }

@@ -15,9 +15,11 @@ import { Latest } from '../../util/latest.js';
 import type { Service } from '../../util/service-group.js';
 import type { PostgresMonitor } from './postgres-monitor.js';
 import type { HostReport, HostReports } from '../../domain/upkeep.js';
+import type { Voter } from '../../domain/rehearsal.js';
 
 export interface CheckupWatchOptions {
   readonly alarms: EtcdAlarms;
+  readonly voters?: (signal: AbortSignal) => Promise<readonly Voter[] | undefined>;
   readonly etcdTimeout: Milliseconds;
   readonly hosts?: HostReports | undefined;
   /** Undefined on a host without PostgreSQL. */
@@ -32,6 +34,7 @@ export interface CheckupWatchOptions {
 /** Each value is undefined if it could not be read. */
 export interface Checked {
   readonly alarms?: readonly string[] | undefined;
+  readonly voters?: readonly Voter[] | undefined;
   readonly checkup?: Checkup | undefined;
   readonly report?: MemberReport | undefined;
   readonly isOutdated?: boolean | undefined;
@@ -66,8 +69,12 @@ export class CheckupWatch implements Service {
         this.#checked = {};
         await this.#scrapedAt.changed(undefined, signal);
       } else {
-        const [checked, hosts] = await Promise.all([this.#check(signal), this.#hosts(signal)]);
-        this.#checked = { ...checked, ...(hosts && { hosts }) };
+        const [checked, hosts, voters] = await Promise.all([
+          this.#check(signal),
+          this.#hosts(signal),
+          this.#options.voters?.(signal).catch(() => undefined),
+        ]);
+        this.#checked = { ...checked, ...(hosts && { hosts }), ...(voters && { voters }) };
         await sleep(INTERVAL, signal);
       }
     }
@@ -108,6 +115,14 @@ export function alarmMetric({ checkups }: Source): Metric {
     'pgcm_etcd_alarms',
     'Number of alarms in etcd, such as NOSPACE. While there is one, etcd refuses writes, and no failover works.',
     () => checkups.checked.alarms?.length,
+  );
+}
+
+export function votersMetric({ checkups }: Source): Metric {
+  return gauge(
+    'pgcm_etcd_members_down',
+    'Number of voting members of etcd that do not answer this node, or have lost the others. A witness is one of them.',
+    () => checkups.checked.voters?.filter(({ works }) => !works).length,
   );
 }
 
@@ -209,6 +224,11 @@ export function checkupMetrics({ checkups }: Source): readonly Metric[] {
       'pgcm_member_unfit',
       'Whether this member reports that it could not take over. Only if pgcm runs PostgreSQL.',
       () => ofReport(({ unfit }) => unfit !== undefined),
+    ),
+    gauge(
+      'pgcm_member_rehearsal_failures',
+      'Number of things that would not work with this standby as the primary, according to the rehearsal. Only if pgcm runs PostgreSQL.',
+      () => checkups.checked.report && (checkups.checked.report.rehearsal?.failures ?? 0),
     ),
     gaugeBy(
       'build',

@@ -365,6 +365,7 @@ export class Observer {
           name,
           failedClaims: shared.failedClaims(name),
           isUnfit: shared.report(name)?.unfit !== undefined,
+          failures: shared.report(name)?.rehearsal?.failures,
         },
         position: shared.report(name)?.position ?? 0n,
       })),

@@ -4,6 +4,7 @@ import { geteuid } from 'node:process';
 import type { ConfigError } from '../../domain/checkup.js';
 import { textOf, type Connection } from '../client/connection.js';
 import type { FileSetting } from './config-errors.js';
+import { conflictsWithData, holdingsOf } from './data-needs.js';
 
 /**
  * Finds the mistakes that PostgreSQL notices only when it starts: settings that contradict each other, and settings
@@ -13,7 +14,7 @@ import type { FileSetting } from './config-errors.js';
 const NAMES = [
   ...['wal_level', 'max_connections', 'superuser_reserved_connections'],
   ...['reserved_connections', 'shared_preload_libraries', 'dynamic_library_path', 'unix_socket_directories'],
-  ...['ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'hba_file'],
+  ...['ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'hba_file', 'max_replication_slots'],
 ];
 
 /** The value that a setting will have after a restart, and the line that sets it. */
@@ -45,6 +46,17 @@ export function contradictions(next: NextSettings, isChild: boolean): readonly C
     errors.push(at(next('max_connections'), message));
   }
   return errors;
+}
+
+/** A standby starts with the primary's max_prepared_transactions, so only the slots can be in the way. */
+export async function slotConflicts(
+  next: NextSettings,
+  connection: Connection,
+): Promise<readonly ConfigError[]> {
+  const holdings = { ...(await holdingsOf(connection)), prepared: 0 };
+  return conflictsWithData(holdings, (name) => next(name).value).map(({ name, message }) =>
+    at(next(name), message),
+  );
 }
 
 /**
@@ -95,7 +107,7 @@ function at({ file, line }: FileSetting, message: string): ConfigError {
   return { file, line, message, prevents: 'start' };
 }
 
-function itemsOf(list: string): readonly string[] {
+export function itemsOf(list: string): readonly string[] {
   const items = list.match(/"[^"]*"|[^,\s][^,]*/g) ?? [];
   return items.map((item) => item.trim().replace(/^"(.*)"$/, '$1'));
 }

@@ -10,7 +10,7 @@ import {
 import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
-import { contradictions, missingFiles, nextSettings } from './next-start.js';
+import { contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../server/program-copy.js';
@@ -95,10 +95,11 @@ async function startErrors(
   // After a syntax error, `values` can lack the rest of the file.
   if (errors.length > 0) return [];
   const next = await nextSettings(connection, values);
-  if (data === undefined) return contradictions(next, false);
+  const known = [...contradictions(next, data !== undefined), ...(await slotConflicts(next, connection))];
+  if (data === undefined) return known;
   const [row] = await connection.query(`SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'`);
   const libraries = await nextLibraries(textOf(row?.['setting']));
-  return [...contradictions(next, true), ...(await missingFiles(next, data, libraries))];
+  return [...known, ...(await missingFiles(next, data, libraries))];
 }
 
 /** Without pg_file_settings, pgcm sees only the changes that a reload has already found. */

@@ -51,7 +51,7 @@ export class HandshakeProbe implements PrimaryProbe {
   }
 }
 
-function startupMessage({ user, database }: HandshakeProbeOptions): Buffer {
+export function startupMessage({ user, database }: Pick<HandshakeProbeOptions, 'user' | 'database'>): Buffer {
   const parameters = ['user', user, 'database', database, 'application_name', 'pgcm'];
   const body = Buffer.from(`${parameters.join('\0')}\0\0`);
   const head = Buffer.alloc(8);
@@ -65,7 +65,7 @@ interface Message {
   readonly body: Buffer;
 }
 
-function firstMessage(socket: Socket): Promise<Message> {
+export function firstMessage(socket: Socket): Promise<Message> {
   return new Promise((resolve, reject) => {
     let got = Buffer.alloc(0);
     socket.on('data', (chunk: Buffer) => {
@@ -88,7 +88,12 @@ function firstMessage(socket: Socket): Promise<Message> {
 function findingIn({ type, body }: Message, what: string): ProbeFinding {
   if (type === 'R') return { kind: 'accepts' };
   if (type !== 'E') return { kind: 'gone', why: `${what}: the program on this port is not PostgreSQL` };
-  const parts = body.toString('utf8').split('\0');
-  const fields = new Map(parts.map((field) => [field.charAt(0), field.slice(1)] as const));
+  const fields = errorFields(body);
   return findingOfError(fields.get('C') ?? '', `${what}: ${fields.get('M') ?? 'an error without a message'}`);
+}
+
+/** The fields of an ErrorResponse, by their letters. */
+export function errorFields(body: Buffer): ReadonlyMap<string, string> {
+  const parts = body.toString('utf8').split('\0');
+  return new Map(parts.map((field) => [field.charAt(0), field.slice(1)] as const));
 }

@@ -27,6 +27,9 @@ const MIN_SILENCE_LIMIT: Milliseconds = 20_000;
  */
 const SILENCE_LIMIT_WITHOUT_PINGS: Milliseconds = 60_000;
 
+/** The application_name of a replication connection that only proves that it can be opened. */
+export const REHEARSAL_NAME = 'pgcm rehearsal';
+
 /**
  * Lists the walsenders. The column `standby` is true if the receiver reports a replay position and uses no logical
  * slot. pg_receivewal reports no replay position, so it does not count as a standby.
@@ -41,7 +44,7 @@ export const SENDERS = `
          s.replay_lsn IS NOT NULL AND NOT EXISTS (
            SELECT FROM pg_replication_slots l WHERE l.active_pid = s.pid AND l.slot_type = 'logical'
          ) AS standby
-  FROM pg_stat_replication s
+  FROM pg_stat_replication s WHERE (s.application_name, s.state) IS DISTINCT FROM ('${REHEARSAL_NAME}', 'startup')
   ORDER BY s.application_name, s.pid`;
 
 const SETTINGS = `

@@ -1,7 +1,7 @@
 import { dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import { changedNames } from '../../domain/spec-changes.js';
-import type { Checked, Configuration, Configurator, RestartFacts } from '../../domain/spec.js';
+import type { Checked, Configuration, Configurator, RestartFacts, Values } from '../../domain/spec.js';
 import { editable } from '../../util/editable-text.js';
 import { textOf, withConnection, type Row } from '../client/connection.js';
 import { withOwnArchive } from './backup-archive.js';
@@ -25,6 +25,7 @@ import {
 import { configuredValue } from './start-settings.js';
 import { isOutdated } from './program-copy.js';
 import { programState } from './program-watch.js';
+import { conflictsWithData, holdingsOf } from '../checkup/data-needs.js';
 
 /** The role of `pgcm proxy` in a cluster from `pgcm init`. */
 const PROXY_ROLE = 'pgcm_proxy';
@@ -89,12 +90,22 @@ export class PostgresConfigurator implements Configurator {
     const values = Object.fromEntries(
       Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
     );
+    await this.#checkData(values, signal);
     return {
       pending: changed.filter((name) =>
         atStart.some(([one, context]) => one === name && context === 'postmaster'),
       ),
       warnings: warningsAbout(values, rules, { units, sessions }),
     };
+  }
+
+  async #checkData(changed: Values, signal: AbortSignal): Promise<void> {
+    const { local } = this.#options;
+    // The change may be the cure for a PostgreSQL that does not start.
+    const holdings = await withConnection(local, local.timeout, signal, holdingsOf).catch(() => undefined);
+    const [conflict] = holdings === undefined ? [] : conflictsWithData(holdings, (name) => changed[name]);
+    if (conflict !== undefined)
+      throw new PgcmError('refused', `${conflict.message}. PostgreSQL would not start with it`);
   }
 
   async #checkRules(

@@ -10,7 +10,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { removeFile } from '../../util/folders.js';
 import { until } from '../../util/until.js';
 import { forgetAcknowledgements } from './backup-archive.js';
-import { readControlFile } from './control-file.js';
+import { readControlFile, type DataControlFile } from './control-file.js';
 import { removeUnfitHistories } from './histories.js';
 import { prepareArchive } from './left-wal.js';
 import type { ServerOptions } from './options.js';
@@ -68,19 +68,18 @@ export async function start(
   }
 }
 
-/** Starts a standby that accepts no connections and follows nobody. Returns when it can be promoted. */
+/**
+ * Starts a standby that accepts no connections and follows nobody. Returns when it can be promoted.
+ * @param control without it, the limits are those of the configuration files
+ */
 export async function startForPromotion(
   options: ServerOptions,
+  control: DataControlFile | undefined,
   log: Log,
   signal: AbortSignal,
 ): Promise<void> {
   const how = await prepare(options, undefined, log, signal);
-  await run(
-    options,
-    how,
-    { ...(await startSettings(options, undefined, signal)), hot_standby: 'off' },
-    signal,
-  );
+  await run(options, how, { ...(await startSettings(options, control, signal)), hot_standby: 'off' }, signal);
 }
 
 async function prepare(

@@ -3,6 +3,7 @@ import { describeFinding, describeWeighed } from '../../checks/findings/finding.
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import { withStepTimeout, type Step } from '../pipeline.js';
+import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 
 /**
  * Refuses a switchover that could lose data. Without --force, it also refuses one that could cause long waits or errors
@@ -22,7 +23,9 @@ export const check: Step<SwitchoverContext> = withStepTimeout({
       'asking all failover APIs for the health of their hosts',
     );
     const refusals = await examineUntilSettled(context, signal);
-    for (const finding of context.findings.filter((one) => !refusals.includes(one))) {
+    for (const finding of context.findings.filter(
+      (one) => !refusals.includes(one) && !rehearsalKinds.has(one.kind),
+    )) {
       const { kind, weight } = finding;
       const text = weight === 'notice' ? describeFinding(finding) : describeWeighed(finding, true);
       log.warn(events.checkFinding, { kind, weight }, text);

@@ -6,13 +6,14 @@ import { formatDuration } from '../../util/durations.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import type { Step } from '../pipeline.js';
+import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
 
 /** Takes the failover lock in etcd, so that only one switchover at a time runs in the cluster. */
 export const lock: Step<SwitchoverContext> = {
   name: 'lock',
   refuses: true,
   describe: ({ options }) =>
-    `take the failover lock within ${formatDuration(options.lockTimeout)}, and repeat the check`,
+    `take the failover lock within ${formatDuration(options.lockTimeout)}, rehearse, and repeat the check`,
   async run(context, signal) {
     const { log, holder, options } = context;
     log.info(events.etcdLockAcquire, { id: holder.id }, 'waiting for the failover lock in etcd');
@@ -23,7 +24,7 @@ export const lock: Step<SwitchoverContext> = {
     stopWhenLost(context, context.held);
     await runWithDeadline(
       'repeating the check while holding the failover lock',
-      settleTimeout(options),
+      proxiesLimit(context) + settleTimeout(options),
       signal,
       (on) => examineAgain(context, on),
     );
@@ -88,6 +89,7 @@ function stopWhenLost({ log, stop }: SwitchoverContext, { lost }: HeldLock): voi
 /** Checks the cluster again, because another switchover may have changed it while we waited for the lock. */
 async function examineAgain(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const before = context.plan;
+  if (context.options.isOutage !== true) await rehearseAtProxies(context, signal);
   requireNone(await examineUntilSettled(context, signal));
   const now = context.plan;
   if (before === undefined || before.primary === now?.primary) return;

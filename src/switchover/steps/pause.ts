@@ -7,14 +7,13 @@ import { monotonic } from '../../util/clock.js';
 import { abortError, manyListeners, runWithDeadline, sleep } from '../../util/deadline.js';
 import { formatDuration } from '../../util/durations.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
-import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
+import { attemptOf, openWatches, type Pausing, type SwitchoverContext } from '../context.js';
 import { all } from '../nodes.js';
 import { pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
 import { closeSessions } from '../pausing/sessions.js';
 import type { Step } from '../pipeline.js';
-import { Watched } from '../watched.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
@@ -58,12 +57,9 @@ export const pause: Step<SwitchoverContext> = {
     return `${ended}${quiet}pause the clients of ${proxies.length} proxies (${ids}) and of the nodes without a proxy, ${limit}${sessions}`;
   },
   async run(context, signal) {
-    const { routes, proxies, options } = context;
+    const { options } = context;
     // Opening a watch takes two round trips to etcd. Open the watches now, while clients are not yet paused.
-    context.watched ??= {
-      proxies: new Watched('the registered proxies', (on, end) => proxies.follow(on, end)),
-      route: new Watched(routes.key, (on, end) => routes.follow(on, end)),
-    };
+    openWatches(context);
     const moments = new QuietMoments(context, async (on) => {
       await checkpoint.run(context, on);
       await catchUp.run(context, on);

@@ -5,6 +5,7 @@ import { describePause } from '../../switchover/report.js';
 import { formatSpan } from '../format.js';
 import type { Level, SwitchoverView } from '../view.js';
 import type { Live } from './live.js';
+import { pauseIn } from '../../domain/switchover.js';
 
 interface Run {
   readonly id: string | undefined;
@@ -63,7 +64,7 @@ export class SwitchoverTrack {
 }
 
 function phaseOf({ request, route, proxies, coordination }: Live, run: Run): string {
-  if (request === undefined || request.id !== run.id) return 'prepare';
+  if (request === undefined || pauseIn(request)?.id !== run.id) return 'prepare';
   const all = proxies?.proxies ?? [];
   const paused = all.filter(({ pause }) => pause.kind === 'paused').length;
   // After `abort`, the switchover either tries again, or undoes its work.

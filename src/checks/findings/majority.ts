@@ -1,0 +1,52 @@
+import { isHostOf, type Voter } from '../../domain/rehearsal.js';
+import type { Finding } from '../../domain/switchover.js';
+import { addressOf, primariesOf, valueOf, type Facts } from '../observe.js';
+import { forbids, notice } from './finding.js';
+
+/** etcd needs this many voting members to survive the loss of one. */
+const ENOUGH_VOTERS = 3;
+
+/** Whether etcd would lose its majority together with the host of the primary. */
+export function losesMajority(facts: Facts): boolean {
+  const [voters = [], [name]] = [valueOf(facts.voters), primariesOf(facts)];
+  if (name === undefined || voters.length === 0) return false;
+  const primary = { name, address: addressOf(facts, name) };
+  const left = voters.filter(({ works, hosts }) => works && !isHostOf(hosts, primary));
+  return 2 * left.length <= voters.length;
+}
+
+/** Checks that every voting member of etcd works, and that a failover would find a majority of them. */
+export function majorityFindings(facts: Facts): readonly Finding[] {
+  if (facts.voters.kind !== 'answer') return [];
+  const voters = facts.voters.value;
+  if (voters === undefined) {
+    const text =
+      'pgcm cannot tell whether each member of etcd works, because this host reaches none at its own address';
+    return [notice('not-checked', '', text, 'run pgcm status on a database host')];
+  }
+  const [primary = ''] = primariesOf(facts);
+  const isFatal = losesMajority(facts);
+  const loss = `If the host of the primary ${primary} is lost, etcd has no majority, and there is no failover`;
+  const silent = voters.filter(({ works }) => !works);
+  if (silent.length > 0) return silent.map((voter) => silentVoter(voter, isFatal ? `. ${loss}` : ''));
+  const count = voters.length === 1 ? 'only one voting member' : `only ${voters.length} voting members`;
+  const runsPostgres = (valueOf(facts.coordination)?.reports ?? []).length > 0;
+  const wayOut = runsPostgres
+    ? 'if pgcm created this etcd, add a database host or a witness. To get the join command, run: pgcm token'
+    : 'add members to etcd on other hosts';
+  if (isFatal) return [forbids('etcd-majority', '', `etcd has ${count}. ${loss}`, wayOut)];
+  if (voters.length >= ENOUGH_VOTERS || !runsPostgres) return [];
+  return [
+    notice(
+      'etcd-majority',
+      '',
+      `etcd has ${count}. While one of them is down, no standby can be promoted`,
+      wayOut,
+    ),
+  ];
+}
+
+function silentVoter({ name, hosts }: Voter, consequence: string): Finding {
+  const text = `this member of etcd (${hosts.join(', ')}) does not answer, or has lost the others${consequence}`;
+  return forbids('etcd-member-down', name, text, 'run on that host: systemctl status pgcm-etcd etcd');
+}

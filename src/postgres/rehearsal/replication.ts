@@ -1,0 +1,49 @@
+import { describeError, hasCode } from '../../domain/errors.js';
+import type { Trial } from '../../domain/rehearsal.js';
+import type { Upstream } from '../../domain/server.js';
+import { exec } from '../../util/exec.js';
+import { hangUp, openSocket } from '../../util/sockets.js';
+import { REHEARSAL_NAME } from '../client/senders.js';
+import { conninfoTo } from '../server/conninfo.js';
+import type { ServerOptions } from '../server/options.js';
+import { programOf } from '../server/programs.js';
+
+/** psql has no SQLSTATE for a failed login. */
+const BUSY = /timeout expired|the database system is|administrator command|too many clients/;
+
+/**
+ * Opens a replication connection as the WAL receiver would: with libpq, and with the same password file and
+ * certificates. It asks for no WAL.
+ */
+export async function tryReplication(
+  options: ServerOptions,
+  to: Upstream,
+  signal: AbortSignal,
+): Promise<Trial> {
+  const conninfo = conninfoTo(options, to, { replication: 'true', application_name: REHEARSAL_NAME });
+  const args = [
+    'LC_ALL=C',
+    await programOf(options, 'psql'),
+    '-XAtw',
+    '-d',
+    conninfo,
+    '-c',
+    'IDENTIFY_SYSTEM',
+  ];
+  try {
+    const { status, stderr } = await exec('env', args, {
+      signal,
+      timeout: options.local.timeout,
+      what: 'psql',
+    });
+    if (status === 0) return { kind: 'passed' };
+    const why = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
+    if (!BUSY.test(why)) return { kind: 'failed', why };
+    // A firewall that drops packets looks like a slow server, until the kernel is asked.
+    hangUp(await openSocket(to.address, to.port, signal));
+    return { kind: 'busy', why };
+  } catch (error) {
+    signal.throwIfAborted();
+    return { kind: hasCode(error, 'timed-out') ? 'busy' : 'failed', why: describeError(error) };
+  }
+}

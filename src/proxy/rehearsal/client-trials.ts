@@ -1,0 +1,112 @@
+import type { Address } from '../../domain/address.js';
+import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/rehearsal.js';
+import { monotonic } from '../../util/clock.js';
+import { Evidence } from '../../util/evidence.js';
+
+export interface Target {
+  readonly name: string;
+  readonly address: Address;
+  readonly isPrimary: boolean;
+}
+
+interface KnownClient {
+  /** Whether a primary has admitted this client. If not, a refusal is what the administrator wants. */
+  readonly isWanted: boolean;
+  readonly refusals: readonly Failure[];
+}
+
+const keyOf = ({ port, client }: ClientWay): string => JSON.stringify([port, client]);
+
+/** Tries the members as the clients of this proxy would, a few clients in each round, and remembers the results. */
+export class ClientTrials {
+  readonly #trials: Pick<ProxyTrials, 'knock' | 'login'>;
+  readonly #evidence = new Evidence();
+  /** The way that was tried longest ago comes first. */
+  readonly #known = new Map<string, KnownClient>();
+
+  constructor(trials: Pick<ProxyTrials, 'knock' | 'login'>) {
+    this.#trials = trials;
+  }
+
+  /** @param most how many of the ways to try */
+  async run(
+    targets: readonly Target[],
+    ways: readonly ClientWay[],
+    most: number,
+    signal: AbortSignal,
+  ): Promise<readonly Failure[]> {
+    this.#evidence.keep((key) => targets.some(({ address }) => key.startsWith(`${address} `)));
+    const due = this.#due(ways).slice(0, most);
+    const results = await Promise.all(targets.map((target) => this.#tryMember(target, due, signal)));
+    for (const [at, way] of due.entries())
+      this.#judge(way, targets, results.map(({ knocks }) => knocks[at])); // oxfmt-ignore
+    const failures = results.flatMap(({ failure }) => failure ?? []);
+    const refusals = [...this.#known.keys()].sort().flatMap((key) => this.#known.get(key)?.refusals ?? []);
+    const isOpen = ({ member }: Failure): boolean =>
+      targets.some(({ name }) => name === member) && !failures.some((one) => one.member === member);
+    return [...failures, ...refusals.filter(isOpen)];
+  }
+
+  #due(ways: readonly ClientWay[]): readonly ClientWay[] {
+    const all = new Map(ways.map((way) => [keyOf(way), way]));
+    for (const key of this.#known.keys()) if (!all.has(key)) this.#known.delete(key);
+    const wanted = [...this.#known].filter(([key, { isWanted }]) => isWanted || all.get(key)?.isServed);
+    const keys = new Set([
+      ...wanted.flatMap(([key, { refusals }]) => (refusals.length > 0 ? key : [])).slice(0, 1),
+      ...[...all.keys()].filter((key) => !this.#known.has(key)),
+      ...wanted.map(([key]) => key),
+    ]);
+    const due = [...keys].flatMap((key) => all.get(key) ?? []);
+    // PostgreSQL logs each refusal, so an unwanted client is not imitated again. The connection is still tried.
+    return due.length > 0 ? due : ways.slice(0, 1).map(({ port, tls }) => ({ port, tls }));
+  }
+
+  async #tryMember(
+    { name: member, address }: Target,
+    ways: readonly ClientWay[],
+    signal: AbortSignal,
+  ): Promise<{ readonly knocks: readonly Trial[]; readonly failure?: Failure }> {
+    const trials = this.#trials;
+    const knocks: Trial[] = [];
+    const whyFails = async (key: string, attempt: () => Promise<Trial>): Promise<string | undefined> => {
+      const trial = await this.#evidence.of(`${address} ${key}`, attempt, monotonic(), signal);
+      return trial.kind === 'failed' ? trial.why : undefined;
+    };
+    for (const [at, way] of ways.entries()) {
+      const why = await whyFails(
+        `${way.port}`,
+        async () => (knocks[at] = await trials.knock(address, way, signal)),
+      );
+      if (why !== undefined) return { knocks, failure: { part: 'clients', member, about: '', why } };
+      if (knocks[at]?.kind === 'busy') break;
+    }
+    const { login } = trials;
+    const why = login && (await whyFails('login', () => login(address, signal)));
+    return why === undefined
+      ? { knocks }
+      : { knocks, failure: { part: 'clients', member, about: 'probe-user', why } };
+  }
+
+  /** @param knocks one for each target */
+  #judge(way: ClientWay, targets: readonly Target[], knocks: readonly (Trial | undefined)[]): void {
+    const key = keyOf(way);
+    const before = this.#known.get(key);
+    const atPrimary = knocks[targets.findIndex(({ isPrimary }) => isPrimary)];
+    const isAdmitted = atPrimary?.kind === 'passed';
+    if (before === undefined && !isAdmitted && atPrimary?.kind !== 'refused') return;
+    const isWanted =
+      isAdmitted || (before?.isWanted === true && !knocks.every((one) => one?.kind === 'refused'));
+    const about = `${way.client?.user ?? ''} to the database ${way.client?.database ?? ''}`;
+    const refusals = targets.flatMap(({ name: member }, at): readonly Failure[] => {
+      const knock = knocks[at];
+      if (knock?.kind === 'refused') return [{ part: 'clients', member, about, why: knock.why }];
+      if (knock?.kind !== 'passed') return before?.refusals.filter((one) => one.member === member) ?? [];
+      // PgBouncer may have only the secret for the primary's method.
+      if (!isAdmitted || knock.method === undefined || knock.method === atPrimary.method) return [];
+      const why = `pg_hba.conf asks for ${knock.method} here, and for ${atPrimary.method ?? 'nothing'} on the primary`;
+      return [{ part: 'clients', member, about, why }];
+    });
+    this.#known.delete(key);
+    this.#known.set(key, { isWanted, refusals: isWanted ? refusals : [] });
+  }
+}

@@ -1,0 +1,115 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Address } from '../../domain/address.js';
+import type { Log } from '../../domain/log.js';
+import type { PublishedTopology } from '../../domain/published-topology.js';
+import { MOST_FAILURES, proxyPace, type ProxyRehearsal, type ProxyTrials } from '../../domain/rehearsal.js';
+import type { RouteView } from '../../domain/route-view.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/clock.js';
+import { sleep } from '../../util/deadline.js';
+import { anyChanged, Latest } from '../../util/latest.js';
+import { logRehearsal } from '../../util/rehearsal-log.js';
+import { backoffDelay } from '../../util/retry.js';
+import type { Service } from '../../util/service-group.js';
+import type { VerifiedRoute } from '../route-applier.js';
+import { ClientTrials, type Target } from './client-trials.js';
+
+export interface RehearsalOptions {
+  readonly trials: ProxyTrials;
+  readonly verified: Latest<VerifiedRoute | undefined>;
+  readonly topology: Latest<PublishedTopology | undefined>;
+  readonly viewOf: (primary: Address) => RouteView;
+  /** The `PauseRequest.rehearsal` in etcd. */
+  readonly asked: Latest<string | undefined>;
+  /** Waiting clients come first, so there is no regular round meanwhile. */
+  readonly isPaused: () => boolean;
+  readonly log: Log;
+  readonly random?: () => number;
+}
+
+/** The next round comes this soon after a change of the members, and after a failure. */
+const SOON: Milliseconds = 2_000;
+
+/** How many of its clients a regular round imitates. */
+const SOME_CLIENTS = 2;
+
+/** The proxy's share of the rehearsal: regularly, and when a switchover asks, it tries every member that is up. */
+export class Rehearsal implements Service {
+  readonly name = 'rehearsing a failover';
+  readonly state = new Latest<ProxyRehearsal>({ failures: [] });
+  readonly #options: RehearsalOptions;
+  readonly #clients: ClientTrials;
+  #pace = proxyPace(1);
+
+  constructor(options: RehearsalOptions) {
+    this.#options = options;
+    this.#clients = new ClientTrials(options.trials);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { verified, topology, asked, isPaused, random = Math.random } = this.#options;
+    let [dueAt, failedRounds] = [Number.POSITIVE_INFINITY, 0];
+    let known: readonly Target[] | undefined;
+    await this.#count(signal);
+    while (!signal.aborted) {
+      const [targets, request] = [this.#targets(), asked.value];
+      const soon = monotonic() + SOON + random() * this.#pace.soon;
+      if (!isDeepStrictEqual(targets, known))
+        [known, dueAt, failedRounds] = [targets, Math.min(dueAt, soon), 0];
+      if (request !== undefined && request !== this.state.value.answers) {
+        await sleep(random() * this.#pace.asked, signal);
+        await this.#round(this.#pace.clients, request, signal);
+        if (this.state.value.failures.length > 0) dueAt = Math.min(dueAt, soon);
+      } else if (monotonic() < dueAt)
+        await anyChanged([verified, topology, asked], signal, dueAt - monotonic());
+      else if (isPaused()) dueAt = soon;
+      else {
+        await this.#round(SOME_CLIENTS, this.state.value.answers, signal);
+        await this.#count(signal);
+        const { interval: max, soon: spread } = this.#pace;
+        failedRounds = this.state.value.failures.length > 0 ? failedRounds + 1 : 0;
+        const delay = failedRounds === 0 ? max : backoffDelay(failedRounds - 1, { min: SOON + spread, max });
+        dueAt = monotonic() + delay * (1 - random() / 5);
+      }
+    }
+  }
+
+  #targets(): readonly Target[] {
+    const { verified, topology, viewOf } = this.#options;
+    const primary = verified.value?.route.address;
+    if (primary === undefined) return [];
+    const isUp = (name: string): boolean =>
+      topology.value?.members.some((one) => one.name === name && one.up) === true;
+    return viewOf(primary)
+      .members.filter(({ name, role }) => role === 'primary' || (role === 'standby' && isUp(name)))
+      .map(({ name, address, role }) => ({ name, address, isPrimary: role === 'primary' }));
+  }
+
+  /** Other parts of the proxy report an etcd that does not answer. */
+  async #count(signal: AbortSignal): Promise<void> {
+    const proxies = await this.#options.trials.proxies(signal).catch(() => undefined);
+    if (proxies !== undefined) this.#pace = proxyPace(Math.max(1, proxies));
+  }
+
+  async #round(clients: number, answers: string | undefined, signal: AbortSignal): Promise<void> {
+    const { trials, log } = this.#options;
+    const targets = this.#targets();
+    const primary = targets.find(({ isPrimary }) => isPrimary)?.address;
+    const before = this.state.value;
+    let { failures } = before;
+    try {
+      // Other parts of the proxy report a PgBouncer that does not answer.
+      const ways =
+        primary === undefined ? undefined : await trials.ways(primary, signal).catch(() => undefined);
+      if (primary !== undefined && ways !== undefined) {
+        const found = [trials.own(primary, ways, signal), this.#clients.run(targets, ways, clients, signal)];
+        failures = (await Promise.all(found)).flat().slice(0, MOST_FAILURES);
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+    logRehearsal(before.failures, failures, log);
+    const state = { failures, ...(answers !== undefined && { answers }) };
+    if (!isDeepStrictEqual(state, before)) this.state.set(state);
+  }
+}

@@ -10,12 +10,12 @@ export function clientOf(config: ClientConfig): Client {
   return client;
 }
 
-/** Connects the client, runs one statement, and disconnects. @returns the first column of the first row */
+/** Connects the client, runs the statements, and disconnects. @returns the first value of the last result */
 export async function askOnce(client: Client, sql: string): Promise<unknown> {
   try {
     await client.connect();
-    const { rows } = await client.query<Record<string, unknown>>(sql);
-    return Object.values(rows[0] ?? {})[0];
+    const results = [await client.query<Record<string, unknown>>(sql)].flat();
+    return Object.values(results.at(-1)?.rows[0] ?? {})[0];
   } finally {
     await client.end();
   }

@@ -80,8 +80,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
       '`pgcm certificates` lists when the certificates of each host expire.',
       '`pgcm certificates names NAME...` puts further DNS names or addresses into the certificates of all database hosts, ' +
         'such as the name of the service. The list replaces the previous one.',
-      '`pgcm certificates replace-ca` replaces the certificate authority on all hosts while clients work. Every host must ' +
-        'be running. If you end the command, the replacement goes on. Run the last two commands as root on a database host.',
+      '`pgcm certificates replace-ca` replaces the certificate authority on all hosts while clients work. It waits for ' +
+        'a host that is off. If you end the command, the replacement goes on. Run the last two commands as root on a database host.',
     ],
     statuses: [...usual, interrupted],
   },

@@ -56,6 +56,19 @@ describe('the installation that the README describes', () => {
     }).catch(async (error: unknown) => {
       throw new Error(`${String(error)}\n${await status(host)}`);
     });
+  /** With two voting members, etcd would not survive the loss of the primary's host. Nothing else may be wrong. */
+  const lacksOnlyAVoter = (host: ReadmeHost): Promise<void> =>
+    eventually(
+      async () => {
+        const { stdout } = await hosts.run(host, 'pgcm status --json');
+        const { wrong, unknown } = JSON.parse(stdout) as Record<string, readonly string[]>;
+        return (
+          [...(wrong ?? []), ...(unknown ?? [])].map((text) => text.slice(0, 30)).join() ===
+          'etcd has only 2 voting members'
+        );
+      },
+      { limit: 90_000, every: 500, what: 'the only problem is the missing member of etcd' },
+    );
   const primary = async (): Promise<ReadmeHost> => {
     const [, name = ''] = /^Route .*\((\w+)\)/m.exec(await status('app1')) ?? [];
     return names.find((one) => one === name) ?? assert.fail(`there is no host ${name}`);
@@ -197,7 +210,7 @@ describe('the installation that the README describes', () => {
     const leaving = names.slice(0, 3).find((name) => name !== 'pg01') ?? assert.fail();
     if ((await primary()) === leaving) await hosts.check('pg01', 'pgcm failover');
     await hosts.check(leaving, 'pgcm leave', { timeoutMs: 120_000 });
-    await isWell('pg01');
+    await lacksOnlyAVoter('pg01');
     const row = new RegExp(`^${leaving} `, 'm');
     assert.doesNotMatch(await status('pg01'), row);
     const join = await hosts.check('pg01', 'pgcm token');
@@ -257,10 +270,9 @@ describe('the installation that the README describes', () => {
     const isRemoved = async (): Promise<boolean> =>
       (await hosts.run('pg01', `pgcm remove ${lost}`)).status === 0;
     await eventually(isRemoved, { limit: 60_000, every: 1_000, what: `${lost} is removed` });
-    await isWell('pg01');
+    await lacksOnlyAVoter('pg01');
     const left = await status('pg01');
     assert.doesNotMatch(left, new RegExp(`^${lost} `, 'm'));
-    assert.match(left, /etcd has only 2 voting members/);
   });
 
   it('a removed host that boots again gives up its keys, does not run PostgreSQL, and can join anew', async () => {
@@ -272,7 +284,7 @@ describe('the installation that the README describes', () => {
     const control = 'cd / && runuser -u postgres -- /usr/lib/postgresql/*/bin/pg_ctl';
     const { stdout } = await hosts.run(removed, `${control} status -D /var/lib/postgresql/*/pgcm`);
     assert.match(stdout, /no server running/);
-    await isWell('pg01');
+    await lacksOnlyAVoter('pg01');
     assert.doesNotMatch(await status('pg01'), new RegExp(`^${removed} `, 'm'));
     await hosts.check(removed, await hosts.check('pg01', 'pgcm token'), { timeoutMs: 300_000 });
     await isWell('pg01');

@@ -22,7 +22,7 @@ export interface Mistake {
 const psql = (sql: string, database = 'postgres'): string =>
   `cd / && runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1 -d ${database} <<'SQL'\n${sql}\nSQL`;
 
-const DATA = '$(echo /var/lib/postgresql/*/main)';
+const DATA = '$(echo /var/lib/postgresql/*/pgcm)';
 const RELOAD = `kill -HUP $(head -n 1 ${DATA}/postmaster.pid)`;
 const { app1: APP } = readmeHosts;
 

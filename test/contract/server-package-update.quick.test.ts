@@ -3,9 +3,11 @@ import { execFileSync } from 'node:child_process';
 import {
   copyFileSync,
   mkdirSync,
+  readdirSync,
   readlinkSync,
   renameSync,
   rmSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
 } from 'node:fs';
@@ -70,6 +72,14 @@ describe("an update of PostgreSQL's package", () => {
     await restart();
     await assert.rejects(callsFunction(), /could not find function "plpgsql_/);
     assert.deepEqual(await state(), [false, undefined]);
+  });
+
+  it('removes the copy of another version, but nothing else that lies beside it', async () => {
+    const programs = join(member.options.stateDirectory, 'programs');
+    for (const name of ['9', 'of-the-site']) mkdirSync(join(programs, name), { recursive: true });
+    symlinkSync('/usr/lib/postgresql/9', join(programs, '9', 'package'));
+    await server.start(undefined, never);
+    assert.deepEqual(readdirSync(programs).sort(), ['of-the-site', 'package']);
   });
 
   it('does not keep a new extension from the running server', async () => {

@@ -1,5 +1,5 @@
 import { statSync, type Stats } from 'node:fs';
-import { mkdir, readdir, realpath, stat, symlink, utimes } from 'node:fs/promises';
+import { lstat, mkdir, readdir, realpath, stat, symlink, utimes } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -123,13 +123,21 @@ export async function renewCopy(copy: ProgramCopy, signal: AbortSignal): Promise
     const after = await compare(copy);
     return after.missing.length + after.changed.length === 0;
   };
-  for (const name of (await ifExists(readdir(dirname(folder)))) ?? [])
-    if (name !== basename(folder)) await removeTree(join(dirname(folder), name));
+  await removeOtherCopies(folder);
   if (!(await until(isEqual, { what: `copying ${original}`, every: 100, limit: UNPACK_LIMIT }, signal)))
     throw new PgcmError('unavailable', `${original} keeps changing, or an update of it was interrupted`);
   await removeFile(join(folder, ORIGINAL));
   await symlink(original, join(folder, ORIGINAL));
   await execOk(programIn(copy), ['--version'], { signal, timeout: COPY_LIMIT });
+}
+
+/** The parent may be a link or a mount that an administrator has made, with files of their own. */
+async function removeOtherCopies(folder: string): Promise<void> {
+  for (const name of (await ifExists(readdir(dirname(folder)))) ?? []) {
+    const other = join(dirname(folder), name);
+    const mark = await lstat(join(other, ORIGINAL)).catch(() => undefined);
+    if (other !== folder && mark?.isSymbolicLink() === true) await removeTree(other);
+  }
 }
 
 /** Whether the package has replaced a file of the copy. */

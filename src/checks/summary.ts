@@ -46,6 +46,9 @@ export function summarise(facts: StoredFacts): ClusterSummary {
     ...proxies.filter(({ hold, error }) => hold.kind !== 'none' || error !== ''),
     ...facts.seen.filter(({ id }) => !registered.has(id)),
   ].map(({ id }) => id);
+  const hasFailed = (name: string): boolean =>
+    (coordination.reports.find((one) => one.name === name)?.rehearsal?.failures ?? 0) > 0;
+  const failed = successors?.every(hasFailed) === true ? successors : [];
   const down = members.filter(({ works }) => !works).map(({ name }) => name);
   const hasNoRecord = entitlement.kind === 'missing' && coordination.members.length > 0;
   return {
@@ -55,6 +58,9 @@ export function summarise(facts: StoredFacts): ClusterSummary {
       ...(primary === undefined ? ['no working primary is known'] : []),
       ...(down.length === 0 ? [] : [`these members do not work, or do not report: ${some(down)}`]),
       ...(successors?.length === 0 ? ['no standby could take over'] : []),
+      ...(failed.length === 0
+        ? []
+        : [`these standbys have failed the rehearsal of a failover: ${some(failed)}`]),
       ...(hasNoRecord ? ['the record of who may be promoted is missing'] : []),
       ...(entitlement.kind === 'bad' ? [entitlement.why] : []),
       ...(coordination.maintenance ? ['maintenance mode is on, so there is no failover'] : []),

@@ -93,6 +93,8 @@ describe('the summary of a cluster', () => {
   it('names what prevents a failover, and the proxies in trouble', () => {
     const unfit = [reportOf('pg01'), { ...reportOf('pg02'), unfit: 'a full disk' }];
     assert.equal(problems({ reports: unfit }), 'no standby could take over');
+    const failed = [reportOf('pg01'), { ...reportOf('pg02'), rehearsal: { failures: 1, unreached: [] } }];
+    assert.match(problems({ reports: failed }), /^these standbys have failed the rehearsal.*: pg02$/);
     assert.match(problems({ maintenance: true }), /^maintenance mode is on/);
     assert.match(
       problems({}, { proxies: { proxies: [], problems: [] } }),

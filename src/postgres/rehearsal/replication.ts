@@ -21,27 +21,19 @@ export async function tryReplication(
   signal: AbortSignal,
 ): Promise<Trial> {
   const conninfo = conninfoTo(options, to, { replication: 'true', application_name: REHEARSAL_NAME });
-  const args = [
-    'LC_ALL=C',
-    await programOf(options, 'psql'),
-    '-XAtw',
-    '-d',
-    conninfo,
-    '-c',
-    'IDENTIFY_SYSTEM',
-  ];
+  const args = ['-XAtw', '-d', conninfo, '-c', 'IDENTIFY_SYSTEM'];
+  const limits = { signal, timeout: options.local.timeout, what: 'psql' };
   try {
-    const { status, stderr } = await exec('env', args, {
-      signal,
-      timeout: options.local.timeout,
-      what: 'psql',
-    });
+    // To psql, a firewall that drops packets looks like a slow server.
+    hangUp(await openSocket(to.address, to.port, signal));
+    const { status, stderr } = await exec(
+      'env',
+      ['LC_ALL=C', await programOf(options, 'psql'), ...args],
+      limits,
+    );
     if (status === 0) return { kind: 'passed' };
     const why = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
-    if (!BUSY.test(why)) return { kind: 'failed', why };
-    // A firewall that drops packets looks like a slow server, until the kernel is asked.
-    hangUp(await openSocket(to.address, to.port, signal));
-    return { kind: 'busy', why };
+    return { kind: BUSY.test(why) ? 'busy' : 'failed', why };
   } catch (error) {
     signal.throwIfAborted();
     return { kind: hasCode(error, 'timed-out') ? 'busy' : 'failed', why: describeError(error) };

@@ -150,6 +150,7 @@ export function bouncersOf(
         password: config['pgbouncer-password'],
         database: config['pgbouncer-database'],
         timeout: config['pgbouncer-timeout'],
+        staysOpen: true,
       }),
   );
 }

@@ -32,6 +32,7 @@ export function endpointsOf(
       password: config['pgbouncer-password'],
       database: config['pgbouncer-database'],
       timeout,
+      staysOpen: true,
     });
     const options = { endpoint: name, port, derive, pooled, abilities, timeout };
     return { name, bouncer, config: new EndpointIni(options) };

@@ -19,6 +19,7 @@ import { HandshakeProbe } from '../postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { PostgresRouteProbe } from '../postgres/client/route-probe.js';
 import { proxyDaemon, type ProxyDaemon, type ProxyParts } from '../proxy/daemon.js';
+import { PatientProbe, SLOWEST_ANSWER } from '../proxy/patient-probe.js';
 import { HEALTH_POLL_INTERVAL } from '../proxy/proxy-answers.js';
 import { sleep } from '../util/deadline.js';
 import { probeHost } from '../util/probe-host.js';
@@ -58,7 +59,16 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const vitals = new Vitals();
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
-  const probe = routeProbe(config, toPostgres);
+  const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
+  const patient = new PatientProbe({
+    postgres: probe ?? handshakeProbe(config),
+    host: probeHost,
+    port: config['probe-port'],
+    // Database hosts usually run etcd, so their firewalls admit the proxies on its port.
+    otherPorts: config['etcd-endpoints'].flatMap(
+      (endpoint) => /:(\d+)\/?$/.exec(endpoint)?.slice(1).map(Number) ?? [],
+    ),
+  });
   const daemon: ProxyDaemon = proxyDaemon({
     identity: { id, host, instance: randomUUID(), version: running },
     certificateExpires: () => etcdTls?.expires,
@@ -79,11 +89,12 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
       allows: allowedBy(config['route-allow']),
     },
     clients: clientList(config, toPostgres),
-    probe,
+    probe: routeProbe(config, toPostgres, PAUSED_PROBE_TIMEOUT),
     probeStandby: (standby, on) =>
       probeHost({ host: standby, ports: [config['probe-port']] }, STANDBY_SILENCE, on),
     hold: {
-      probe: probe ?? handshakeProbe(config),
+      probe: patient,
+      isHostSilent: (address, on) => patient.isHostSilent(address, on),
       interval: config['probe-interval'],
       timeout: config['hold-timeout'],
       cut: cutter(config, log),
@@ -164,7 +175,14 @@ async function openTemplate(
   }
 }
 
-function routeProbe(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): PostgresRouteProbe | undefined {
+/** For the probe that decides whether an abandoned pause may end. */
+const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
+
+function routeProbe(
+  config: ConfigOf<'proxy'>,
+  tls: PostgresTls | undefined,
+  timeout: Milliseconds,
+): PostgresRouteProbe | undefined {
   if (config['probe-user'] === '') return undefined;
   return new PostgresRouteProbe({
     port: config['probe-port'],
@@ -172,6 +190,7 @@ function routeProbe(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Po
     database: config['probe-database'],
     password: config['probe-password'],
     tls,
+    timeout,
     keeps: config['probe-keep-connection'],
   });
 }
@@ -205,8 +224,6 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
 /** A standby whose host has not answered for this long loses its readers. */
 const STANDBY_SILENCE: Milliseconds = 2_000;
 
-const HANDSHAKE_TIMEOUT: Milliseconds = 1_000;
-
 /**
  * The fallback probe of the primary, used when the option probe-user is not set. It begins a login, but does not
  * complete it. With a role that does not exist, each probe could add a line to PostgreSQL's log. So the login uses the
@@ -217,7 +234,7 @@ function handshakeProbe(config: ConfigOf<'proxy'>): HandshakeProbe {
     port: config['probe-port'],
     user: 'postgres',
     database: config['probe-database'],
-    timeout: HANDSHAKE_TIMEOUT,
+    timeout: SLOWEST_ANSWER,
   });
 }
 

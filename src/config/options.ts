@@ -1026,9 +1026,10 @@ export const options = {
     commands: ['proxy'],
     explain:
       'How often the proxy checks whether clients can use the primary. With probe-user, the check is a ' +
-      'transaction that writes nothing. Without probe-user, the proxy starts a login, but does not ' +
+      'query that writes nothing. Without probe-user, the proxy starts a login, but does not ' +
       'complete it. If the host of the primary stops answering, the next check fails, and the proxy makes ' +
-      'clients wait (see hold-timeout). The proxy also checks immediately on a sign of trouble, for ' +
+      'clients wait (see hold-timeout). A primary that is only slow gets 10s for its answer. ' +
+      'The proxy also checks immediately on a sign of trouble, for ' +
       'example if clients wait while PgBouncer has no server connection.',
   }),
   'probe-keep-connection': option({
@@ -1047,8 +1048,8 @@ export const options = {
     commands: ['proxy'],
     explain:
       'How long clients wait, instead of getting errors, when the primary is lost. The wait ends as soon ' +
-      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, clients ' +
-      'get errors from PgBouncer. With 0, clients never wait. With "auto", the timeout is the time that ' +
+      'as a new primary is published, or the old primary accepts writes again. After hold-timeout, the ' +
+      'waiting clients get the error query_wait_timeout from PgBouncer. With 0, clients never wait. With "auto", the timeout is the time that ' +
       'the cluster manager needs to replace a lost primary. With Patroni, this time is 15s longer than the ' +
       'ttl setting of Patroni. If pgcm does not know how long the cluster manager needs, "auto" means 30s.',
   }),
@@ -1057,8 +1058,8 @@ export const options = {
     default: true,
     commands: ['proxy'],
     explain:
-      'Aborts statements that hang on a lost primary. The proxy does so after two unanswered checks in a ' +
-      'row, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
+      'Aborts statements that hang on a lost primary. The proxy does so if the host of the primary ' +
+      'answers no TCP connection attempt, or after an unplanned change of primary. The proxy runs ss --kill, which closes all ' +
       'connections from this host to probe-port on the lost primary. This works only if the proxy has the ' +
       'capability CAP_NET_ADMIN, and PgBouncer connects to probe-port. Otherwise, statements can hang for ' +
       'many minutes, unless you set tcp_user_timeout in the PgBouncer template.',

@@ -35,7 +35,10 @@ export type LocalRole =
 export interface LocalRoles {
   read(signal: AbortSignal): Promise<LocalRole>;
 
-  /** Checks the disk of a primary by writing to it. @throws PgcmError if the write takes longer than `limit` */
+  /**
+   * Checks that the WAL disk of a primary takes writes. This writes WAL only if the disk seems to hang.
+   * @throws PgcmError if the check takes longer than `limit`
+   */
   flush(limit: Milliseconds, signal: AbortSignal): Promise<void>;
 
   /** Reads who must confirm commits, and who streams. Do not call this while `read()` runs. */

@@ -12,12 +12,12 @@ export interface RouteProbe {
 /**
  * The state of the PostgreSQL at an address.
  *
- *     writes     it accepts writes
+ *     writes     it is a primary
  *     accepts    clients can log in, but pgcm could not find out whether PostgreSQL accepts writes
  *     read-only  it does not accept writes, for example because it is in recovery
  *     rejects    it is starting up, shutting down or recovering from a crash
  *     gone       no connection is possible, or another program answers
- *     silent     no answer within the timeout
+ *     silent     no answer within the timeout. That alone does not show that its host is gone
  */
 export type ProbeFinding =
   | { readonly kind: 'writes' }

@@ -1,3 +1,4 @@
+import { statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../domain/errors.js';
@@ -25,6 +26,8 @@ export interface ConsoleOptions {
    * limit for that wait. The default is 250 ms.
    */
   readonly loginWait?: Milliseconds;
+  /** For daemons: an idle connection stays open, because PgBouncer logs each login. */
+  readonly staysOpen?: boolean;
 }
 
 export type Row = Record<string, unknown>;
@@ -39,9 +42,16 @@ export class ConsoleConnection {
   readonly #options: ConsoleOptions;
   readonly #client: Client;
   readonly #socket: Socket;
+  readonly #socketFile: string | undefined;
   #isClosed = false;
 
-  private constructor(options: ConsoleOptions, client: Client, socket: Socket) {
+  private constructor(
+    options: ConsoleOptions,
+    client: Client,
+    socket: Socket,
+    socketFile: string | undefined,
+  ) {
+    this.#socketFile = socketFile;
     this.#options = options;
     this.#client = client;
     this.#socket = socket;
@@ -54,13 +64,14 @@ export class ConsoleConnection {
    */
   static async open(options: ConsoleOptions, what: string, signal: AbortSignal): Promise<ConsoleConnection> {
     const where = `PgBouncer at ${socketPath(options)}: ${what}`;
+    const socketFile = identityOf(socketPath(options));
     const socket = new Socket();
     const client = clientOn(socket, options);
     const onAbort = (): void => void socket.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
       await runWithDeadline(`${where}: connecting`, options.timeout, signal, () => client.connect());
-      return new ConsoleConnection(options, client, socket);
+      return new ConsoleConnection(options, client, socket, socketFile);
     } catch (error) {
       socket.destroy();
       throw consoleError(error, where, options, signal);
@@ -71,6 +82,11 @@ export class ConsoleConnection {
 
   get isOpen(): boolean {
     return !this.#isClosed && !this.#socket.destroyed && this.#socket.writable;
+  }
+
+  /** False once this PgBouncer has given up its socket, because it shuts down or has a successor. */
+  get isCurrent(): boolean {
+    return identityOf(socketPath(this.#options)) === this.#socketFile;
   }
 
   /**
@@ -114,6 +130,16 @@ export class ConsoleConnection {
 
   destroy(): void {
     this.#socket.destroy();
+  }
+}
+
+/** The number of a deleted file is used again, so the time is part of the identity. */
+function identityOf(path: string): string | undefined {
+  try {
+    const { ino, mtimeMs } = statSync(path);
+    return `${ino} ${mtimeMs}`;
+  } catch {
+    return undefined;
   }
 }
 
@@ -172,9 +198,8 @@ function consoleError(
 }
 
 /**
- * How long an idle connection stays open. While clients are paused, pgcm uses the connection four times a second. So
- * this timeout does not expire during a pause, and RESUME needs no new login. The connection must not stay open
- * forever: since version 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
+ * After this time, an idle connection is closed. With `staysOpen`, it is closed only if its PgBouncer has given up the
+ * socket: since version 1.23, PgBouncer shuts down only after all clients have disconnected, including pgcm.
  */
 const IDLE_TIMEOUT: Milliseconds = 1_000;
 
@@ -183,20 +208,27 @@ export class ConsoleClient {
   readonly #options: ConsoleOptions;
   #free: ConsoleConnection | undefined;
   #idleTimer: NodeJS.Timeout | undefined;
+  #lastAsk: Promise<unknown> = Promise.resolve();
 
   constructor(options: ConsoleOptions) {
     this.#options = options;
   }
 
   /**
-   * Sends a command with pgbouncer-timeout as the limit.
+   * Sends a command that PgBouncer answers at once, with pgbouncer-timeout as the limit. Such commands take turns on
+   * one connection. A second one would be no faster, because PgBouncer has a single thread.
    * @throws PgcmError with the code `unavailable`, `refused`, `timed-out` or `aborted`
    */
   ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
-    return runWithDeadline(what, this.#options.timeout, signal, (within) =>
-      this.askPatiently(command, within, () => undefined),
-    );
+    return runWithDeadline(what, this.#options.timeout, signal, (within) => {
+      const asking = this.#lastAsk.then(() => {
+        within.throwIfAborted();
+        return this.askPatiently(command, within, () => undefined);
+      });
+      this.#lastAsk = asking.catch(() => undefined);
+      return asking;
+    });
   }
 
   /**
@@ -237,6 +269,10 @@ export class ConsoleClient {
     this.#free = undefined;
     clearTimeout(this.#idleTimer);
     if (free?.isOpen !== true) return undefined;
+    if (!free.isCurrent) {
+      free.close();
+      return undefined;
+    }
     free.idle = false;
     return free;
   }
@@ -247,8 +283,9 @@ export class ConsoleClient {
     this.#free = connection;
     connection.idle = true;
     this.#idleTimer = setTimeout(() => {
-      this.#free?.close();
-      this.#free = undefined;
+      const free = this.#take();
+      if (free !== undefined && this.#options.staysOpen === true) this.#keep(free);
+      else free?.close();
     }, IDLE_TIMEOUT).unref();
   }
 }

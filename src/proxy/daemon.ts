@@ -15,9 +15,10 @@ import type { Service } from '../util/service-group.js';
 import { ClientList, type ClientListOptions } from './client-list.js';
 import { ProxyControl } from './control.js';
 import { endpoints, type EndpointParts } from './endpoints/endpoints.js';
-import { HoldWatch } from './hold-watch.js';
+import { HoldWatch, type HoldWatchOptions } from './hold-watch.js';
 import { Outage } from './outage.js';
 import { OutputUpdater, type OutputState } from './outputs/output-updater.js';
+import { OverdueClients } from './overdue-clients.js';
 import { PauseRequestHandler } from './pause-request-handler.js';
 import { PooledWatch } from './pooled-watch.js';
 import { Registrar } from './registrar.js';
@@ -64,7 +65,7 @@ export interface ProxyParts {
 }
 
 /** What is needed to hold clients (make them wait) while the primary is lost. */
-export interface HoldParts {
+export interface HoldParts extends Pick<HoldWatchOptions, 'isHostSilent'> {
   readonly probe: PrimaryProbe;
   /** The option probe-interval. */
   readonly interval: Milliseconds;
@@ -101,6 +102,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     OutputUpdater        writes each new route to the config file of another program, and reloads that program
  *     PauseRequestHandler  pauses the clients when a switchover asks for it
  *     HoldWatch            probes the primary, and pauses the clients while the primary is lost
+ *     OverdueClients       gives waiting clients their error when hold-timeout has expired
  *     TroubleWatch         makes HoldWatch probe immediately when there are signs of a lost primary
  *     ProxyControl         pauses the clients when `pgcm supervise` on this host asks for it
  *     ClientList           copies the clients' login roles from PostgreSQL to PgBouncer's auth_file
@@ -164,7 +166,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     new ClientList({
       ...{ ...parts.clients, bouncers: all, primary, log },
       afterReload: async (bouncer, on) => (bouncers.includes(bouncer) ? afterReload(bouncer, on) : undefined),
-      isPaused: () => pauses.pausing.value,
+      // After hold-timeout, only OverdueClients may change query_wait_timeout.
+      isPaused: (): boolean => pauses.pausing.value || hold.state.value.kind === 'over',
     });
   const standbys =
     parts.probeStandby &&
@@ -178,17 +181,24 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     outage,
     log,
   });
+  const holdTimeout = (): Milliseconds => {
+    const { timeout: chosen } = parts.hold;
+    return chosen === 'auto' ? (topologies.latest.value?.replacedWithin ?? HOLD_TIMEOUT) : chosen;
+  };
   const hold = new HoldWatch({
     ...parts.hold,
     get timeout() {
-      const { timeout: chosen } = parts.hold;
-      return chosen === 'auto' ? (topologies.latest.value?.replacedWithin ?? HOLD_TIMEOUT) : chosen;
+      return holdTimeout();
     },
     verified,
     pauses,
     pause: requests.pause,
     isLost: () => isLost(topologies.latest.value),
     log,
+  });
+  const overdue = new OverdueClients({
+    ...{ hold: hold.state, pausing: pauses.pausing, timeout: holdTimeout },
+    ...{ bouncers: all, primary, log },
   });
   const trouble = new TroubleWatch({
     topology: topologies.latest,
@@ -223,7 +233,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     primary,
     timeout: HEALTH_TIMEOUT,
   });
-  const holding = parts.hold.timeout === 0 ? [] : [hold, trouble];
+  const holding = parts.hold.timeout === 0 ? [] : [hold, overdue, trouble];
   const outputs = parts.outputs.map(
     (output) => new OutputUpdater({ output, states: proxy.states, views, log }),
   );

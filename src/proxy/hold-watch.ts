@@ -8,7 +8,7 @@ import type { PrimaryProbe, ProbeFinding } from '../domain/route-probe.js';
 import type { ProxyPause } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
-import { monotonic } from '../util/clock.js';
+import { monotonic, timerSpan } from '../util/clock.js';
 import { sleep, withEither } from '../util/deadline.js';
 import { formatDuration } from '../util/durations.js';
 import { anyChanged, Latest } from '../util/latest.js';
@@ -29,6 +29,11 @@ export interface HoldWatchOptions {
   readonly isLost: () => boolean;
   /** Closes this host's connections to a lost or replaced primary. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
+  /**
+   * Whether nothing on this host answers, not even its kernel. The promise never rejects. Without this function,
+   * connections are closed only when the primary has been replaced.
+   */
+  readonly isHostSilent?: (address: Address, signal: AbortSignal) => Promise<boolean>;
   /** The option probe-interval. */
   readonly interval: Milliseconds;
   /** The option hold-timeout. If it is 0, clients are never held. */
@@ -86,11 +91,10 @@ export class HoldWatch implements Service {
    */
   #followed: Route | undefined;
   /**
-   * The number of consecutive unanswered probes. When it reaches 2, `#closeConnections` closes the connections to the
-   * primary. That method then sets this counter to -Infinity, so that further unanswered probes do not close them
-   * again.
+   * Set while `#closeIfGone` checks the host of the primary, and after it has closed the connections. An answer of
+   * PostgreSQL or a new route aborts and clears it.
    */
-  #silences = 0;
+  #closing: AbortController | undefined;
   /** True if the primary has closed the probe connection, and run() has not handled that yet. */
   readonly #hasHungUp = new Latest(false);
 
@@ -162,9 +166,10 @@ export class HoldWatch implements Service {
     if (finding === undefined || this.#options.verified.value?.route.revision !== route.revision) return;
     if (this.#isPausedByOthers()) return;
     const isReliable = this.#probeCheck.see(route.address, finding);
-    this.#silences = finding.kind === 'silent' ? this.#silences + 1 : 0;
+    if (finding.kind !== 'silent') this.#stopClosing();
     if ('why' in finding) {
       if (isReliable) await this.#onFailure(route, finding.why, signal);
+      if (finding.kind === 'silent' && this.#lost !== undefined) void this.#closeIfGone(route, signal);
       return;
     }
     this.#pausedByOthers = undefined;
@@ -173,7 +178,10 @@ export class HoldWatch implements Service {
     if (finding.kind === 'writes' || !this.#options.isLost()) await this.#onRecovery(route, signal);
   }
 
-  /** @returns undefined if the probe was interrupted: by a new route, a switchover, a lost connection or shutdown */
+  /**
+   * @returns undefined if the probe was interrupted: by a new route, a switchover, a lost connection, the end of the
+   * hold, or shutdown
+   */
   async #probe(
     { address }: Route,
     delay: Milliseconds,
@@ -184,6 +192,10 @@ export class HoldWatch implements Service {
     const unsubscribe = [verified, pause, this.#hasHungUp].map((latest) =>
       latest.onNext(() => changed.abort()),
     );
+    const { value: state } = this.state;
+    const left = state.kind === 'held' ? state.since + this.#options.timeout - monotonic() : undefined;
+    const timer =
+      left === undefined ? undefined : setTimeout(() => changed.abort(), timerSpan(Math.max(0, left)));
     try {
       return await withEither(signal, changed.signal, async (on) => {
         if (delay > 0) await sleep(delay, on);
@@ -193,13 +205,13 @@ export class HoldWatch implements Service {
       if (hasCode(error, 'aborted') || signal.aborted) return undefined;
       throw error;
     } finally {
+      clearTimeout(timer);
       for (const stop of unsubscribe) stop();
     }
   }
 
   async #onFailure(route: Route, why: string, signal: AbortSignal): Promise<void> {
     const { pauses, timeout, log } = this.#options;
-    if (this.state.value.kind === 'held') this.#closeConnections(route, signal);
     if (this.state.value.kind !== 'none' || timeout === 0) return;
     // If this hold follows a failed switchover, the clients are already waiting. In that case, count hold-timeout from
     // the moment when the switchover paused them.
@@ -233,14 +245,22 @@ export class HoldWatch implements Service {
   }
 
   /**
-   * Closes the connections to a primary that has not answered two probes in a row. After a single probe without an
-   * answer, the connections stay open, because the host may only have stalled for a moment. Waiting merely delays a
-   * client, whereas closing its connection causes an error.
+   * Closes the connections to the primary if its host is gone. An unanswered probe is no proof of that: PostgreSQL may
+   * only be slow. Waiting merely delays a client, whereas closing its connection causes an error.
    */
-  #closeConnections({ address }: Route, signal: AbortSignal): void {
-    if (this.#silences < 2) return;
-    this.#silences = Number.NEGATIVE_INFINITY;
-    void this.#options.cut(address, signal);
+  async #closeIfGone({ address }: Route, signal: AbortSignal): Promise<void> {
+    const { isHostSilent, cut } = this.#options;
+    if (isHostSilent === undefined || this.#closing !== undefined) return;
+    const closing = (this.#closing = new AbortController());
+    const isSilent = await withEither(signal, closing.signal, (on) => isHostSilent(address, on));
+    if (closing.signal.aborted) return;
+    if (isSilent) await cut(address, signal);
+    else this.#closing = undefined;
+  }
+
+  #stopClosing(): void {
+    this.#closing?.abort();
+    this.#closing = undefined;
   }
 
   async #onRecovery({ address }: Route, signal: AbortSignal): Promise<void> {
@@ -263,7 +283,7 @@ export class HoldWatch implements Service {
     const wasLost = this.#lost !== undefined;
     const isPlanned = !wasLost && this.#pausedByOthers?.revision === old?.revision;
     this.#followed = route;
-    this.#silences = 0;
+    this.#stopClosing();
     if (this.state.value.kind === 'held') await this.#release(signal);
     if (wasLost) this.#end('route', route.address);
     if (old !== undefined && old.address !== route.address && !isPlanned)

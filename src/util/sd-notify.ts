@@ -31,12 +31,14 @@ export function sdNotify(
 ): Service | undefined {
   if (env.NOTIFY_SOCKET === undefined || env.NOTIFY_SOCKET === '') return undefined;
   const every = watchdogInterval(env.WATCHDOG_USEC);
+  // On a busy host, the start of a program can take seconds. A late message still counts, but a killed one does not.
+  const timeout = Math.max(2_000, 3 * (every ?? 0));
   return {
     name: 'watchdog',
     async run(signal) {
       const send = async (state: string, on: AbortSignal): Promise<void> => {
         try {
-          const { status, stderr } = await exec('systemd-notify', [state], { signal: on, timeout: 2_000 });
+          const { status, stderr } = await exec('systemd-notify', [state], { signal: on, timeout });
           if (status !== 0) throw new PgcmError('unavailable', `systemd-notify ${state}: ${stderr.trim()}`);
         } catch (error) {
           if (!on.aborted) onError(error);

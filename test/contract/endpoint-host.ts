@@ -29,6 +29,7 @@ export class EndpointHost {
   readonly log = new FakeLog();
   /** The address at which the probe gets no answer. */
   lost: string | undefined;
+  holdTimeout = 60_000;
   state: ProxyState | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
   #fallback: ReplicaFallback = 'none';
@@ -127,7 +128,7 @@ export class EndpointHost {
           find: (address) =>
             Promise.resolve(address === this.lost ? { kind: 'silent', why: 'off' } : { kind: 'accepts' }),
         },
-        ...{ interval: 50, timeout: 60_000, cut: () => Promise.resolve() },
+        ...{ interval: 50, timeout: this.holdTimeout, cut: () => Promise.resolve() },
       },
       retryInterval: 200,
       firstReadTimeout: 1_000,

@@ -6,6 +6,9 @@ import { hasCode } from '../../src/domain/errors.js';
 import type { PrimaryProbe } from '../../src/domain/route-probe.js';
 import { HandshakeProbe } from '../../src/postgres/client/handshake-probe.js';
 import { PostgresRouteProbe } from '../../src/postgres/client/route-probe.js';
+import { PatientProbe, SLOWEST_ANSWER } from '../../src/proxy/patient-probe.js';
+import { sleep } from '../../src/util/deadline.js';
+import { probeHost } from '../../src/util/probe-host.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
@@ -13,18 +16,12 @@ const address = parseAddress('127.0.0.1');
 /** A TCP relay. A test can make it drop all traffic, or close its connections. */
 class Relay {
   connections = 0;
-  /** If true, new connections are accepted, but get no answer. */
-  isMute = false;
   readonly #sockets = new Set<Socket>();
   readonly #server: Server;
 
   private constructor(to: number) {
     this.#server = createServer((client) => {
       this.connections += 1;
-      if (this.isMute) {
-        this.#sockets.add(client);
-        return;
-      }
       const server = connect(to, '127.0.0.1');
       for (const socket of [client, server]) {
         this.#sockets.add(socket);
@@ -207,42 +204,57 @@ describe('the probe of the primary', () => {
     await relay.close();
   });
 
-  it('if the server closes the persistent connection, the next probe has a shorter timeout', async () => {
-    const relay = await Relay.to(primary.port);
-    const probe = new PostgresRouteProbe({
-      ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },
-      ...{ timeout: 1_000, keeps: true },
-    });
-    let ends = 0;
-    probe.watch(() => (ends += 1));
-    assert.equal((await probe.find(address, soon())).kind, 'writes');
-    relay.isMute = true;
-    relay.cut();
-    await eventually(() => ends === 1);
-    const found = [await probe.find(address, soon()), await probe.find(address, soon())];
-    assert.deepEqual(
-      found.map((finding) => 'why' in finding && /no answer within (.*)$/.exec(finding.why)?.[1]),
-      ['300ms', '1s'],
-    );
-    probe.close();
-    await relay.close();
+  it('find() uses no transaction id, but takesWrites() asks for an id', async () => {
+    const client = await primary.connect();
+    const nextId = async (): Promise<number> =>
+      Number(
+        (await client.query<{ id: string }>('SELECT pg_snapshot_xmax(pg_current_snapshot()) AS id')).rows[0]
+          ?.id,
+      );
+    const first = await nextId();
+    assert.equal((await probeOf(primary).find(address, soon())).kind, 'writes');
+    assert.equal(await nextId(), first);
+    await probeOf(primary).takesWrites(address, soon());
+    assert.equal(await nextId(), first + 1);
+    await client.end();
   });
 
-  it('after a timeout, uses a shorter time limit for one attempt, and then the full time limit again', async () => {
-    const relay = await Relay.to(primary.port);
-    relay.isMute = true;
+  it('waits for a server that stalls while its kernel answers, and keeps its connection', async () => {
     const probe = new PostgresRouteProbe({
-      ...{ port: relay.port, user: 'postgres', database: 'postgres', password: '' },
-      timeout: 500,
+      ...{ port: primary.port, user: 'postgres', database: 'postgres', password: '' },
+      ...{ timeout: SLOWEST_ANSWER, keeps: true },
     });
-    const found: (string | undefined)[] = [];
-    while (found.length < 4) {
-      const finding = await probe.find(address, soon());
-      found.push('why' in finding ? /no answer within (.*)$/.exec(finding.why)?.[1] : finding.kind);
+    const patient = new PatientProbe({
+      postgres: probe,
+      host: probeHost,
+      port: primary.port,
+      otherPorts: [],
+    });
+    const client = await primary.connect();
+    const backends = async (): Promise<readonly number[]> =>
+      (
+        await client.query<{ pid: number }>(
+          "SELECT pid FROM pg_stat_activity WHERE application_name = 'pgcm'",
+        )
+      ).rows.map(({ pid }) => pid);
+    await patient.find(address, soon());
+    await eventually(async () => (await backends()).length === 1);
+    const kept = await backends();
+    const signalAll = (name: NodeJS.Signals): void => {
+      for (const pid of [primary.pid, ...kept]) process.kill(pid, name);
+    };
+    signalAll('SIGSTOP');
+    const finding = patient.find(address, soon());
+    try {
+      const [isSilent] = await Promise.all([patient.isHostSilent(address, soon()), sleep(2_000, soon())]);
+      assert.equal(isSilent, false);
+    } finally {
+      signalAll('SIGCONT');
     }
-    assert.deepEqual(found, ['500ms', '150ms', '500ms', '150ms']);
+    assert.deepEqual(await finding, { kind: 'writes' });
+    assert.deepEqual(await backends(), kept);
     probe.close();
-    await relay.close();
+    await client.end();
   });
 
   it('reports why its login was refused, but still treats the server as accepting clients', async () => {

@@ -9,9 +9,10 @@ import type { PauseStatus } from '../../src/pgbouncer/pausing/pause-manager.js';
 import type { PauseReason } from '../../src/pgbouncer/pausing/active-pauses.js';
 import { HoldWatch } from '../../src/proxy/hold-watch.js';
 import type { VerifiedRoute } from '../../src/proxy/route-applier.js';
+import { sleep } from '../../src/util/deadline.js';
 import { Latest } from '../../src/util/latest.js';
 import { FakeLog, type LogLine } from '../fakes/log.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -64,6 +65,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   let asked: string[];
   let cuts: string[];
   let lost: boolean;
+  let isHostSilent: boolean;
   let watch: HoldWatch;
   let stop: AbortController;
   let running: Promise<void>;
@@ -80,6 +82,7 @@ describe('a proxy that watches for the loss of the primary', () => {
     asked = [];
     cuts = [];
     lost = false;
+    isHostSilent = true;
     start(60_000);
     routed(old, 1n);
     // Wait until one probe has succeeded. Before the first success, a failed probe starts no hold, because the probe
@@ -107,6 +110,7 @@ describe('a proxy that watches for the loss of the primary', () => {
         },
       },
       isLost: () => lost,
+      isHostSilent: (_, signal) => sleep(700, signal).then(() => isHostSilent),
       cut: (address) => Promise.resolve(void cuts.push(address)),
       interval,
       timeout,
@@ -152,25 +156,41 @@ describe('a proxy that watches for the loss of the primary', () => {
     });
   }
 
-  it('keeps the connections open after a single unanswered probe', async () => {
+  it('keeps the connections open if PostgreSQL answers again while its host is being checked', async () => {
     findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
     await eventually(isHeld);
     findings.set(old, { kind: 'writes' });
     await eventually(() => !isHeld());
-    // Connections are closed only after two unanswered probes in a row. A probe has just succeeded, so the next
-    // unanswered probe counts as the first again.
-    findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
-    await eventually(isHeld);
-    findings.set(old, { kind: 'writes' });
-    await eventually(() => !isHeld());
-    assert.deepEqual(cuts, []);
+    await stays(() => cuts.length === 0, 2_000);
   });
 
-  it('closes the connections to the primary only once, after the second unanswered probe', async () => {
-    findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
+  it('keeps the connections open as long as the host answers, however many probes get no answer', async () => {
+    isHostSilent = false;
+    findings.set(old, { kind: 'silent', why: 'no answer within 10s' });
     await eventually(isHeld);
-    await asksAgain(4);
-    assert.deepEqual(cuts, [old]);
+    await stays(() => cuts.length === 0, 10_000);
+    isHostSilent = true;
+    await eventually(() => cuts.length === 1, { limit: 1_500 });
+  });
+
+  it('closes the connections to a silent host once in each outage', async () => {
+    for (const expected of [[old], [old, old]]) {
+      findings.set(old, { kind: 'silent', why: 'no answer within 1s' });
+      await eventually(isHeld);
+      await eventually(() => cuts.length === expected.length, { limit: 750 });
+      await asksAgain(20);
+      assert.deepEqual(cuts, expected);
+      findings.set(old, { kind: 'writes' });
+      await eventually(() => !isHeld());
+    }
+  });
+
+  it('notices the end of hold-timeout while a probe is still waiting', async () => {
+    await restart(1_000);
+    findings.set(old, { kind: 'gone', why: 'refused' });
+    await eventually(isHeld);
+    findings.set(old, 'hangs');
+    await eventually(() => watch.state.value.kind === 'over', { limit: 1_200 });
   });
 
   it('keeps the connections open if the primary answers but rejects clients', async () => {

@@ -39,7 +39,7 @@ export class DiskCheck implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { hang, local, isPrimary, isMoving, onChange } = this.#options;
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
-      // Skip the check during a switchover. The test write generates WAL that the new primary might not receive. Then
+      // Skip the check during a switchover. The test write can generate WAL that the new primary might not receive. Then
       // the old primary would need pg_rewind.
       if (isMoving()) continue;
       const hangs =

@@ -9,6 +9,7 @@ import {
   TOO_MANY_CONNECTIONS,
 } from './connection.js';
 import { KeptConnection } from './kept-connection.js';
+import { WalDisk } from './wal-disk.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
@@ -18,12 +19,6 @@ const QUERY = `
          (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming') AS received,
          (SELECT 1000 * extract(epoch FROM last_msg_receipt_time - last_msg_send_time)
           FROM pg_stat_wal_receiver)::float AS clock_ahead`;
-
-/**
- * Flushes a WAL record to disk without waiting for standbys. Unlike `SELECT 1`, this detects a hung disk.
- */
-const FLUSH = `
-  BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'health'); COMMIT`;
 
 const STANDBYS = `
   SELECT current_setting('synchronous_standby_names') AS names,
@@ -38,11 +33,13 @@ const CANNOT_CONNECT_NOW = '57P03';
 export class LocalRoleReader implements LocalRoles {
   readonly #role: KeptConnection;
   readonly #disk: KeptConnection;
+  readonly #wal: WalDisk;
 
   /** @param onEnd called when a shutdown or crash of PostgreSQL closes the connection used by `read()` */
   constructor(options: PostgresOptions, onEnd: () => void) {
     this.#role = new KeptConnection(options, onEnd);
     this.#disk = new KeptConnection(options, () => undefined);
+    this.#wal = new WalDisk(this.#disk);
   }
 
   async read(signal: AbortSignal): Promise<LocalRole> {
@@ -66,9 +63,8 @@ export class LocalRoleReader implements LocalRoles {
     }
   }
 
-  /** Checks the disk of a primary by writing to it. @throws PgcmError if the write takes longer than `limit` */
-  async flush(limit: Milliseconds, signal: AbortSignal): Promise<void> {
-    await this.#disk.query(FLUSH, signal, limit);
+  flush(limit: Milliseconds, signal: AbortSignal): Promise<void> {
+    return this.#wal.check(limit, signal);
   }
 
   async standbys(signal: AbortSignal): Promise<LocalStandbys> {

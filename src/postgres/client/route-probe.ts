@@ -19,24 +19,13 @@ export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
 
 const TIMEOUT: Milliseconds = 1_000;
 
-/**
- * An urgent probe gets only this fraction of the timeout. A probe is urgent in three cases:
- *
- * - It uses the connection that `find` has kept open. If the probe fails, `find` still needs time to try a new
- *   connection.
- * - The server has just closed the connection that `find` had kept open. PgBouncer has probably lost its connections
- *   too, so clients are already affected.
- * - The previous probe got no answer. If the primary is lost, the clients' queries hang until the proxy closes
- *   PgBouncer's connections. The proxy does that only after a second unanswered probe, so this probe must end soon.
- */
-const URGENT_SHARE = 0.3;
+/** The kept connection gets this fraction of the timeout. After that, `find` tries a new connection. */
+const KEPT_SHARE = 0.3;
 
 /** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
 export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   readonly #options: PostgresRouteProbeOptions;
   #kept: ProbeSession | undefined;
-  /** Whether the next probe is urgent (see URGENT_SHARE). */
-  #isUrgent = false;
   #onEnd: (address: Address) => void = () => undefined;
 
   constructor(options: PostgresRouteProbeOptions) {
@@ -50,7 +39,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
 
   async takesWrites(address: Address, signal: AbortSignal): Promise<boolean> {
     try {
-      return await this.#askAnew(address, this.#timeout, signal, false);
+      return await this.#askAnew(address, GIVES_ID, signal, false);
     } catch (error) {
       if (error instanceof PgcmError) throw error;
       throw new PgcmError(
@@ -62,20 +51,12 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   }
 
   async find(address: Address, signal: AbortSignal): Promise<ProbeFinding> {
-    let isUrgent = false;
     try {
       const kept = await this.#askKept(address, signal);
-      isUrgent = this.#isUrgent;
-      this.#isUrgent = false;
-      const limit = this.#timeout * (isUrgent ? URGENT_SHARE : 1);
-      if (kept ?? (await this.#askAnew(address, limit, signal, true))) return { kind: 'writes' };
+      if (kept ?? (await this.#askAnew(address, IS_PRIMARY, signal, true))) return { kind: 'writes' };
       return { kind: 'read-only', why: `PostgreSQL at ${address} accepts no writes` };
     } catch (error) {
-      const finding = findingOf(error);
-      // After an unanswered probe, only the next probe is urgent. The probe after that gets the full time again,
-      // because the server may just be slow.
-      if (finding.kind === 'silent' && !isUrgent) this.#isUrgent = true;
-      return finding;
+      return findingOf(error);
     }
   }
 
@@ -95,8 +76,8 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
       return undefined;
     }
     try {
-      const limit = this.#timeout * URGENT_SHARE;
-      return await runWithDeadline(this.#what(address), limit, signal, () => kept.ask());
+      const limit = this.#timeout * KEPT_SHARE;
+      return await runWithDeadline(this.#what(address), limit, signal, () => kept.ask(IS_PRIMARY));
     } catch (error) {
       // Close the connection, so that the next query cannot receive a late answer to this query.
       this.close();
@@ -108,20 +89,18 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
 
   async #askAnew(
     address: Address,
-    limit: Milliseconds,
+    question: string,
     signal: AbortSignal,
     mayKeep: boolean,
   ): Promise<boolean> {
     const session = new ProbeSession(this.#options, address, () => {
-      if (this.#kept !== session) return;
-      this.#isUrgent = true;
-      this.#onEnd(address);
+      if (this.#kept === session) this.#onEnd(address);
     });
     let keep = false;
     try {
-      const answer = await runWithDeadline(this.#what(address), limit, signal, async () => {
+      const answer = await runWithDeadline(this.#what(address), this.#timeout, signal, async () => {
         await session.connect();
-        return await session.ask();
+        return await session.ask(question);
       });
       keep = mayKeep && this.#options.keeps === true && session.isOpen;
       if (keep) this.#kept = session;
@@ -142,12 +121,15 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
 }
 
 /**
- * Asks for a transaction id, which only a primary can assign. default_transaction_read_only does not matter: such a
- * primary serves reads, and nothing replaces it, so its clients would wait in vain.
+ * The regular probe uses no transaction id. default_transaction_read_only does not matter: such a primary serves reads,
+ * and nothing replaces it, so its clients would wait in vain.
  */
-const QUERY = `BEGIN;
+const IS_PRIMARY = `SELECT NOT pg_catalog.pg_is_in_recovery() AS writes`;
+
+/** Asks for a transaction id, which only a primary can assign. */
+const GIVES_ID = `BEGIN;
 SET LOCAL search_path = ${SAFE_SEARCH_PATH};
-SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_current_xact_id()::text END AS xid;
+SELECT CASE WHEN NOT pg_is_in_recovery() THEN pg_current_xact_id() IS NOT NULL END AS writes;
 ROLLBACK`;
 
 /** A connection that asks a PostgreSQL whether it accepts writes. */
@@ -183,11 +165,9 @@ class ProbeSession {
    * @returns whether the server accepts writes
    * @throws any error from the `pg` library
    */
-  async ask(): Promise<boolean> {
-    const results = (await this.#pg.client.query(QUERY)) as unknown as readonly {
-      rows: readonly { xid?: unknown }[];
-    }[];
-    return typeof results.flatMap(({ rows }) => rows)[0]?.xid === 'string';
+  async ask(question: string): Promise<boolean> {
+    const results = [await this.#pg.client.query<{ writes?: unknown }>(question)].flat();
+    return results.flatMap(({ rows }) => rows)[0]?.writes === true;
   }
 
   /** Ends the connection without waiting for the server, which may be frozen. */

@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { PgBouncer } from '../../src/pgbouncer/console.js';
+import { eventually } from '../support/eventually.js';
+import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
+
+const soon = (): AbortSignal => AbortSignal.timeout(20_000);
+
+describe("a daemon's connection to the admin console", () => {
+  let server: PgBouncerServer;
+  let bouncer: PgBouncer;
+  beforeEach(async () => {
+    server = await startPgBouncer({ databases: '', version: 'new' });
+    bouncer = new PgBouncer({
+      ...{ socketDir: server.folder, port: server.port, user: 'pgbouncer', password: '' },
+      ...{ database: 'pgbouncer', timeout: 10_000, staysOpen: true },
+    });
+    await bouncer.pools(soon());
+  });
+  afterEach(() => server.stop());
+
+  it('serves commands that come at once or after a while, so PgBouncer logs no further login', async () => {
+    const logins = (): number => server.log().split('login attempt').length;
+    const before = logins();
+    await Promise.all([
+      bouncer.pools(soon()),
+      bouncer.databases(soon()),
+      bouncer.setting('pool_mode', soon()),
+    ]);
+    await sleep(2_500);
+    await bouncer.pools(soon());
+    assert.equal(logins(), before);
+  });
+
+  it('does not keep PgBouncer from shutting down', async () => {
+    server.signal('SIGTERM');
+    await eventually(() => !server.running);
+  });
+
+  it('follows a restart', async () => {
+    await server.kill();
+    await server.start();
+    assert.deepEqual(await bouncer.pools(soon()), []);
+  });
+});

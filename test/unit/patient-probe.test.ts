@@ -1,0 +1,90 @@
+import assert from 'node:assert/strict';
+import { beforeEach, it } from 'node:test';
+import { parseAddress } from '../../src/domain/address.js';
+import { hasCode } from '../../src/domain/errors.js';
+import type { HostAnswer } from '../../src/domain/host-probe.js';
+import { PatientProbe } from '../../src/proxy/patient-probe.js';
+import { abortError, sleep } from '../../src/util/deadline.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
+
+const address = parseAddress('10.77.0.11');
+const never = new AbortController().signal;
+
+let answers: Map<number, HostAnswer>;
+let connections: number;
+let isWaiting: boolean;
+beforeEach(() => {
+  answers = new Map([[5432, 'answers']]);
+  connections = 0;
+});
+
+/** The probe of a PostgreSQL that needs `ms` for its answer. */
+function probeOf(ms: number): PatientProbe {
+  return new PatientProbe({
+    postgres: {
+      async find(_, signal) {
+        isWaiting = true;
+        const end = await sleep(ms, signal);
+        isWaiting = false;
+        if (end === 'aborted') throw abortError(signal, 'probing');
+        return { kind: 'writes' };
+      },
+    },
+    async host({ ports }, within, signal) {
+      connections += 1;
+      const answer = ports.map((port) => answers.get(port)).find((one) => one !== undefined);
+      return answer ?? ((await sleep(within, signal)) === 'elapsed' ? 'silent' : 'unknown');
+    },
+    port: 5432,
+    otherPorts: [2379],
+  });
+}
+
+async function timed(probe: PatientProbe): Promise<readonly [string, number]> {
+  const began = performance.now();
+  const { kind } = await probe.find(address, never);
+  return [kind, Math.round(performance.now() - began)];
+}
+
+it('a quick primary gets no extra connection', async () => {
+  assert.deepEqual(await timed(probeOf(100)), ['writes', 100]);
+  await sleep(5_000, never);
+  assert.equal(connections, 0);
+});
+
+it('a slow primary is waited for, with one extra connection a second', async () => {
+  assert.deepEqual(await timed(probeOf(8_000)), ['writes', 8_000]);
+  assert.equal(connections, 8);
+});
+
+it('a power loss is noticed after a second, and ends the query', async () => {
+  answers.clear();
+  assert.deepEqual(await timed(probeOf(8_000)), ['silent', 1_000]);
+  await sleep(1, never);
+  assert.equal(isWaiting, false);
+  assert.equal(await probeOf(0).isHostSilent(address, never), true);
+});
+
+it('the power loss of a slow primary is noticed, too', async () => {
+  setTimeout(() => answers.clear(), 2_000);
+  assert.deepEqual(await timed(probeOf(8_000)), ['silent', 3_000]);
+});
+
+it('a host that has lost only the port of PostgreSQL is not silent', async () => {
+  answers = new Map([[2379, 'refuses']]);
+  assert.deepEqual(await timed(probeOf(8_000)), ['silent', 1_000]);
+  assert.equal(await probeOf(0).isHostSilent(address, never), false);
+});
+
+it('a primary whose port is closed is gone, even if the open connection hangs', async () => {
+  answers.set(5432, 'refuses');
+  assert.deepEqual(await timed(probeOf(8_000)), ['gone', 300]);
+});
+
+it('an interrupted probe has no result', async () => {
+  const stop = new AbortController();
+  setTimeout(() => stop.abort(), 500);
+  await assert.rejects(probeOf(8_000).find(address, stop.signal), (error) => hasCode(error, 'aborted'));
+});

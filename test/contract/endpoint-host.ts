@@ -30,6 +30,8 @@ export class EndpointHost {
   /** The address at which the probe gets no answer. */
   lost: string | undefined;
   holdTimeout = 60_000;
+  /** How often the present proxy has probed the primary. */
+  probes = 0;
   state: ProxyState | undefined;
   readonly processes = new Map<EndpointName, ServerProcess>();
   #fallback: ReplicaFallback = 'none';
@@ -95,6 +97,7 @@ export class EndpointHost {
 
   async startProxy(): Promise<void> {
     this.#stop = new AbortController();
+    this.probes = 0;
     const { bouncer, iniFile, folder } = this.pooled;
     const timeout = 10_000;
     const abilities = new BouncerAbilities([bouncer]);
@@ -125,8 +128,12 @@ export class EndpointHost {
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {
-          find: (address) =>
-            Promise.resolve(address === this.lost ? { kind: 'silent', why: 'off' } : { kind: 'accepts' }),
+          find: (address) => {
+            this.probes += 1;
+            return Promise.resolve(
+              address === this.lost ? { kind: 'silent', why: 'off' } : { kind: 'accepts' },
+            );
+          },
         },
         ...{ interval: 50, timeout: this.holdTimeout, cut: () => Promise.resolve() },
       },

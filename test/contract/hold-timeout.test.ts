@@ -24,6 +24,8 @@ for (const version of ['new', 'old'] as const) {
       await host.stopProxy();
       host.holdTimeout = HOLD_TIMEOUT;
       await host.startProxy();
+      // A proxy holds clients only if a primary has answered it before.
+      await eventually(() => host.probes > 1);
     });
     afterEach(() => host.stop());
 

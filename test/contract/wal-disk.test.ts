@@ -1,75 +1,89 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
-import { LocalRoleReader } from '../../src/postgres/client/local-role.js';
+import { KeptConnection } from '../../src/postgres/client/kept-connection.js';
+import { WalDisk } from '../../src/postgres/client/wal-disk.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 const never = new AbortController().signal;
-const [SHORT, LONG] = [1_000, 60_000];
+const LONG = 60_000;
 
 describe("the check of the primary's disk", () => {
-  const folder = mkdtempSync(join(tmpdir(), 'pgcm-wal-disk-'));
-  const [image, disk] = [join(folder, 'image'), join(folder, 'disk')];
   let postgres: PostgresServer;
   let client: Client;
-  let reader: LocalRoleReader;
+  let connection: KeptConnection;
   before(async () => {
-    chmodSync(folder, 0o755);
-    mkdirSync(disk);
-    execFileSync('mkfs.ext4', ['-q', image, '128M']);
-    execFileSync('mount', ['-o', 'loop,noatime', image, disk]);
     postgres = await startPostgres({ settings: { autovacuum: 'off', fsync: 'on' } });
-    const wal = join(postgres.data, 'pg_wal');
-    execFileSync('cp', ['-a', `${wal}/.`, disk]);
-    execFileSync('mount', ['--bind', disk, wal]);
     client = await postgres.connect();
-    // From the next segment on, all WAL goes to the new disk.
-    await client.query(`SELECT pg_logical_emit_message(true, '', ''), pg_switch_wal()`);
-    await client.query(`SELECT pg_logical_emit_message(true, '', '')`);
     const login = { user: 'postgres', database: 'postgres', password: '', timeout: LONG };
-    reader = new LocalRoleReader(
+    connection = new KeptConnection(
       { socketDir: postgres.folder, port: postgres.port, ...login },
       () => undefined,
     );
   });
   after(async () => {
-    reader.close();
+    connection.close();
     await client.end();
-    await postgres.end('SIGQUIT');
-    execFileSync('umount', ['--lazy', join(postgres.data, 'pg_wal'), disk]);
     await postgres.stop();
-    rmSync(folder, { recursive: true });
   });
 
-  const nextId = async (): Promise<unknown> =>
-    (await client.query('SELECT pg_snapshot_xmax(pg_current_snapshot())')).rows;
-  const hangs = (): Promise<boolean> =>
-    reader.flush(SHORT, never).then(
-      () => false,
-      (error: unknown) => hasCode(error, 'timed-out'),
-    );
+  const valueOf = async (expression: string): Promise<number> =>
+    Number((await client.query<{ value: unknown }>(`SELECT ${expression} AS value`)).rows[0]?.value);
+  const nextId = (): Promise<number> => valueOf('pg_snapshot_xmax(pg_current_snapshot())');
 
-  it('commits nothing while the disk works', async () => {
-    const first = await nextId();
-    for (let round = 0; round < 5; round += 1) await reader.flush(LONG, never);
-    assert.deepEqual(await nextId(), first);
+  it('writes to the disk of an idle server, but commits nothing', async () => {
+    const writtenAt = (): number => statSync(join(postgres.data, 'pg_wal')).mtimeMs;
+    const [disk, id, time] = [new WalDisk(connection), await nextId(), writtenAt()];
+    for (let round = 0; round < 5; round += 1) await disk.check(LONG, never);
+    assert.equal(await nextId(), id);
+    assert.notEqual(writtenAt(), time);
   });
 
-  it('notices that the disk of an idle server hangs, and that it works again', async () => {
-    execFileSync('fsfreeze', ['--freeze', disk]);
+  it('lets a commit decide if it cannot write to the folder', async () => {
+    const elsewhere = new WalDisk({
+      query: async (...given) =>
+        (await connection.query(...given)).map((row) => ({ ...row, data: join(postgres.folder, 'missing') })),
+    });
+    const id = await nextId();
+    await elsewhere.check(LONG, never);
+    assert.equal(await nextId(), id + 1);
+  });
+
+  it('notices that commits hang, although the disk takes other writes', async () => {
+    const disk = new WalDisk(connection);
+    const hangs = (): Promise<boolean> =>
+      disk.check(1_000, never).then(
+        () => false,
+        (error: unknown) => hasCode(error, 'timed-out'),
+      );
+    // With commit_delay, a backend sleeps while it has the lock for writing WAL.
+    const [holder, waiter] = [await postgres.connect(), await postgres.connect()];
+    const { rows } = await holder.query<{ pid: number }>('SELECT pg_backend_pid() AS pid');
+    const pid = rows[0]?.pid ?? assert.fail();
+    const commit = `SELECT pg_logical_emit_message(true, '', '')`;
+    await holder.query('SET commit_delay = 100000; SET commit_siblings = 0');
+    const commits = [
+      holder.query(`DO $$ BEGIN LOOP PERFORM (${commit}); COMMIT; END LOOP; END $$`).catch(() => undefined),
+    ];
     try {
-      // The first check may still see WAL from before.
-      await hangs();
-      for (let round = 0; round < 5; round += 1) assert.equal(await hangs(), true);
+      await eventually(async () => {
+        process.kill(pid, 'SIGSTOP');
+        commits.push(waiter.query(commit));
+        await hangs();
+        if (await hangs()) return true;
+        process.kill(pid, 'SIGCONT');
+        return false;
+      });
     } finally {
-      execFileSync('fsfreeze', ['--unfreeze', disk]);
+      process.kill(pid, 'SIGCONT');
+      process.kill(pid, 'SIGINT');
     }
+    await Promise.all(commits);
+    await Promise.all([holder.end(), waiter.end()]);
     await eventually(async () => !(await hangs()));
   });
 });

@@ -7,6 +7,7 @@ import {
   rmdirSync,
   writeFileSync,
 } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { eventually } from '../support/eventually.js';
@@ -70,7 +71,7 @@ function limitV2({ paths }: Hosts, host: string, quota: number): () => Promise<v
   const all = join('/sys/fs/cgroup', readFileSync(join(paths.directory, 'cgroup'), 'utf8').trim());
   writeFileSync(join(all, 'cgroup.subtree_control'), '+cpu');
   writeFileSync(join(all, host, 'cpu.max'), `${quota} ${PERIOD_US}`);
-  return () => Promise.resolve(writeFileSync(join(all, host, 'cpu.max'), 'max'));
+  return () => writeFile(join(all, host, 'cpu.max'), 'max');
 }
 
 function processesIn(namespace: string): readonly string[] {

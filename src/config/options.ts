@@ -649,7 +649,8 @@ export const options = {
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long a test write or a new login on the primary may hang. After ' +
-      'this time, the primary counts as lost, even if open connections still work. Until then, clients wait.',
+      'this time, the primary counts as lost, even if open connections still work. Until then, clients wait. ' +
+      'On a saturated host, the time in which pgcm waits for a processor does not count.',
   }),
   'isolation-timeout': option({
     kind: duration(),

@@ -5,12 +5,17 @@ import { abortError } from './deadline.js';
 import { patientTimer } from './patience.js';
 
 /** Whether anything accepts connections on this port. A timeout counts as not listening. */
-export async function listens(
+export async function listens(...given: Parameters<typeof tryPort>): Promise<boolean> {
+  return (await tryPort(...given)) === 'open';
+}
+
+/** A port is also `silent` while its program is too busy to take the connections from its queue. */
+export async function tryPort(
   address: Address,
   port: number,
   within: Milliseconds,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<'open' | 'closed' | 'silent'> {
   if (signal.aborted) throw abortError(signal, `connecting to ${address}, port ${port}`);
   const socket = new Socket();
   return new Promise((resolve, reject) => {
@@ -23,11 +28,11 @@ export async function listens(
     const onAbort = (): void =>
       end(() => reject(abortError(signal, `connecting to ${address}, port ${port}`)));
     // If this process stalls, a plain timer could fire before the `connect` event is handled. An open port would then
-    // be reported as closed. patientTimer prevents this: it lets Node.js handle socket events first.
-    const dropTimer = patientTimer(within, () => end(() => resolve(false)));
+    // be reported as silent. patientTimer prevents this: it lets Node.js handle socket events first.
+    const dropTimer = patientTimer(within, () => end(() => resolve('silent')));
     signal.addEventListener('abort', onAbort, { once: true });
-    socket.once('connect', () => end(() => resolve(true)));
-    socket.on('error', () => end(() => resolve(false)));
+    socket.once('connect', () => end(() => resolve('open')));
+    socket.on('error', () => end(() => resolve('closed')));
     socket.connect({ host: address, port });
   });
 }

@@ -67,7 +67,7 @@ describe('an installed cluster', () => {
     const psql = (port: number): string => `psql -XAtq -v ON_ERROR_STOP=1 '${connectionTo(port)}'`;
     const clients = [
       // One session, new sessions, and readers.
-      `${until}; do echo 'select 1;'; sleep 0.5; done | ${psql(6433)}`,
+      `${until}; do echo 'select 1;' || break; sleep 0.5; done | ${psql(6433)}`,
       ...[6433, 6434].map((port) => `${until}; do ${psql(port)} -c 'select 1' || exit 1; sleep 0.5; done`),
     ].map((command) => hosts.run('app1', command, { timeoutMs: 600_000 }));
     const lines = await logs();

@@ -132,10 +132,5 @@ it('pgcm proxy does not rewrite files or reload services while the cluster is st
   assert.equal(await stamp(), stable);
   const modified = (text: string): string | undefined => /"ModRevision" : (\d+)/.exec(text)?.[1];
   assert.equal(modified(await revision()), modified(before));
-  // Ignore `poll.start`: the proxy polls etcd every `etcd-stream-poll-interval`, even if nothing changes.
-  const log = await cluster.logSince('app01', 'pgcm-proxy', mark);
-  assert.deepEqual(
-    log.filter(({ event }) => event !== 'poll.start'),
-    [],
-  );
+  assert.deepEqual(await cluster.logSince('app01', 'pgcm-proxy', mark), []);
 });

@@ -110,7 +110,7 @@ class Follower {
       await this.#watch(await this.#read(stop.signal), stop, signal);
     } catch (error) {
       if (!signal.aborted && !this.#etcd.closed.aborted && this.#thrown === undefined) {
-        this.#logOnceAMinute('warn', events.pollError, describeError(error), { next: 'trying again' });
+        this.#logOnceAMinute(events.pollError, describeError(error), { next: 'trying again' });
       }
     } finally {
       signal.removeEventListener('abort', onAbort);
@@ -137,15 +137,14 @@ class Follower {
     try {
       watch = await this.#etcd.watch({ range, from: from + 1n }, onChanges, stop.signal);
     } catch (error) {
-      if (!stopped())
-        this.#logOnceAMinute('warn', events.watchEnd, describeError(error), { next: 'reading again' });
+      if (!stopped()) this.#logOnceAMinute(events.watchEnd, describeError(error), { next: 'reading again' });
       return;
     }
     this.#options.log.info(events.watchStart, { key: nameOf(range), revision: from + 1n });
     const polling = this.#poll(stop);
     const ended = await this.#waitForEnd(watch, polling);
     if (ended !== undefined && !stopped()) {
-      this.#logOnceAMinute('warn', events.watchEnd, describeError(ended), {
+      this.#logOnceAMinute(events.watchEnd, describeError(ended), {
         endpoint: ended.url,
         next: 'reading again',
       });
@@ -176,8 +175,8 @@ class Follower {
 
   /** Reads the keys every `pollInterval` until `stop` is aborted. @throws PgcmError if a read fails */
   async #poll(stop: AbortController): Promise<undefined> {
+    this.#options.log.info(events.pollStart, { key: nameOf(this.#options.range) });
     while ((await sleep(this.#options.pollInterval, stop.signal)) === 'elapsed') {
-      this.#logOnceAMinute('info', events.pollStart, nameOf(this.#options.range));
       try {
         await this.#read(stop.signal);
       } catch (error) {
@@ -229,13 +228,11 @@ class Follower {
   /**
    * Logs the same text only once a minute. Otherwise an etcd outage, with two retries per second, would flood the log.
    */
-  #logOnceAMinute(level: 'info' | 'warn', event: EventName, text: string, fields: Fields = {}): void {
+  #logOnceAMinute(event: EventName, text: string, fields: Fields = {}): void {
     const last = this.#logged.get(event);
     if (last?.text === text && monotonic() - last.at < LOG_INTERVAL) return;
     this.#logged.set(event, { text, at: monotonic() });
-    const { log } = this.#options;
-    if (level === 'info') log.info(event, { key: text, ...fields });
-    else log.warn(event, { error: text, repeats: formatDuration(LOG_INTERVAL), ...fields });
+    this.#options.log.warn(event, { error: text, repeats: formatDuration(LOG_INTERVAL), ...fields });
   }
 }
 

@@ -4,7 +4,8 @@ import { DatabaseError } from 'pg';
 import { hasCode } from '../../domain/errors.js';
 import type { LoginOutcome, LoginProbes } from '../../domain/local-role.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { runUnlessHung } from '../../util/cpu-wait.js';
+import { sleep } from '../../util/deadline.js';
 import { Connection, placeOf, type PostgresOptions } from './connection.js';
 
 const CANNOT_CONNECT_NOW = '57P03';
@@ -55,7 +56,7 @@ export class PostgresLoginProbes implements LoginProbes {
     work: (signal: AbortSignal) => Promise<void>,
   ): Promise<LoginOutcome> {
     try {
-      await runWithDeadline(placeOf(this.#options), limit, signal, async (on) => {
+      await runUnlessHung(placeOf(this.#options), limit, signal, async (on) => {
         while ((await isQueueFull(work(on))) && (await sleep(QUEUE_RETRY_INTERVAL, on)) === 'elapsed');
       });
       return 'accepted';

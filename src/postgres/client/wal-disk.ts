@@ -1,9 +1,9 @@
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
+import { runUnlessHung } from '../../util/cpu-wait.js';
 import { runWithDeadline } from '../../util/deadline.js';
-import { textOf } from './connection.js';
+import { textOf, type Row } from './connection.js';
 import type { KeptConnection } from './kept-connection.js';
 
 const STATE = `SELECT pg_current_wal_flush_lsn()::text AS flushed, current_setting('data_directory') AS data`;
@@ -32,19 +32,20 @@ export class WalDisk {
   }
 
   /** @throws PgcmError `timed-out` if the disk has taken no write within `limit` */
-  async check(limit: Milliseconds, signal: AbortSignal): Promise<void> {
-    const end = monotonic() + limit;
-    const left = (): Milliseconds => Math.max(1, Math.round(end - monotonic()));
-    const before = this.#flushed;
-    this.#flushed = undefined;
-    const [state] = await this.#connection.query(STATE, signal, limit);
-    const flushed = textOf(state?.['flushed']);
-    const works =
-      (before !== undefined && flushed !== before) ||
-      ((await this.#connection.query(WAITS_FOR_WAL, signal, left())).length === 0 &&
-        (await this.#touches(join(textOf(state?.['data']), 'pg_wal'), TOUCH_SHARE * left(), signal)));
-    if (!works) await this.#connection.query(FLUSH, signal, left());
-    this.#flushed = flushed;
+  check(limit: Milliseconds, signal: AbortSignal): Promise<void> {
+    return runUnlessHung('writing to the disk of the WAL', limit, signal, async (on, longest) => {
+      const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(sql, on, longest);
+      const before = this.#flushed;
+      this.#flushed = undefined;
+      const [state] = await ask(STATE);
+      const flushed = textOf(state?.['flushed']);
+      const works =
+        (before !== undefined && flushed !== before) ||
+        ((await ask(WAITS_FOR_WAL)).length === 0 &&
+          (await this.#touches(join(textOf(state?.['data']), 'pg_wal'), TOUCH_SHARE * limit, on)));
+      if (!works) await ask(FLUSH);
+      this.#flushed = flushed;
+    });
   }
 
   /** A call to a hanging disk blocks one of Node's few threads. So no call begins before the last one has ended. */

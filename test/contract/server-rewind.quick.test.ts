@@ -51,6 +51,22 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     });
   }
 
+  it('a refused login of pg_rewind leads to another attempt, and not to a new copy', async () => {
+    const [real, binDir] = [old.options.binDir, join(old.folder, 'bin')];
+    mkdirSync(binDir);
+    for (const name of ['postgres', 'pg_controldata', 'pg_waldump', 'psql'])
+      symlinkSync(join(real, name), join(binDir, name));
+    // Only the login of pg_rewind fails, as if the last slot had been taken for a moment.
+    const script = `#!/bin/sh\nexec ${real}/pg_rewind "$1" "$2" "$3" "$4 dbname=missing" "$5" "$6"\n`;
+    writeFileSync(join(binDir, 'pg_rewind'), script, { mode: 0o755 });
+    await assert.rejects(
+      rewind({ ...old.options, binDir }, next.upstream, never),
+      /pg_rewind could not log in/,
+    );
+    assert.equal(await unfinishedWork(old.options), undefined);
+    await rewind(old.options, next.upstream, never);
+  });
+
   it('pg_rewind is not run where it would delete other files, and the copy keeps them and the links of the site', async () => {
     const [data, wal] = [old.options.dataDirectory, join(old.folder, 'wal')];
     renameSync(join(data, 'pg_wal'), wal);

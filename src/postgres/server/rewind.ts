@@ -141,6 +141,9 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
     const onError = (text: string): void => void (said += text);
     const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: REWIND_LIMIT, onError });
     if (result.status === 0) return said;
+    // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
+    if (!hasChanged() && /connection to server .* failed/.test(said))
+      throw new PgcmError('unavailable', `pg_rewind could not log in to ${from.name}: ${reasonIn(result)}`);
     // Find out whether pg_rewind failed only because the primary is unreachable. If so, `readPrimaryWal` throws. pgcm
     // then retries the rewind instead of taking a new base backup.
     if (!hasChanged()) await readPrimaryWal(options, from, signal);

@@ -1,19 +1,17 @@
+import { readFile } from 'node:fs/promises';
 import type { Address } from '../domain/address.js';
 import type { Bouncer } from '../domain/bouncer.js';
+import { whyNotListed, type ClientRole, type ShutOut } from '../domain/client-names.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
 import { writeConfigFile } from '../templates/replace-file.js';
 import { sleep } from '../util/deadline.js';
+import { ifExists } from '../util/if-exists.js';
+import { Latest } from '../util/latest.js';
 import type { Service } from '../util/service-group.js';
 import { endRefusedWaits } from './refused-logins.js';
-
-/** A role that may log in to PgBouncer. `secret` is its password, or the SCRAM hash from PostgreSQL. */
-export interface ClientRole {
-  readonly name: string;
-  readonly secret: string;
-}
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -23,8 +21,10 @@ export interface ClientListOptions {
   readonly bouncers: readonly Bouncer[];
   /** The address of the primary, or undefined if it is unknown. */
   readonly primary: () => Address | undefined;
-  /** Queries the primary for the login roles of the clients. */
-  readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly ClientRole[]>;
+  /** Queries the primary for the login roles of the clients, and for the roles and databases with a reserved name. */
+  readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly (ClientRole | ShutOut)[]>;
+  /** The values of admin_users and stats_users on all endpoints. */
+  readonly consoleUsers?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
   /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
   readonly copyRules?:
     | ((primary: Address, signal: AbortSignal) => Promise<'written' | 'unchanged'>)
@@ -44,12 +44,16 @@ const INTERVAL: Milliseconds = 5_000;
 /** A warning is logged after this many failures in a row. */
 const FAILURES_BEFORE_WARNING = 4;
 
+const MOST_SHUT_OUT = 10;
+
 /**
  * Copies the roles and their password hashes from PostgreSQL to PgBouncer. pgcm does not use auth_query: PgBouncer
  * would query PostgreSQL at each login, so nobody could log in during a switchover.
  */
 export class ClientList implements Service {
   readonly name = 'list of clients';
+  /** The first roles and databases that clients cannot use, because of their names. */
+  readonly shutOut = new Latest<readonly ShutOut[]>([]);
   readonly #options: ClientListOptions;
   #failures = 0;
   /**
@@ -81,11 +85,11 @@ export class ClientList implements Service {
   }
 
   async #update(signal: AbortSignal): Promise<void> {
-    const { file, admin, bouncers, primary, ask, copyRules } = this.#options;
+    const { file, admin, bouncers, primary, copyRules } = this.#options;
     const address = primary();
-    if (address === undefined) return;
-    const roles = await ask(address, signal);
-    const text = [admin, ...roles].map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
+    if (address === undefined) return this.#regainConsole(signal);
+    const roles = await this.#admitted(address, signal);
+    const text = fileOf([admin, ...roles]);
     // An error in pg_hba.conf must not keep new passwords from PgBouncer.
     const writes = await Promise.allSettled([
       writeConfigFile(file, text, signal),
@@ -97,6 +101,36 @@ export class ClientList implements Service {
     // A PgBouncer that is down must not keep the new passwords from the others.
     const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
     for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
+  }
+
+  async #admitted(primary: Address, signal: AbortSignal): Promise<readonly ClientRole[]> {
+    const { admin, ask, consoleUsers } = this.#options;
+    const found = await ask(primary, signal);
+    const reserved = [admin.name, ...((await consoleUsers?.(signal)) ?? [])];
+    const [roles, shutOut] = [[] as ClientRole[], [] as ShutOut[]];
+    for (const one of found) {
+      const why = 'why' in one ? one.why : whyNotListed(one, reserved);
+      if (why !== undefined) shutOut.push({ name: one.name.slice(0, 128), why });
+      else if ('secret' in one) roles.push(one);
+    }
+    // A site's own pgcm.clients() may list a role whose name begins with pgcm.
+    const isShutOut = ({ name, why }: ShutOut): boolean =>
+      why !== 'own-prefix' || !roles.some((role) => role.name === name);
+    this.shutOut.set(shutOut.filter(isShutOut).slice(0, MOST_SHUT_OUT));
+    return roles;
+  }
+
+  /**
+   * Earlier releases let a role replace the password of pgcm's own user. The proxy then never learns which primary
+   * PgBouncer uses. PgBouncer notices the corrected file by itself.
+   */
+  async #regainConsole(signal: AbortSignal): Promise<void> {
+    const { file, admin } = this.#options;
+    const text = (await ifExists(readFile(file, { encoding: 'utf8', signal }))) ?? '';
+    const entries = text.match(/"(?:[^"]|"")*" "(?:[^"]|"")*"\n/g) ?? [];
+    const others = entries.filter((entry) => !entry.startsWith(`${quote(admin.name)} `));
+    if (entries.length - others.length > 1)
+      await writeConfigFile(file, fileOf([admin]) + others.join(''), signal);
   }
 
   #noteChanges(roles: readonly ClientRole[]): void {
@@ -129,6 +163,10 @@ export class ClientList implements Service {
       log.warn(events.clientListPassword, { role, bouncer: bouncer.name }, text);
     }
   }
+}
+
+function fileOf(roles: readonly ClientRole[]): string {
+  return roles.map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
 }
 
 function quote(text: string): string {

@@ -1,0 +1,74 @@
+/** Which roles and databases clients cannot use through PgBouncer, because of their names. */
+
+export const shutOutReasons = [
+  'console-user',
+  'own-prefix',
+  'too-long',
+  'console-database',
+  'other',
+] as const;
+
+export interface ShutOut {
+  /** A database if `why` is `console-database`, and otherwise a role. */
+  readonly name: string;
+  readonly why: (typeof shutOutReasons)[number];
+}
+
+/** A role that may log in to PgBouncer. `secret` is its password, or the SCRAM hash from PostgreSQL. */
+export interface ClientRole {
+  readonly name: string;
+  readonly secret: string;
+}
+
+/** The name of PgBouncer's admin console. In pgcm's template, it is also the name of the console's only user. */
+export const CONSOLE = 'pgbouncer';
+
+/** In bytes. At a longer text, PgBouncer stops reading its auth_file, and all later roles lose their passwords. */
+const LONGEST = { name: 127, secret: 2_047 };
+
+const sizeInFile = (text: string): number => new TextEncoder().encode(text.replaceAll('"', '""')).length;
+
+/**
+ * Why a role must stay out of PgBouncer's auth_file, or undefined if it may be there.
+ * @param consoleUsers pgcm's own user, and the values of admin_users and stats_users
+ */
+export function whyNotListed(
+  { name, secret }: ClientRole,
+  consoleUsers: readonly string[],
+): ShutOut['why'] | undefined {
+  if (consoleUsers.some((list) => isInList(name, list))) return 'console-user';
+  return sizeInFile(name) > LONGEST.name || sizeInFile(secret) > LONGEST.secret ? 'too-long' : undefined;
+}
+
+/** PgBouncer searches the list as a text. So the list `a, b` also admits a role with the name `a, b`. */
+function isInList(name: string, list: string): boolean {
+  const plain = (text: string): string => ` ${text.replace(/[\s,]/g, ' ')} `;
+  return plain(list).includes(plain(name));
+}
+
+/** What is wrong, and what to do. Renaming a role keeps its SCRAM password. */
+export function describeShutOut({ name, why }: ShutOut): { readonly text: string; readonly wayOut: string } {
+  const quoted = `"${name.replaceAll('"', '""')}"`;
+  const kind = why === 'console-database' ? 'database' : 'role';
+  const rename = `ALTER ${kind.toUpperCase()} ${quoted} RENAME TO NEW_NAME`;
+  const reasons: Readonly<Record<ShutOut['why'], string>> = {
+    'console-user': "its password would open PgBouncer's console (admin_users, stats_users)",
+    'own-prefix': 'names that begin with pgcm are reserved',
+    'too-long': 'its name or its password hash is too long for PgBouncer',
+    'console-database': "that name leads to PgBouncer's console",
+    other: 'the proxy has left it out',
+  };
+  return {
+    text: `the ${kind} ${quoted} cannot be used through PgBouncer, because ${reasons[why]}`,
+    wayOut: `if clients need it, ${why === 'too-long' ? 'set its password again, or ' : ''}run: ${rename}`,
+  };
+}
+
+/** SQL for the roles and databases with a name that pgcm or PgBouncer has reserved. It needs no privileges. */
+export const RESERVED_NAMES = `
+  SELECT datname::text AS name, 'console-database' AS why FROM pg_database WHERE datname = '${CONSOLE}'
+  UNION ALL
+  SELECT rolname::text, 'own-prefix' FROM pg_roles
+  WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname ~ '^pgcm'
+    AND rolname NOT IN ('pgcm', 'pgcm_proxy', current_user)
+  ORDER BY 2, 1`;

@@ -38,7 +38,7 @@ const layers = {
   web: ['domain', 'util', 'checks', 'switchover/report.js', 'telemetry/http-server.js'],
   vip: ['domain', 'util', 'config', 'etcd', 'setup'],
   upkeep: ['domain', 'util', 'etcd', 'setup'],
-  setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server'],
+  setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server', 'cluster/registry.js'],
 };
 
 const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;

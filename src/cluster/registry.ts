@@ -1,6 +1,7 @@
 // Creates the adapter through which pgcm talks to the cluster manager. A process imports only the adapter that it uses.
 import type { ClusterManager } from '../domain/cluster.js';
 import type { Log } from '../domain/log.js';
+import type { OtherManager } from '../domain/other-manager.js';
 import type { ClusterConfig } from './pacemaker/cluster-config.js';
 import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
@@ -58,4 +59,15 @@ export async function clusterConfig(
   signal: AbortSignal,
 ): Promise<string> {
   return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, flags, signal);
+}
+
+/** The cluster managers whose servers `pgcm init --existing` must not take over. */
+export async function otherManagers(): Promise<readonly OtherManager[]> {
+  const { repmgrSigns, autoFailoverSigns } = await import('./unsupported-managers.js');
+  return [
+    (await import('./patroni/signs.js')).patroniSigns,
+    (await import('./pacemaker/signs.js')).pacemakerSigns,
+    repmgrSigns,
+    autoFailoverSigns,
+  ];
 }

@@ -3,11 +3,13 @@ import type { CoordinationStore } from '../domain/coordination.js';
 import { PgcmError } from '../domain/errors.js';
 import { SESSION_OPTIONS } from '../domain/session-settings.js';
 import { packageFile, programFile } from '../util/package-root.js';
-import { readSecrets, type ClusterSecrets, type Place } from './cluster-secrets.js';
+import { readSecrets, standbyUserOf, type ClusterSecrets, type Place } from './cluster-secrets.js';
+import { grantReservedSlots, withConnectionSlots } from './connection-slots.js';
 import { guardFromDebian } from './debian/guard.js';
 import { prepareFolders } from './debian/folders.js';
 import type { FromBackup } from './init-options.js';
 import { places } from './places.js';
+import { editAsPostgres } from './postgres-files.js';
 import { insist } from './steps.js';
 import { CREATE_RULES_FUNCTION } from './takeover/client-rules.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from './system.js';
@@ -18,7 +20,7 @@ const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
 /** Runs `pgcm create`, which initializes the PostgreSQL data directory of a new cluster. */
 export async function createDatabase(
   system: System,
-  { passwords }: ClusterSecrets,
+  { passwords, place, postgres, takeover }: ClusterSecrets,
   backup?: FromBackup,
 ): Promise<void> {
   const [password, kit] = ['/etc/pgcm/standby-password', '/etc/pgcm/recovery-kit'];
@@ -36,6 +38,9 @@ export async function createDatabase(
   } finally {
     await system.run('rm', ['-f', password, kit]);
   }
+  if (backup !== undefined || takeover !== undefined || place.configFile !== '') return;
+  const change = (config: string): string => withConnectionSlots(config, Number(postgres));
+  await editAsPostgres(system, `${place.dataDirectory}/postgresql.conf`, change);
 }
 
 /** Starts the service that runs PostgreSQL. If this host has no data, the service copies the data of the primary. */
@@ -90,10 +95,8 @@ const PROTECT_PASSWORDS = `
  * - the function pgcm.clients. It selects the roles whose password hashes are copied to PgBouncer. An administrator
  *   can redefine the function to select other roles. So pgcm never replaces a function that already exists.
  */
-export async function createRoles(
-  system: System,
-  { passwords, place, takeover }: ClusterSecrets,
-): Promise<void> {
+export async function createRoles(system: System, secrets: ClusterSecrets): Promise<void> {
+  const { passwords, place, takeover } = secrets;
   const create = (role: string, password: string): string => `
     DO $$ BEGIN
       IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '${role}') THEN
@@ -117,7 +120,8 @@ export async function createRoles(
     END $once$;
     REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
-    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;`);
+    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;
+    ${grantReservedSlots(['pgcm', 'pgcm_proxy', standbyUserOf(secrets)])}`);
   if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);
   // A role `app` of the site must not get a database that it did not have.
   if (takeover?.createsApp === false) return;
@@ -141,10 +145,24 @@ export function psqlCommand(server: Local): string {
 }
 
 /** Runs statements as the superuser, on this host. */
-export async function sql(system: System, server: Local, statements: string): Promise<string> {
+export async function sql(
+  system: System,
+  server: Local,
+  statements: string,
+  database = 'postgres',
+): Promise<string> {
   const options = `${SESSION_OPTIONS} -c default_transaction_read_only=off`;
   const address = addressOf(server);
-  const args = ['-XAtqw', '-v', 'ON_ERROR_STOP=1', ...address, '-U', 'postgres', '-d', 'postgres'];
+  const args = [
+    '-XAtqw',
+    '-v',
+    'ON_ERROR_STOP=1',
+    ...address,
+    '-U',
+    'postgres',
+    '-d',
+    `dbname='${database.replace(/['\\]/g, '\\$&')}'`,
+  ];
   try {
     return await system.run('env', [`PGOPTIONS=${options}`, 'psql', ...args], {
       as: 'postgres',

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import {
   appendFileSync,
   chmodSync,
@@ -51,6 +53,37 @@ async function obstacles(
   const certificate = await certificateOf(on, existing, host);
   return (await obstaclesTo(on, { existing, host, certificate, mayReplaceCertificate })).join('\n');
 }
+
+describe('what else uses an existing server', () => {
+  it('another cluster manager is found among the processes, the files and the databases', async (t) => {
+    const site = await start(t);
+    const [program, config] = [join(folder.path, 'patroni'), join(folder.path, 'member.yml')];
+    writeFileSync(program, 'read line\n');
+    writeFileSync(config, `postgresql:\n  data_dir: ${site.data}/\n`);
+    const patroni = spawn('sh', [program, config]);
+    t.after(() => patroni.kill());
+    await once(patroni, 'spawn');
+    assert.match(await obstacles(site), new RegExp(`^Patroni manages.*process ${patroni.pid} `));
+    patroni.kill();
+    await once(patroni, 'exit');
+    assert.equal(await obstacles(site), '');
+    await site.run(`create database "it's a=b"`);
+    const client = await site.connect("it's a=b");
+    await client.query('create schema repmgr; create table repmgr.nodes ()').finally(() => client.end());
+    assert.match(await obstacles(site), /^repmgr manages.*the database it's a=b has/);
+  });
+
+  it("a role with one of pgcm's names is an obstacle, and other reserved names are announced", async (t) => {
+    const site = await start(t);
+    await site.run('create role pgbouncer login; create role pgcmail login; create database pgbouncer');
+    const caveats = await describeCaveats(system, await findExisting(system, site.data), host);
+    for (const what of ['role "pgbouncer"', 'role "pgcmail"', 'database "pgbouncer"'])
+      assert.ok(caveats.includes(`The ${what} cannot be used through PgBouncer`), caveats);
+    assert.equal(await obstacles(site), '');
+    await site.run('create role pgcm; create role pgcm_proxy login');
+    assert.match(await obstacles(site), /^the role pgcm exists.*\nthe role pgcm_proxy exists.*RENAME TO/);
+  });
+});
 
 describe('finding an existing server', () => {
   it('gives the same place for every way to write the path, and uses the socket of postmaster.pid', async (t) => {

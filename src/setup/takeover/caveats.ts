@@ -14,12 +14,14 @@ import { psqlCommand, sql } from '../postgres.js';
 import { shellWord, type System } from '../system.js';
 import { SITE_RULES } from './client-rules.js';
 import { itemsOf, type Existing } from './inspect.js';
+import { shutOutNames } from './reserved-names.js';
 
 /** Says what will not work after the takeover, and what to do about it. Returns '' if there is nothing to say. */
 export async function describeCaveats(system: System, existing: Existing, host: Host): Promise<string> {
   const rules = parseSiteRules(await sql(system, existing.place, SITE_RULES));
   const caveats = [
     ...(await refusedRoles(system, existing, rules, host)),
+    ...(await shutOutNames(system, existing)),
     ...uncheckedRules(rules),
     ...restarts(existing),
     ...(await foreignService(system, existing)),

@@ -7,6 +7,8 @@ import { psqlCommand } from '../postgres.js';
 import { shellWord, type System } from '../system.js';
 import { certificateFile, whyNotKept, type Certificate } from './certificate.js';
 import { itemsOf, type Existing } from './inspect.js';
+import { otherManagersOf, siteOf } from './other-managers.js';
+import { takenRoles } from './reserved-names.js';
 
 export interface Examined {
   readonly existing: Existing;
@@ -18,12 +20,16 @@ export interface Examined {
 /** The reasons why pgcm cannot take over a server, each with what to do. */
 export async function obstaclesTo(system: System, given: Examined): Promise<readonly string[]> {
   const { existing } = given;
+  // The other obstacles would advise changes that this manager undoes, or answers with a failover.
+  const managers = await otherManagersOf(await siteOf(system, existing));
+  if (managers.length > 0) return managers;
   if (existing.isStandby) {
     return [
       `PostgreSQL in ${existing.place.dataDirectory} is a standby. Run pgcm init on the host of its primary`,
     ];
   }
   return [
+    ...(await takenRoles(system, existing)),
     ...brokenFiles(existing),
     ...(await lockedFiles(system, existing)),
     ...overriddenTls(existing),

@@ -1,3 +1,4 @@
+import type { PoolReader } from './pool-limit.js';
 import type { Milliseconds } from './time.js';
 
 /**
@@ -48,6 +49,8 @@ export interface Bouncer {
   readonly name: string;
 
   readonly connections?: { reconnect(database: undefined, signal: AbortSignal): Promise<void> };
+
+  readonly poolReader?: PoolReader;
 
   databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
 

@@ -14,6 +14,7 @@ import {
   type Row,
 } from './console-connection.js';
 import type { Dialect } from './dialect.js';
+import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -45,6 +46,7 @@ const PAUSES_AT_ONCE = 8;
 export class PgBouncer implements Bouncer {
   readonly name: string;
   readonly connections: PgBouncerConnections;
+  readonly poolReader: PgBouncerPools;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
@@ -57,6 +59,7 @@ export class PgBouncer implements Bouncer {
     this.#console = new ConsoleClient(options);
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
+    this.poolReader = new PgBouncerPools(this.#console, options.database);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {

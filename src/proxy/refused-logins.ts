@@ -22,11 +22,12 @@ export async function endRefusedWaits(
   roles: ReadonlySet<string>,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
-  const pools = (await bouncer.pools(signal)).filter(({ clientsWaiting }) => clientsWaiting > 0);
+  const all = await bouncer.pools(signal);
+  const pools = all.filter(({ clientsWaiting }) => clientsWaiting > 0);
   const isRefused = ({ user, servers, longestWait }: BouncerPool): boolean =>
     roles.has(user) && servers === 0 && longestWait >= REFUSED_AFTER;
   const refused = pools.filter(isRefused);
-  if (refused.length === 0) return [];
+  if (refused.length === 0 || (await waitsAtLimit(bouncer, refused, all, signal))) return [];
   const limit = Math.min(...refused.map(({ longestWait }) => longestWait));
   if (pools.some((pool) => !isRefused(pool) && pool.longestWait + 2 * NEXT_CHECK >= limit)) return [];
   const usual = await bouncer.setting('query_wait_timeout', signal);
@@ -37,4 +38,23 @@ export async function endRefusedWaits(
     await bouncer.set('query_wait_timeout', usual, new AbortController().signal);
   }
   return [...new Set(refused.map(({ user }) => user))];
+}
+
+/** Whether one of these pools has no connection because its database or its role has reached its limit. */
+async function waitsAtLimit(
+  bouncer: Bouncer,
+  empty: readonly BouncerPool[],
+  all: readonly BouncerPool[],
+  signal: AbortSignal,
+): Promise<boolean> {
+  for (const [of, setting] of [
+    ['database', 'max_db_connections'],
+    ['user', 'max_user_connections'],
+  ] as const) {
+    const limit = Number(await bouncer.setting(setting, signal)) || Infinity;
+    const taken = (pool: BouncerPool): number =>
+      all.reduce((sum, other) => sum + (other[of] === pool[of] ? other.servers : 0), 0);
+    if (empty.some((pool) => taken(pool) >= limit)) return true;
+  }
+  return false;
 }

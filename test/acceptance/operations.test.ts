@@ -56,7 +56,7 @@ describe('operations on installed hosts, while pooled clients work', () => {
   });
 
   it('a higher and a lower max_connections', async (t) => {
-    for (const value of ['150', '90']) {
+    for (const value of ['600', '90']) {
       t.diagnostic(await pgcm(`config set max_connections=${value} --restart`));
       assert.deepEqual(await everywhere('max_connections'), [value, value, value]);
       assert.equal(await sql(hosts, 'app1', 'show max_connections'), value);

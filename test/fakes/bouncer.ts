@@ -27,6 +27,8 @@ export class FakeBouncer implements Bouncer {
     ['pool_mode', 'transaction'],
     ['max_prepared_statements', '200'],
     ['query_wait_timeout', '120'],
+    ['max_db_connections', '0'],
+    ['max_user_connections', '0'],
   ]);
   #settings = new Map(this.fileSettings);
   #databases: readonly BouncerDatabase[];

@@ -5,6 +5,7 @@ import { readTomlFile } from '../../config/files.js';
 import { loadConfig } from '../../config/load.js';
 import type { Config } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { PgBouncer } from '../../pgbouncer/console.js';
 import { PgBouncerIni } from '../../pgbouncer/pgbouncer-ini.js';
 import { encodeExactly } from '../../util/editable-text.js';
 import { removeTree } from '../../util/folders.js';
@@ -13,8 +14,9 @@ import { extraEndpoints, extraEndpointsIn, pooledEndpoint, type LocalEndpoint } 
 import { places } from '../places.js';
 import type { System } from '../system.js';
 import { withOptions } from './config-merge.js';
+import { POOL_LIMITS, whyNoPoolLimit } from './pool-limit.js';
 import { releasedTemplates } from './released-template.js';
-import { reachableFileLimit } from './running-bouncer.js';
+import { pooledConsole, reachableFileLimit } from './running-bouncer.js';
 import { readSiteFile, type SiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 import { mergeTemplate, type Merged } from './template-merge.js';
@@ -81,6 +83,11 @@ async function planTemplate(
       'with destroy-sockets = false, nothing else closes busy connections to a lost host',
     );
   }
+  // A PgBouncer that does not answer has no connections to lose.
+  const inUse = await new PgBouncer(pooledConsole(options)).poolReader.countServers(signal).catch(() => 0);
+  const limit = Number(/^max_db_connections = (\d+)/m.exec(wanted)?.[1]);
+  const unsafe = whyNoPoolLimit([own, ...included.values()], inUse, limit);
+  if (unsafe !== undefined) for (const name of POOL_LIMITS) pinned.set(name, unsafe);
   const merged = mergeTemplate({ own, released, wanted, included, pinned });
   await inTemporaryFile(merged.text, check);
   return { ...merged, file };

@@ -1,3 +1,5 @@
+import type { Config } from '../../config/options.js';
+import type { ConsoleOptions } from '../../pgbouncer/console-connection.js';
 import type { System } from '../system.js';
 
 /** LimitNOFILE in the units of PgBouncer. */
@@ -7,6 +9,12 @@ interface FileLimit {
   readonly soft: number;
   readonly hard: number;
 }
+
+export const pooledConsole = (options: Config): ConsoleOptions => ({
+  ...{ socketDir: options['pgbouncer-socket-dir'][0] ?? '', port: options['pgbouncer-port'][0] ?? 0 },
+  ...{ user: options['pgbouncer-user'], password: options['pgbouncer-password'] },
+  ...{ database: options['pgbouncer-database'], timeout: options['pgbouncer-timeout'] },
+});
 
 /** The ID of the main process of a unit, or undefined if the unit does not run. */
 export async function mainPid(system: System, unit: string): Promise<number | undefined> {

@@ -11,7 +11,7 @@ import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
 import type { FileUpdate, Plan } from './plan.js';
-import { clearUserTimeout, mainPid, raiseFileLimit } from './running-bouncer.js';
+import { clearUserTimeout, mainPid, pooledConsole, raiseFileLimit } from './running-bouncer.js';
 import { replaceSiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 
@@ -83,11 +83,7 @@ async function settle({ plan: { options, template }, system, note, signal }: Upd
     note(`pgbouncer.service does not run on ${hostname()}. To start it: systemctl start pgbouncer`);
     return;
   }
-  const admin = new ConsoleClient({
-    ...{ socketDir: options['pgbouncer-socket-dir'][0] ?? '', port: options['pgbouncer-port'][0] ?? 0 },
-    ...{ user: options['pgbouncer-user'], password: options['pgbouncer-password'] },
-    ...{ database: options['pgbouncer-database'], timeout: options['pgbouncer-timeout'] },
-  });
+  const admin = new ConsoleClient(pooledConsole(options));
   const [before, after] = [numbersIn(template.file.text), numbersIn(template.text)];
   const isPending = ({ key, value, default: fallback }: Row): boolean =>
     before.get(key) !== after.get(key) && Number(value) !== (after.get(key) ?? Number(fallback));

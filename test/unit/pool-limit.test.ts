@@ -1,0 +1,144 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { PgcmError } from '../../src/domain/errors.js';
+import { mostConnections, tuningFor, type PoolSettings, type PoolUse } from '../../src/domain/pool-limit.js';
+import { PoolKeeper } from '../../src/proxy/pool-keeper.js';
+import { newTemplate } from '../../src/setup/bouncer.js';
+import { withConnectionSlots } from '../../src/setup/connection-slots.js';
+import { whyNoPoolLimit } from '../../src/setup/update/pool-limit.js';
+import { releasedTemplates } from '../../src/setup/update/released-template.js';
+import { sleep } from '../../src/util/deadline.js';
+import { eventually } from '../support/eventually.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
+
+const usual: PoolSettings = {
+  ...{ default_pool_size: 20, min_pool_size: 0, server_idle_timeout: 600, server_lifetime: 60 },
+  ...{ max_db_connections: 40, max_user_connections: 40 },
+};
+const pool = (use: Partial<PoolUse>): PoolUse => ({
+  ownSize: undefined,
+  active: 0,
+  idle: 0,
+  waiting: 0,
+  ...use,
+});
+const many = (count: number, use: Partial<PoolUse>): PoolUse[] =>
+  Array.from({ length: count }, () => pool(use));
+const busy = { active: 20, waiting: 50 };
+const starving = [...many(2, busy), pool({ waiting: 50 })];
+
+describe('the limit for all pools', () => {
+  it('changes nothing while the pools fit, or if the two limits differ', () => {
+    assert.deepEqual(tuningFor(usual, many(2, busy)), {});
+    assert.deepEqual(tuningFor({ ...usual, max_user_connections: 0 }, many(9, busy)), {});
+  });
+
+  it('closes idle connections above it', () => {
+    assert.deepEqual(tuningFor(usual, many(41, { idle: 1 })), { server_idle_timeout: 0.5, min_pool_size: 0 });
+  });
+
+  it('is shared among busy pools, except what a database with its own pool_size takes', () => {
+    assert.deepEqual(tuningFor(usual, starving), { default_pool_size: 13, server_lifetime: 1 });
+    const pools = [pool({ ownSize: 30, active: 30 }), ...many(2, { active: 5, waiting: 9 })];
+    assert.deepEqual(tuningFor(usual, pools), { default_pool_size: 5 });
+  });
+
+  it('leaves each pool large enough to cancel its statements', () => {
+    assert.equal(tuningFor(usual, many(10, busy)).default_pool_size, 11);
+  });
+
+  it('bounds what a host reports as its need', () => {
+    const unlimited = { ...usual, max_db_connections: 0 };
+    const needs = [0, 1, 110].map((count) => mostConnections(usual, many(count, {})));
+    assert.deepEqual([...needs, mostConnections(unlimited, many(110, {}))], [20, 20, 40, 2_200]);
+  });
+});
+
+describe('the keeper of the limit', () => {
+  interface State {
+    settings: PoolSettings;
+    pools: readonly PoolUse[];
+    losesAnswers: boolean;
+    isPaused: boolean;
+  }
+
+  async function keeping(work: (state: State) => Promise<void>): Promise<State> {
+    const state: State = { settings: usual, pools: starving, losesAnswers: false, isPaused: false };
+    const set = (name: string, value: string): Promise<void> => {
+      state.settings = { ...state.settings, [name]: Number(value) };
+      return state.losesAnswers ? Promise.reject(new PgcmError('timed-out', 'SET')) : Promise.resolve();
+    };
+    const keeper = new PoolKeeper({
+      bouncer: { name: 'fake', set },
+      reader: {
+        countServers: () => Promise.resolve(state.pools.reduce((sum, one) => sum + one.active + one.idle, 0)),
+        read: () => Promise.resolve(state),
+      },
+      isPaused: () => state.isPaused,
+      interval: 100,
+    });
+    const stop = new AbortController();
+    const running = keeper.run(stop.signal);
+    await work(state).finally(() => stop.abort());
+    await running;
+    return state;
+  }
+  const hasSize = (state: State, size: number): Promise<unknown> =>
+    eventually(() => state.settings.default_pool_size === size);
+
+  it('restores the settings when it stops', async () => {
+    assert.deepEqual((await keeping(async (state) => void (await hasSize(state, 13)))).settings, usual);
+  });
+
+  it('restores them when the load ends, even if the answers to SET were lost', () =>
+    keeping(async (state) => {
+      state.losesAnswers = true;
+      await eventually(() => state.settings.server_lifetime === 1);
+      Object.assign(state, { pools: [], losesAnswers: false });
+      await hasSize(state, 20);
+      assert.deepEqual(state.settings, usual);
+    }).then(() => undefined));
+
+  it('lowers them again after a RELOAD, and returns to the new values of the file', () =>
+    keeping(async (state) => {
+      await hasSize(state, 13);
+      state.settings = { ...usual, default_pool_size: 25 };
+      await hasSize(state, 13);
+      state.pools = [];
+      await hasSize(state, 25);
+    }).then(() => undefined));
+
+  it('leaves a paused PgBouncer alone', () =>
+    keeping(async (state) => {
+      state.isPaused = true;
+      await sleep(2_000, new AbortController().signal);
+      assert.deepEqual(state.settings, usual);
+    }).then(() => undefined));
+});
+
+describe('the limit in the setup', () => {
+  it('fits five hosts into the max_connections of a new cluster', async () => {
+    const config = withConnectionSlots('a = 1\nmax_connections = 100\t\t# (change requires restart)\n', 17);
+    const number = (name: string, text = config): number =>
+      Number(new RegExp(`^${name} = (\\d+)$`, 'm').exec(text)?.[1]);
+    const perHost = number('max_db_connections', await newTemplate('app', 5432)) + 50 + 2;
+    assert.ok(5 * perHost + 5 <= number('max_connections') - number('reserved_connections') - 3);
+    assert.doesNotMatch(withConnectionSlots('max_connections = 100\n', 15), /reserved_connections/);
+  });
+
+  it('is added to a released template, unless the site has sized its pools or uses more', async () => {
+    const [released = ''] = await releasedTemplates('app', 5432);
+    assert.equal(whyNoPoolLimit([released], 40, 40), undefined);
+    assert.match(whyNoPoolLimit([released], 41, 40) ?? '', /has 41 connections/);
+    for (const line of [
+      'default_pool_size=200',
+      'shop = host=a pool_size=50',
+      'max_user_connections = 90',
+      'pool_mode = session',
+    ]) {
+      assert.match(whyNoPoolLimit([released, line], 0, 40) ?? '', /sized the pools yourself/, line);
+    }
+  });
+});

@@ -64,7 +64,7 @@ describe('the keeper of the limit', () => {
     isPaused: boolean;
   }
 
-  async function keeping(work: (state: State) => Promise<void>): Promise<State> {
+  async function keeping(work: (state: State) => Promise<unknown>): Promise<State> {
     const state: State = { settings: usual, pools: starving, losesAnswers: false, isPaused: false };
     const set = (name: string, value: string): Promise<void> => {
       state.settings = { ...state.settings, [name]: Number(value) };
@@ -89,7 +89,7 @@ describe('the keeper of the limit', () => {
     eventually(() => state.settings.default_pool_size === size);
 
   it('restores the settings when it stops', async () => {
-    assert.deepEqual((await keeping(async (state) => void (await hasSize(state, 13)))).settings, usual);
+    assert.deepEqual((await keeping((state) => hasSize(state, 13))).settings, usual);
   });
 
   it('restores them when the load ends, even if the answers to SET were lost', () =>

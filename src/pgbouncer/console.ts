@@ -16,6 +16,7 @@ import {
 import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../domain/rehearsal.js';
 import { waysTo } from './client-ways.js';
+import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
 const NOT_PAUSED = 'pooler is not paused/suspended';
@@ -47,6 +48,7 @@ const PAUSES_AT_ONCE = 8;
 export class PgBouncer implements Bouncer {
   readonly name: string;
   readonly connections: PgBouncerConnections;
+  readonly poolReader: PgBouncerPools;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
@@ -59,6 +61,7 @@ export class PgBouncer implements Bouncer {
     this.#console = new ConsoleClient(options);
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
+    this.poolReader = new PgBouncerPools(this.#console, options.database);
   }
 
   async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {

@@ -42,6 +42,7 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
   isLeftAlone: () => 'this member is in maintenance',
   order: ([kind]) => `an operation has the order \`${String(kind)}\` for this member`,
   isHandingOver: () => 'the target of a switchover waits for its shutdown',
+  cannotServe: () => 'it [cannot serve](#a-primary-that-cannot-serve), but a promotable standby could',
   isReserved: () => 'a switchover was requested in the last seconds',
   isRequested: () => 'a switchover to this member is requested',
 };

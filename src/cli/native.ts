@@ -22,8 +22,10 @@ import type { NodeApi } from '../domain/node-api.js';
 import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
+import { PostgresClients } from '../postgres/client/local-clients.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
+import { PostgresAdmission } from '../postgres/server/admission.js';
 import { isOwnArchive } from '../postgres/server/backup-archive.js';
 import { storedSettings } from '../postgres/server/spec-files.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
@@ -123,6 +125,8 @@ export async function nativeOptions(
     disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
     sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
     probes: new PostgresLoginProbes(local),
+    admission: new PostgresAdmission(options),
+    clients: new PostgresClients(local, self.address, options.standbyUser),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     record,

@@ -5,6 +5,7 @@ import { PgcmError } from './errors.js';
 import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from './inspection.js';
 import type { Probe } from './node-api.js';
+import type { ServingWatch } from './serving.js';
 import type { SyncPolicy } from './spec.js';
 import type { Milliseconds } from './time.js';
 import type { Member, Topology } from './topology.js';
@@ -133,6 +134,9 @@ export interface BuiltInManager {
 
   /** Undefined if an external cluster manager decides whether a host is lost. */
   readonly standbyHosts?: StandbyHostCheck | undefined;
+
+  /** Undefined if an external cluster manager decides whether the primary is replaced. */
+  readonly serving?: ServingWatch | undefined;
 
   /** Whether pgcm runs on this standby, and reports nothing that would prevent or delay its promotion. */
   readonly couldTakeOver: (member: string) => boolean;

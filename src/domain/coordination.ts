@@ -6,6 +6,7 @@ import type { Spec } from './spec.js';
 import type { ReaderState } from './readers.js';
 import type { Milliseconds } from './time.js';
 import type { Exposure } from './server.js';
+import type { Admission } from './serving.js';
 import type { SortOrder } from './sort-order.js';
 import type { Turn } from './upkeep.js';
 
@@ -33,8 +34,8 @@ export interface MemberReport {
   /** The state as shown by `pgcm status`: standby, primary, stopped, ... */
   readonly state: string;
   /**
-   * The timeline on which this member is the primary, or 0 if it is not a primary. A primary whose disk hangs also
-   * reports 0, so that the other members no longer treat it as a working primary.
+   * The timeline on which this member is the primary, or 0 if it is not a primary. A primary that hangs or cannot
+   * serve also reports 0, so that the other members no longer treat it as a working primary.
    */
   readonly primaryOf: number;
   /** Whether this member is a standby that receives WAL. */
@@ -67,6 +68,12 @@ export interface MemberReport {
    * problem. At most 1000 characters.
    */
   readonly problem?: string | undefined;
+  /** What this member found when it last connected to the primary. Absent in the reports of earlier releases. */
+  readonly admission?: Admission | undefined;
+  /** Set by the primary: a new number asks the other members to renew their `admission` now. */
+  readonly recheck?: number | undefined;
+  /** Why this primary does not serve as it should. Absent if it does. At most 1000 characters. */
+  readonly unserved?: string | undefined;
   /** Whether read-only clients may use this member. Absent in the reports of earlier releases. */
   readonly readers?: ReaderState | undefined;
   /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */

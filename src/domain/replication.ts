@@ -3,6 +3,11 @@
  * of `pgcm supervise` that decides which standbys must confirm a commit, and which members may be promoted.
  */
 
+import { PgcmError } from './errors.js';
+
+/** PostgreSQL cannot write the file that holds synchronous_standby_names. */
+export class UnwritableNames extends PgcmError {}
+
 export interface PrimaryIdentity {
   readonly inRecovery: boolean;
   /** The system identifier of PostgreSQL, as decimal text. */
@@ -84,6 +89,7 @@ export interface ReplicationSession {
   /**
    * Changes synchronous_standby_names. Waits until this session sees the new value. Other processes of PostgreSQL may
    * pick it up slightly later. If there are failover slots, their gate changes too (see failover-slots.ts).
+   * @throws UnwritableNames
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;
   /**

@@ -145,6 +145,7 @@ function publishingParts(
     addressOf: (member) => cluster.known(member),
     couldTakeOver: manager.builtIn?.couldTakeOver,
     standbyHosts: manager.builtIn?.standbyHosts,
+    serving: manager.builtIn?.serving,
     policy: manager.builtIn?.syncPolicy,
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(

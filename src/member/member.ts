@@ -11,6 +11,7 @@ import type { LastKnownStore } from '../domain/last-known.js';
 import type { Log } from '../domain/log.js';
 import type { ReplicationControl } from '../domain/replication.js';
 import type { OldPrimary, Server } from '../domain/server.js';
+import type { AdmissionProbes, LocalClients } from '../domain/serving.js';
 import type { Registration } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { LocalRoles, LoginProbes } from '../domain/local-role.js';
@@ -26,6 +27,7 @@ import { probeHost } from '../util/probe-host.js';
 import { retryForever } from '../util/retry.js';
 import { runServices, type Service } from '../util/service-group.js';
 import { archiveStanding } from './control/archive-standing.js';
+import { AdmissionCheck } from './observing/admission-check.js';
 import { ControlLoop } from './control/control-loop.js';
 import { lacksStandby } from './observing/cut-off.js';
 import type { Director } from './control/director.js';
@@ -43,6 +45,7 @@ import type { Removals } from './control/removals.js';
 import { Reporter } from './control/reporter.js';
 import { SecondOpinion } from './observing/second-opinion.js';
 import type { PromotionOptions } from './control/promotion.js';
+import { ServingCheck } from './observing/serving-check.js';
 import { SettingsKeeper } from './control/settings-keeper.js';
 import { SharedState, type SharedStateOptions } from './control/shared.js';
 import { SilentHosts } from './observing/silent-hosts.js';
@@ -58,6 +61,8 @@ export interface MemberOptions {
   readonly disks: Disks;
   readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;
+  readonly admission: AdmissionProbes;
+  readonly clients: LocalClients;
   readonly lastKnown: LastKnownStore;
   readonly replication: ReplicationControl;
   readonly record: EntitlementStore;
@@ -127,6 +132,8 @@ export class Member {
       orders?.wake();
       runner?.wake();
       keeper?.wake();
+      admission?.wake();
+      serving?.wake();
       this.#lastKnown.wake();
     };
     this.shared = new SharedState({
@@ -208,12 +215,27 @@ export class Member {
         loop.wake();
       },
     });
+    const admission = isOwn
+      ? new AdmissionCheck({ member, shared, probes: options.admission, onChange: () => reporter.publish() })
+      : undefined;
+    const serving: ServingCheck | undefined = isOwn
+      ? new ServingCheck({
+          ...{ member, shared, log, probes: options.admission, clients: options.clients, hang: options.hang },
+          isPrimary: () => observer.isPrimary,
+          answers: (name) => peers.answers(name) && name !== standbyHosts.justLost,
+          onChange: () => {
+            reporter.publish();
+            loop.wake();
+          },
+        })
+      : undefined;
     const settings = new SettingsKeeper({ shared, server, log, onChange });
-    const observer = (this.observer = new Observer({
+    const observer: Observer = (this.observer = new Observer({
       ...{ member, shared, server, local, host, opinion, logins },
       ...{ isolation: options.isolation, hang: options.hang, dataDirectory: options.dataDirectory },
       lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
       isHandingOver: () => handover.due !== undefined,
+      cannotServe: () => serving?.cannotServe === true,
       order: () => orders?.open?.kind,
       isHalted: () => orders?.isHalted === true,
       upgrade: (system) => upgrading.stateOf(system),
@@ -261,6 +283,11 @@ export class Member {
     const reporter = new Reporter({
       ...{ member, shared, opinion, readers, orders, registration: options.registration },
       diskHangs: () => disk.hangs || logins.hangs,
+      serving: () => ({
+        admission: admission?.admission,
+        recheck: serving?.recheck,
+        unserved: serving?.unserved,
+      }),
     });
     const etcdLeader = new EtcdLeader({
       ...{ member, log, chooseEtcdMember: options.chooseEtcdMember, moveLeader: options.moveLeader },
@@ -285,7 +312,9 @@ export class Member {
         name: 'carrying out long orders',
         run: (on) => untilAborted(on).then(() => task.keepOnly(undefined)),
       },
-      ...[layout, sorting, runner, chronicle, keeper, presence].filter((service) => service !== undefined),
+      ...[layout, sorting, runner, chronicle, keeper, presence, admission, serving].filter(
+        (service) => service !== undefined,
+      ),
       {
         name: 'keeping the WAL archive',
         run: (on) => server.archive.run(() => archiveStanding(shared, member), on),
@@ -307,6 +336,7 @@ export class Member {
       onPromotion: (listener) => (this.#onPromotion = listener),
       newestRecord: (signal) => peers.newestSeen(signal, standbyHosts.justLost),
       standbyHosts: director === undefined ? standbyHosts : undefined,
+      serving,
       observedRole: () => observer.role,
       coordination: () => shared.coordination,
       upgradeFile: isOwn ? async (part) => (await options.upgrades.local()).readPart(part) : undefined,

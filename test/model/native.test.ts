@@ -57,6 +57,7 @@ const absences: Record<DecisionName, Absence> = {
   claimed: noTime,
   requested: outside,
   'requested-away': 'handover.test.ts shows that no handover is clean without this row',
+  'giving-up': 'serving.test.ts shows that a primary behind a firewall keeps its role without this row',
   reserved: noTime,
   lost: { arena: 'native-strict', leads: 'stuck' },
   incomplete: sameAction,

@@ -69,7 +69,10 @@ describe('the loop that runs PostgreSQL', () => {
           return Promise.resolve();
         },
       },
-      memory: { read: () => Promise.resolve(undefined), write: () => Promise.resolve() },
+      memory: {
+        read: () => Promise.resolve(undefined),
+        write: () => (failures.has('store') ? Promise.reject(new Error('no space left')) : Promise.resolve()),
+      },
       heardAt: () => performance.now(),
       onChange: () => undefined,
     });
@@ -155,6 +158,14 @@ describe('the loop that runs PostgreSQL', () => {
     await becomes({ stream: 'differs' });
     assert.deepEqual(did, ['leave the record', 'stop fast', 'rewind from pg01']);
     assert.equal(log.of(events.nativeRepaired)[0]?.['why'], 'other WAL');
+  });
+
+  it('a replaced primary is stopped, although its full disk cannot store the new record', async () => {
+    failures.set('store', new Error());
+    store.put({ ...store.record, counter: 6 });
+    await setTimeout(10);
+    await becomes({ local: 'primary' });
+    assert.deepEqual(did, ['stop immediate']);
   });
 
   it('if pg_rewind cannot repair the data, the member takes a new base backup', async () => {

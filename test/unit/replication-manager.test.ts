@@ -3,6 +3,8 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
 import { events } from '../../src/domain/events.js';
+import { UnwritableNames } from '../../src/domain/replication.js';
+import type { ServingWatch } from '../../src/domain/serving.js';
 import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
 import { ReplicationManager } from '../../src/postgres/sync/replication-manager.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
@@ -49,16 +51,18 @@ describe('the replication manager', () => {
     strict = false,
     role = { timeline: 1 },
     seen,
+    serving,
     onConfirmed = () => undefined,
   }: {
     wanted?: number;
     strict?: boolean;
     seen?: SeenRecord | undefined;
+    serving?: ServingWatch;
     role?: { timeline: number | undefined };
     onConfirmed?: () => void;
   } = {}): ReplicationManager => {
     const manager = new ReplicationManager({
-      ...{ store, replication: primary, wanted, strict, log },
+      ...{ store, replication: primary, wanted, strict, log, serving },
       onConfirmed,
       role: {
         get timeline() {
@@ -102,6 +106,35 @@ describe('the replication manager', () => {
     // 0x1020 is the WAL position after the two test transactions. pg02 has flushed all WAL up to this position.
     assert.equal(store.record.entitled.get('pg02'), 0x1020n);
     assert.equal(store.record.counter, 2);
+  });
+
+  it('keeps the last standby while the role may move to it, and while commits would wait for it anyway', async () => {
+    let keeps = true;
+    let unwritable: string | undefined;
+    const serving = {
+      ...{ cannotServe: false, keepsLastStandby: () => keeps, noteSteady: () => undefined },
+      noteUnwritable: (why: string | undefined) => (unwritable = why),
+    };
+    store.put(confirmed);
+    primary.comes('pg02');
+    manage({ serving });
+    await entitles('pg02');
+    primary.goes('pg02');
+    const isKept = (): boolean => store.record.entitled.has('pg02');
+    await stays(isKept, 1_000);
+    primary.onNames = () => {
+      throw new UnwritableNames('unavailable', 'Read-only file system');
+    };
+    keeps = false;
+    await stays(isKept, 1_000);
+    assert.equal(unwritable, 'Read-only file system');
+    primary.onNames = () => undefined;
+    serving.cannotServe = true;
+    primary.comes('pg03');
+    await stays(isKept, 3_000);
+    serving.cannotServe = false;
+    await entitles('pg03');
+    assert.equal(unwritable, undefined);
   });
 
   it('opens no connection to PostgreSQL while this node is a standby', async () => {

@@ -4,6 +4,8 @@ import type { ListedMember, MemberReport, MoveRequest } from '../../domain/coord
 import { MEMBER_NAME } from '../../domain/entitlement.js';
 import { layoutUses, MOST_LIMITS } from '../../domain/layout.js';
 import { readerStates } from '../../domain/readers.js';
+import { MOST_REFUSAL_LENGTH } from '../../domain/serving.js';
+import { MAX_STANDBYS } from '../../domain/synchronous-names.js';
 import { formatPosition, parsePosition } from '../../domain/wal-position.js';
 import { job } from './backup-records.js';
 import { count, flag, id, list, object, openChoice, shorten, sparse, text } from './json-record.js';
@@ -39,7 +41,7 @@ export const memberReport = new StoredRecord<MemberReport>(
       name: name('The name of the member.'),
       state: text(64, 'The state of PostgreSQL on the member.'),
       primary_of: count(
-        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, or if its disk hangs.',
+        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, if its disk hangs, or if it gives its role away.',
       ),
       streams: flag('Whether the member is a standby that receives WAL.'),
       record: count('The timeline in the newest entitlement record that the member has seen.'),
@@ -70,6 +72,28 @@ export const memberReport = new StoredRecord<MemberReport>(
       problem: text(
         1_000,
         'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
+      ).optional(),
+      admission: object({
+        timeline: count('The timeline of that primary.'),
+        recheck: count("The primary's `recheck` when the attempt began, or 0."),
+        refusal: text(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
+        reaches: list(
+          name(''),
+          MAX_STANDBYS,
+          'After a refusal: the other entitled standbys at which the member could log in.',
+        ),
+      })
+        .optional()
+        .meta({
+          description:
+            "What the member found when it last opened a connection to the primary's PostgreSQL. Omitted by earlier builds.",
+        }),
+      recheck: count(
+        'Set by a primary that has lost its last entitled standby. A new number asks the other members to renew `admission` now.',
+      ).optional(),
+      unserved: text(
+        1_000,
+        'Why the primary does not serve as it should, and why it keeps its role. Omitted if there is no such problem.',
       ).optional(),
       readers: openChoice(
         readerStates,
@@ -144,19 +168,24 @@ export const memberReport = new StoredRecord<MemberReport>(
     'build',
     'unfit',
     'problem',
+    'admission',
+    'recheck',
+    'unserved',
   ),
 );
 
 /** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
 export function serialiseReport(report: MemberReport): string {
   for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
-    const { doing, unfit, problem, answer } = report;
+    const { doing, unfit, problem, unserved, admission, answer } = report;
     const lines = answer?.upgrade?.lines;
     const value = memberReport.stored({
       ...report,
       doing: shorten(doing, max),
       unfit: unfit && shorten(unfit, max),
       problem: problem && shorten(problem, max),
+      unserved: unserved && shorten(unserved, max),
+      admission: admission && { ...admission, refusal: shorten(admission.refusal, max) },
       limits: report.limits?.map((limit) => ({ ...limit, text: shorten(limit.text, max) })),
       answer: answer && {
         ...answer,

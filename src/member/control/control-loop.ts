@@ -10,7 +10,7 @@ import { backoffDelay } from '../../util/retry.js';
 import type { Service } from '../../util/service-group.js';
 import { WakeUp } from '../../util/wake-up.js';
 import { DataRepair, upstreamOf, type DataRepairOptions } from './data-repair.js';
-import { decide, type Action, type View } from './decide.js';
+import { decide, type Action, type DecisionName, type View } from './decide.js';
 import { Deaths } from './deaths.js';
 import type { Handover } from './handover.js';
 import type { LocalView } from '../observing/local-view.js';
@@ -40,6 +40,11 @@ const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
 /** Clients wait for these actions. */
 const URGENT: readonly Action[] = ['promote', 'hand-over'];
+
+/** These actions are safe with any record, so they do not wait until this member has stored the newest one. */
+const PLAIN_STOPS: readonly Action[] = ['stop', 'hand-over'];
+
+const GIVING_UP: DecisionName = 'giving-up';
 
 /** These actions stop a standby that still works, so its readers can leave first. */
 const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
@@ -71,6 +76,8 @@ export class ControlLoop implements Service {
   #view: View | undefined;
   /** Whether the record has confirmed this primary at some time since it was promoted. */
   #wasConfirmed = false;
+  /** Whether this member was giving its role away when it last was the confirmed primary. */
+  #gaveUp = false;
   #failures = 0;
   /**
    * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
@@ -154,9 +161,11 @@ export class ControlLoop implements Service {
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
     const { director, log, shared, settings, readers } = this.#options;
-    const { view, local } = await this.#look(signal);
-    await this.#deaths.note(local.state, signal);
-    const { action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const { view, local: found } = await this.#look(signal);
+    await this.#deaths.note(found.state, signal);
+    const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const local = name === GIVING_UP ? { ...found, givesUp: true } : found;
+    if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const advice = local.advice ?? this.#deaths.recent;
     const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;
     const why = advice === undefined ? cause : `${cause}. ${advice}`;
@@ -181,7 +190,7 @@ export class ControlLoop implements Service {
     );
     if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
     if (hasReaders === true && view.primary === 'works') return 'wait';
-    await shared.remembered;
+    if (!PLAIN_STOPS.includes(action)) await shared.remembered;
     await this.#endBackgroundWork();
     await this.#carryOut(action, view, local, signal);
     return action;
@@ -272,6 +281,7 @@ export class ControlLoop implements Service {
     const primary = shared.trusted?.primary;
     if (
       isFrozen === true ||
+      this.#gaveUp ||
       primary === undefined ||
       primary === member ||
       shared.coordination?.moves.length !== 0

@@ -69,6 +69,8 @@ export interface View {
   readonly isRequested: boolean;
   /** A switchover away from this primary is under way, and its target waits for the shutdown. */
   readonly isHandingOver?: boolean;
+  /** This primary runs but cannot serve, and an entitled standby could. See serving-check.ts. */
+  readonly cannotServe?: boolean;
   /** A switchover was requested a moment ago, and its target may still take over. */
   readonly isReserved?: boolean;
   /** An administrator has run `pgcm maintenance on MEMBER` for this member. */
@@ -240,6 +242,13 @@ export const decisions = [
     when: { local: 'primary', isConfirmed: true, order: 'restart-primary', isClaimed: false },
     action: 'restart',
     why: 'an administrator has ordered a restart, and no standby can take over',
+  },
+  {
+    // PostgreSQL keeps running until a successor is confirmed. With a faulty disk, it might not start again.
+    name: 'giving-up',
+    when: { local: 'primary', isConfirmed: true, cannotServe: true },
+    action: 'wait',
+    why: 'this primary cannot serve. It reports itself as lost, so that a standby takes over',
   },
   {
     name: 'primary',

@@ -15,6 +15,7 @@ export interface ReporterOptions {
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
   /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
   readonly diskHangs: () => boolean;
+  readonly serving: () => Pick<MemberReport, 'admission' | 'recheck' | 'unserved'>;
   readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
   /** Undefined if an external cluster manager decides when PostgreSQL runs. */
   readonly orders?: Pick<Orders, 'answer' | 'overridden'> | undefined;
@@ -40,18 +41,17 @@ export class Reporter {
   }
 
   /** Reports what the control loop has found, and what it is doing. */
-  report(
-    { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise }: LocalView,
-    doing: string,
-    problem?: string,
-  ): void {
+  report(local: LocalView, doing: string, problem?: string): void {
     const { member: name, shared, diskHangs, orders } = this.#options;
-    const hangs = diskHangs() && state === 'primary';
+    const { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } =
+      local;
+    const lost =
+      diskHangs() && state === 'primary' ? 'hanging' : local.givesUp === true ? 'giving-up' : undefined;
     this.#notePosition(position);
     this.#lastReport = {
       ...{ name, streams, position: this.#position, doing: doing.slice(0, MAX_DOING_LENGTH) },
-      state: hangs ? 'hanging' : isKnown ? state : UNKNOWN,
-      primaryOf: hangs ? 0 : timeline,
+      state: lost ?? (isKnown ? state : UNKNOWN),
+      primaryOf: lost === undefined ? timeline : 0,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       ...{ asks: 0, answers: 0 },
       ...(isOldProgram === true && { isOldProgram }),
@@ -79,17 +79,18 @@ export class Reporter {
   /**
    * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
    * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
-   * and `readers`, see ReaderDrain.
+   * and `readers`, see ReaderDrain. For `admission` and `recheck`, see ServingCheck.
    */
   publish(): void {
     if (this.#lastReport === undefined) return;
-    const { member, shared, opinion, readers, registration } = this.#options;
+    const { member, shared, opinion, readers, serving, registration } = this.#options;
     const { question, answer } = opinion;
     const isPrimary = shared.trusted?.primary === member;
     registration.set({
       ...this.#lastReport,
       ...{ asks: question, answers: isPrimary ? answer : 0 },
       ...{ readers: readers.state, drain: readers.request },
+      ...serving(),
       ...(this.#limits && { limits: this.#limits }),
       ...(this.#job && { job: this.#job }),
     });

@@ -30,6 +30,8 @@ export interface ObserverOptions {
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
   /** Whether this primary should shut down for a switchover now. */
   readonly isHandingOver?: () => boolean;
+  /** Whether this primary cannot serve, while an entitled standby could. */
+  readonly cannotServe?: () => boolean;
   /** The order that this member has yet to carry out. */
   readonly order?: () => View['order'];
   readonly isHalted?: () => boolean;
@@ -103,8 +105,11 @@ export class Observer {
     const since = this.#lostSince ?? monotonic();
     if (host.state === 'silent')
       return { why: 'its host did not answer', since: Math.min(since, host.heardAt ?? since) };
-    const { state = 'gone', problem } = shared.report(shared.trusted?.primary ?? '') ?? {};
-    return { why: problem ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`, since };
+    const { state = 'gone', problem, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
+    return {
+      why: problem ?? unserved ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`,
+      since,
+    };
   }
 
   constructor(options: ObserverOptions) {
@@ -152,6 +157,7 @@ export class Observer {
       ...(upgrade && { upgrade }),
       ...(barred !== undefined && { sortsOtherwise: true }),
       isHandingOver: this.#options.isHandingOver?.() === true,
+      ...(this.#options.cannotServe?.() === true && { cannotServe: true }),
       isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
       order: this.#options.order?.(),
       isHalted: this.#options.isHalted?.() === true,

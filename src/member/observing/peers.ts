@@ -96,6 +96,11 @@ export class Peers implements Service {
     return [this.#options.seen(), ...this.#answers].filter((one) => one !== undefined);
   }
 
+  /** Whether this member answered when it was last asked. */
+  answers(name: string): boolean {
+    return !this.#silent.has(name);
+  }
+
   /** Returns the newest of the records from `allSeen()`. */
   async newestSeen(signal: AbortSignal, except?: string): Promise<SeenRecord | undefined> {
     const all = await this.allSeen(signal, except);

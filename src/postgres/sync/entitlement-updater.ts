@@ -10,14 +10,16 @@ import {
 import { namesFor, planFor, standbysOf, type Plan } from '../../domain/entitlement-plan.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { StandbyHostCheck } from '../../domain/host-probe.js';
-import type {
-  ReplicationControl,
-  ReplicationSnapshot,
-  ReplicationSession,
-  TestRow,
-  Walsender,
+import {
+  UnwritableNames,
+  type ReplicationControl,
+  type ReplicationSnapshot,
+  type ReplicationSession,
+  type TestRow,
+  type Walsender,
 } from '../../domain/replication.js';
 import type { Revision } from '../../domain/route.js';
+import type { ServingWatch } from '../../domain/serving.js';
 import type { SyncPolicy } from '../../domain/spec.js';
 import { barrierAround, listOf } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -44,6 +46,7 @@ export interface EntitlementUpdaterOptions {
   readonly addressOf: (member: string) => Address | undefined;
   readonly couldTakeOver?: ((member: string) => boolean) | undefined;
   readonly standbyHosts?: StandbyHostCheck | undefined;
+  readonly serving?: ServingWatch | undefined;
   /** Asks for the next `turn()` at once. */
   readonly onHostLost: () => void;
   /** The standby that a switchover wants as its target, if any. */
@@ -109,7 +112,7 @@ export class EntitlementUpdater {
    * @returns true if the caller should check again at once, because another change may be needed
    */
   async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
-    const { log } = this.#options;
+    const { log, serving } = this.#options;
     const look = await this.#session.look(signal);
     const ended = await this.#endSilent(look, signal);
     const { self, matched } = this.#options;
@@ -117,20 +120,47 @@ export class EntitlementUpdater {
       matched.revision = own.revision;
     if (this.#plan(own, look).kind === 'keep') {
       await this.#session.keepGate(look.names, signal);
+      serving?.noteSteady();
       log.recovered();
       return ended;
     }
     // pgcm never empties the list while a standby is entitled, so somebody else has. Do not wait for etcd to undo this.
     const entitled = standbysOf(own.record, this.#options.self);
-    if (look.names === '' && entitled.length > 0) await this.#session.setNames(listOf(entitled), signal);
+    if (look.names === '' && entitled.length > 0) await this.#setNames(listOf(entitled), signal);
     // Read the record from etcd again. Another process may have changed it before this process got the advisory lock.
     const read = await this.#read(signal);
     const seen = await this.#session.look(signal);
     const plan = this.#plan(read, seen);
     if (plan.kind === 'keep') return false;
     if (plan.removed.length > 0 && !(await this.#areGone(read, plan, signal))) return false;
+    if (serving !== undefined && !(await this.#mayChange(serving, plan, seen, signal))) return false;
     await this.#carryOut(read, plan, seen, signal);
     return true;
+  }
+
+  /** Without an entitled standby, the primary cannot give its role away. So the last one is not removed in vain. */
+  async #mayChange(
+    serving: ServingWatch,
+    { standbys, removed }: Plan,
+    { names }: ReplicationSnapshot,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const removesLast = standbys.size === 0 && removed.length > 0;
+    if ((removesLast && serving.keepsLastStandby()) || serving.cannotServe) return false;
+    // If the setting cannot be written, commits would still wait for that standby. This write changes no value.
+    if (removesLast) await this.#setNames(names, signal);
+    return true;
+  }
+
+  async #setNames(names: string, signal: AbortSignal): Promise<void> {
+    const { serving } = this.#options;
+    try {
+      await this.#session.setNames(names, signal);
+      serving?.noteUnwritable(undefined);
+    } catch (error) {
+      if (error instanceof UnwritableNames) serving?.noteUnwritable(error.message);
+      throw error;
+    }
   }
 
   async #carryOut(
@@ -266,7 +296,7 @@ export class EntitlementUpdater {
       // list, that position may belong to another standby. Without the barrier, PostgreSQL could count the replies of
       // the wrong standby.
       const barrier = barrierAround(standbys);
-      if (names !== barrier) await this.#session.setNames(barrier, signal);
+      if (names !== barrier) await this.#setNames(barrier, signal);
       if (walsenders.length > 0) await settle(this.#session, standbys, signal);
     }
     await this.#setList(standbys, signal);
@@ -281,7 +311,7 @@ export class EntitlementUpdater {
     const rows = await this.#testRows(signal);
     try {
       await this.#makeCommitsWait(signal);
-      await this.#session.setNames(barrierAround(standbys), signal);
+      await this.#setNames(barrierAround(standbys), signal);
       const { position, since } = await prove(this.#session, rows, standbys, isMember, signal);
       const entitled = new Map(this.#kept(read, standbys));
       for (const name of added) entitled.set(name, position);
@@ -297,7 +327,7 @@ export class EntitlementUpdater {
   }
 
   async #setList(standbys: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
-    await this.#session.setNames(namesFor(standbys, this.#isStrict), signal);
+    await this.#setNames(namesFor(standbys, this.#isStrict), signal);
     if (standbys.size > 0) await releaseWaitingCommits(this.#session, standbys, signal);
   }
 
@@ -323,7 +353,7 @@ export class EntitlementUpdater {
    */
   async #makeCommitsWait(signal: AbortSignal): Promise<void> {
     if (isBarrierInUse(await this.#session.look(signal))) return;
-    await this.#session.setNames(barrierAround([]), signal);
+    await this.#setNames(barrierAround([]), signal);
     await untilBarrierInUse(this.#session, signal);
   }
 

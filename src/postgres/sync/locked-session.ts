@@ -1,10 +1,12 @@
-import type {
-  PrimaryIdentity,
-  ReplicationSnapshot,
-  ReplicationSession,
-  Walsender,
+import {
+  UnwritableNames,
+  type PrimaryIdentity,
+  type ReplicationSnapshot,
+  type ReplicationSession,
+  type Walsender,
 } from '../../domain/replication.js';
-import { PgcmError } from '../../domain/errors.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../util/deadline.js';
@@ -19,6 +21,8 @@ import {
   type Row,
 } from '../client/connection.js';
 import { CAN_COPY } from '../client/slot-conditions.js';
+import { quoteText, type Settings } from '../server/settings.js';
+import { appendSettings, isUnwritable } from './append-settings.js';
 import { takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
 import { SlotGate } from './slot-gate.js';
@@ -125,10 +129,7 @@ export class LockedSession implements ReplicationSession {
       `ALTER SYSTEM ON PARAMETER synchronous_standby_names TO ${this.#options.user}, and GRANT EXECUTE ON FUNCTION pg_reload_conf()`,
       signal,
       async (connection) => {
-        await this.#gate?.prepare(names);
-        await connection.query(
-          `ALTER SYSTEM SET synchronous_standby_names = '${names.replaceAll("'", "''")}'`,
-        );
+        await this.#writeNames(connection, names);
         await connection.query('SELECT pg_reload_conf()');
         // Wait until this session sees the new value. This proves that the postmaster has the value too, because the
         // postmaster reloads before any session does. Every backend that starts later inherits the new value.
@@ -137,6 +138,22 @@ export class LockedSession implements ReplicationSession {
         }
       },
     );
+  }
+
+  async #writeNames(connection: Connection, names: string): Promise<void> {
+    const settingsFor = (value: string): Settings => ({
+      ...this.#gate?.prepare(value),
+      synchronous_standby_names: value,
+    });
+    try {
+      for (const [name, value] of Object.entries(settingsFor(names)))
+        await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
+    } catch (error) {
+      if (!isUnwritable(error)) throw error;
+      await appendSettings(connection, settingsFor(names), settingsFor(barrierAround([]))).catch(() => {
+        throw new UnwritableNames('unavailable', `${this.#what}: ${describeError(error)}`);
+      });
+    }
   }
 
   async keepGate(names: string, signal: AbortSignal): Promise<void> {

@@ -42,6 +42,7 @@ export interface ReplicationManagerOptions {
   readonly wanted: number;
   /** Whether the option `sync-mode` is `strict`. */
   readonly strict: boolean;
+  readonly serving?: EntitlementUpdaterOptions['serving'];
   readonly policy?: EntitlementUpdaterOptions['policy'];
   readonly log: Log;
   readonly onTurn?: () => void;

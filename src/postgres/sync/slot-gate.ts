@@ -3,7 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { textOf, type Connection } from '../client/connection.js';
 import { IS_COPYING } from '../client/slot-conditions.js';
-import { quoteText, setWhileRunning } from '../server/settings.js';
+import { setWhileRunning, type Settings } from '../server/settings.js';
 
 const IS_NEEDED = `${IS_COPYING} OR EXISTS (SELECT FROM pg_replication_slots WHERE failover)`;
 
@@ -48,11 +48,10 @@ export class SlotGate {
     return new SlotGate(connection, row?.['is_needed'] === true);
   }
 
-  /** Call this before synchronous_standby_names is set to `names`, so that one reload applies both. */
-  async prepare(names: string): Promise<void> {
+  /** Returns what to set before synchronous_standby_names is set to `names`, so that one reload applies both. */
+  prepare(names: string): Settings {
     this.#position = undefined;
-    if (this.#isNeeded)
-      await this.#connection.query(`ALTER SYSTEM SET ${GATE} = ${quoteText(gateFor(names))}`);
+    return this.#isNeeded ? { [GATE]: gateFor(names) } : {};
   }
 
   /** See `ReplicationSession.keepGate`. */

@@ -1,0 +1,12 @@
+import type { Finding } from '../../domain/switchover.js';
+import { valueOf, type Facts } from '../observe.js';
+import { forbids } from './finding.js';
+
+/** Shows why a primary that runs does not serve as it should, and why it has not given its role away. */
+export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): readonly Finding[] {
+  const wayOut =
+    'check the firewall, listen_addresses, pg_hba.conf and the disk of this member; see "The primary cannot serve" in docs/troubleshooting.md';
+  return (valueOf(coordination)?.reports ?? []).flatMap(({ name, unserved }) =>
+    unserved === undefined ? [] : [forbids('cannot-serve', name, unserved, wayOut)],
+  );
+}

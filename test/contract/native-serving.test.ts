@@ -1,0 +1,156 @@
+import assert from 'node:assert/strict';
+import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { eventually, stays } from '../support/eventually.js';
+import { NativeCluster } from './native-cluster.js';
+import { NativeMember } from './native-member.js';
+import { Writer } from './native-writer.js';
+import { RootShell } from './root-shell.js';
+import { becomeServerUser } from './server-process.js';
+
+const root = new RootShell();
+
+becomeServerUser();
+
+const HANG = 4_000;
+
+/** A commit that waits for the synchronous standby, and needs no room on the disk. */
+const COMMIT = `SELECT pg_logical_emit_message(true, 'test', 'commit')`;
+
+describe('a primary that runs, but cannot serve', () => {
+  let cluster: NativeCluster;
+  let primary: NativeMember;
+
+  before(async () => {
+    cluster = await NativeCluster.prepare();
+    const settings = { 'hang-timeout': `${HANG}ms` };
+    for (const name of ['pg01', 'pg02', 'pg03'])
+      cluster.addAs((place) => new NativeMember({ ...place, settings }), name);
+    const first = cluster.member('pg01');
+    await root.mount(first.data, '200M');
+    const { status, stderr } = await first.pgcm('create');
+    assert.equal(status, 0, stderr);
+    for (const member of cluster.members) member.start();
+    await root.run(
+      `nft add table inet wall; nft add chain inet wall in '{ type filter hook input priority 0; }'`,
+    );
+  });
+  beforeEach(async () => {
+    await cluster.isComplete();
+    primary = await cluster.primary();
+    const { timeline } = (await cluster.record()) ?? assert.fail();
+    for (const member of cluster.others(primary)) {
+      const getsIn = async (): Promise<boolean> => {
+        const { admission } = (await cluster.report(member)) ?? {};
+        return admission?.timeline === timeline && admission?.refusal === '';
+      };
+      await eventually(getsIn, { limit: 20_000, what: `${member.name} gets in` });
+    }
+  });
+  afterEach(() => root.run('nft flush chain inet wall in'));
+  after(async () => {
+    await root.run('nft delete table inet wall');
+    for (const member of cluster.members) await member.crash();
+    await root.unmountAll();
+    root.end();
+    await cluster.remove();
+  });
+
+  const block = (rule: string): Promise<void> => root.run(`nft add rule inet wall in ${rule}`);
+  const entitled = async (): Promise<readonly string[]> =>
+    [...((await cluster.record())?.entitled.keys() ?? [])].filter((name) => name !== primary.name);
+  const reports = (pattern: RegExp): Promise<void> =>
+    eventually(async () => pattern.test((await cluster.report(primary))?.unserved ?? ''), {
+      limit: 30_000,
+      what: `the primary reports ${String(pattern)}`,
+    });
+  const keepsRole = (): Promise<void> =>
+    stays(async () => ((await cluster.report(primary))?.primaryOf ?? 0) > 0, 2 * HANG);
+
+  async function isReplacedAfter(fault: () => Promise<unknown>, reason: RegExp): Promise<void> {
+    const writer = await Writer.start(primary, () => cluster.members, 20);
+    const since = primary.log.length;
+    try {
+      await writer.writes();
+      await fault();
+      const successor = await cluster.primary(primary);
+      await primary.logs(reason, since);
+      await writer.writes();
+      await writer.lostNothing(successor);
+    } finally {
+      await writer.stop();
+    }
+  }
+
+  it('keeps committing on a full disk when its synchronous standby is lost', async () => {
+    const filler = join(primary.data, 'filler');
+    await root.run('cat /dev/zero >"$1" 2>/dev/null || true', filler);
+    await assert.rejects(primary.ask(`ALTER SYSTEM SET work_mem = '5MB'`), /No space left/);
+    const lost = cluster.member((await entitled())[0] ?? '');
+    const other = cluster.others(primary).find((one) => one !== lost) ?? assert.fail();
+    await lost.crash();
+    await primary.ask(COMMIT);
+    assert.deepEqual(await entitled(), [other.name]);
+    await other.crash();
+    await primary.ask(COMMIT);
+    assert.deepEqual(await entitled(), []);
+    await root.run('rm "$1"', filler);
+    for (const member of [lost, other]) member.start();
+    await cluster.isComplete();
+    assert.equal(await cluster.primary(), primary);
+  });
+
+  it('is replaced if a firewall drops all packets for its PostgreSQL, and then follows its successor', async () => {
+    await isReplacedAfter(
+      () => block(`ip daddr ${primary.address} tcp dport 5432 drop`),
+      /accepts no connection/,
+    );
+    await eventually(() => primary.streams(), { limit: 60_000 });
+    primary = await cluster.primary();
+    await keepsRole();
+  });
+
+  it('keeps its role, and goes on committing, if the firewalls of all members are closed', async () => {
+    await block('tcp dport 5432 reject with tcp reset');
+    await primary.ask(COMMIT);
+    await reports(/no other member can open a connection .* It stays the primary/);
+    await keepsRole();
+  });
+
+  it('is replaced if a firewall rejects only new connections, but not in maintenance mode', async () => {
+    assert.equal((await primary.pgcm('maintenance', 'on')).status, 0);
+    await block(`ip daddr ${primary.address} tcp dport 5432 'tcp flags & (syn | ack) == syn' reject`);
+    await reports(/because maintenance mode is on/);
+    await keepsRole();
+    await isReplacedAfter(() => primary.pgcm('maintenance', 'off'), /this primary cannot serve/);
+  });
+
+  it('is replaced if its pg_hba.conf shuts everybody out', async () => {
+    const file = join(primary.data, 'pg_hba.conf');
+    const rules = readFileSync(file, 'utf8');
+    await isReplacedAfter(() => {
+      writeFileSync(file, `host all,replication all all reject\n${rules}`);
+      return primary.ask('SELECT pg_reload_conf()');
+    }, /pg_hba\.conf rejects/);
+    await eventually(() => primary.streams(), { limit: 60_000 });
+    writeFileSync(file, rules);
+    await primary.ask('SELECT pg_reload_conf()');
+  });
+
+  it('is replaced if it cannot write its settings, while commits wait for one of two synchronous standbys', async () => {
+    primary.configure('sync-standbys = 2');
+    await primary.stop();
+    primary.start();
+    await eventually(async () => (await entitled()).length === 2, { limit: 30_000 });
+    try {
+      await isReplacedAfter(() => {
+        chmodSync(join(primary.data, 'postgresql.auto.conf'), 0o400);
+        chmodSync(primary.data, 0o500);
+        return (cluster.others(primary)[0] ?? assert.fail()).crash();
+      }, /cannot change the synchronous standbys/);
+    } finally {
+      chmodSync(primary.data, 0o700);
+    }
+  });
+});

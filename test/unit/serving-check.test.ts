@@ -1,0 +1,183 @@
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { servingFindings } from '../../src/checks/findings/serving.js';
+import { parseAddress } from '../../src/domain/address.js';
+import type { MemberReport } from '../../src/domain/coordination.js';
+import type { Entitlement } from '../../src/domain/entitlement.js';
+import { ServingCheck } from '../../src/member/observing/serving-check.js';
+import { FakeLog } from '../fakes/log.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime();
+
+const HANG = 5_000;
+
+const record: Entitlement = {
+  ...{ system: '7', counter: 5, primary: 'pg01', timeline: 3, claim: undefined, highest: 3 },
+  entitled: new Map(['pg01', 'pg02'].map((name) => [name, 0x100n])),
+};
+
+const standby = {
+  ...{ state: 'standby', primaryOf: 0, streams: true, record: 3, doing: '' },
+  ...{ position: 0n, asks: 0, answers: 0 },
+};
+
+describe('whether a primary gives its role away', () => {
+  const fresh = () => ({
+    ...{ reports: new Map<string, MemberReport>(), maintenance: false, answers: true },
+    ...{ admits: true, proxiesGetIn: false, probesEnded: 0, waiting: (): readonly string[] => [] },
+  });
+  let world: ReturnType<typeof fresh>;
+  let check: ServingCheck;
+  let stop: () => Promise<void>;
+
+  const finds = (name: string, refusal: string, ...reaches: readonly string[]): void => {
+    const admission = { timeline: 3, recheck: check.recheck ?? 0, refusal, reaches };
+    world.reports.set(name, { ...standby, name, admission });
+    check.wake();
+  };
+  const shutOut = (): void => {
+    finds('pg02', 'closed');
+    finds('pg03', 'closed', 'pg02');
+  };
+
+  beforeEach(() => {
+    world = fresh();
+    check = new ServingCheck({
+      ...{ member: 'pg01', hang: HANG, log: new FakeLog(), isPrimary: () => true, onChange: () => undefined },
+      shared: {
+        ...{ trusted: record, move: undefined, report: (name) => world.reports.get(name) },
+        upstream: (name) => ({ name, address: parseAddress('10.0.0.2'), port: 5432 }),
+        get maintenance() {
+          return world.maintenance;
+        },
+        get coordination() {
+          return { members: [], moves: [], maintenance: false, reports: [...world.reports.values()] };
+        },
+      },
+      answers: () => world.answers,
+      probes: { admits: () => Promise.resolve(world.admits) },
+      clients: {
+        hasNewLogin: () => Promise.resolve(world.proxiesGetIn && world.probesEnded > 0),
+        endProbes: () => Promise.resolve(void (world.probesEnded += 1)),
+        waitingCommits: () => Promise.resolve(world.waiting()),
+      },
+    });
+    finds('pg02', '');
+    finds('pg03', '');
+    const end = new AbortController();
+    const running = check.run(end.signal);
+    stop = () => (end.abort(), running);
+  });
+  afterEach(() => stop());
+
+  const givesUpWithin = async (limit: number): Promise<boolean> => {
+    for (let waited = 0; waited < limit && !check.cannotServe; waited += 100) await setTimeout(100);
+    return check.cannotServe;
+  };
+
+  it('does so after hang-timeout if every member is shut out, and carries on if nobody takes over', async () => {
+    shutOut();
+    assert.equal(await givesUpWithin(HANG - 200), false);
+    assert.equal(await givesUpWithin(2_000), true);
+    await setTimeout(21_000);
+    assert.equal(check.cannotServe, false);
+    assert.match(check.unserved ?? '', /because no standby has taken over$/);
+  });
+
+  const obstacles: readonly (readonly [string, () => unknown])[] = [
+    ['clients on other hosts still log in', () => (world.proxiesGetIn = true)],
+    ['maintenance mode is on', () => (world.maintenance = true)],
+    ['the standby that could take over cannot be reached either', () => finds('pg03', 'closed')],
+    [
+      'the standby that could take over cannot be reached either',
+      () => (world.admits = !world.reports.delete('pg03')),
+    ],
+    ['no standby that has every commit could take over', () => world.reports.delete('pg02')],
+  ];
+  for (const [why, arrange] of obstacles) {
+    it(`does not, and says so, if ${why}`, async () => {
+      shutOut();
+      arrange();
+      assert.equal(await givesUpWithin(3 * HANG), false);
+      assert.ok(check.unserved?.endsWith(`It stays the primary, because ${why}`), check.unserved);
+    });
+  }
+
+  it('does not if one member gets in, or if the fault ends in time', async () => {
+    finds('pg02', 'closed');
+    assert.equal(await givesUpWithin(2 * HANG), false);
+    for (const round of [1, 2]) {
+      shutOut();
+      assert.equal(await givesUpWithin(HANG - 1_000), false, `round ${round}`);
+      finds('pg03', '');
+      await setTimeout(100);
+    }
+    assert.equal(check.unserved, undefined);
+  });
+
+  it('keeps the last standby until the role has been offered, although the old reports show no fault', async () => {
+    assert.equal(check.keepsLastStandby(), true);
+    await setTimeout(2_000);
+    assert.equal(check.keepsLastStandby(), true);
+    shutOut();
+    assert.equal(await givesUpWithin(2 * HANG), true);
+    assert.equal(check.keepsLastStandby(), true);
+  });
+
+  it('lets the last standby go as soon as a member gets in, and asks again at the next loss', async () => {
+    assert.equal(check.keepsLastStandby(), true);
+    finds('pg03', '');
+    await setTimeout(1);
+    assert.equal(check.keepsLastStandby(), false);
+    check.noteSteady();
+    assert.equal(check.keepsLastStandby(), true);
+    assert.equal(check.recheck, 2);
+  });
+
+  it('lets the last standby go within a second if the proxies get in', async () => {
+    world.proxiesGetIn = true;
+    assert.equal(check.keepsLastStandby(), true);
+    shutOut();
+    await setTimeout(1_000);
+    assert.equal(check.keepsLastStandby(), false);
+  });
+
+  it('lets the last standby go if nobody answers', async () => {
+    assert.equal(check.keepsLastStandby(), true);
+    await setTimeout(5_000);
+    assert.equal(check.keepsLastStandby(), false);
+  });
+
+  it('never keeps a standby whose pgcm is silent, or is of an earlier release', () => {
+    world.answers = false;
+    assert.equal(check.keepsLastStandby(), false);
+    world.answers = true;
+    world.reports.set('pg02', { ...standby, name: 'pg02' });
+    assert.equal(check.keepsLastStandby(), false);
+  });
+
+  it('with settings that it cannot write, does so only if one commit stays stuck', async () => {
+    let commits = 0;
+    world.waiting = () => [String((commits += 1))];
+    check.noteUnwritable('Read-only file system');
+    assert.equal(await givesUpWithin(2 * HANG), false);
+    assert.match(check.unserved ?? '', /Read-only file system.*no commit is stuck$/);
+    world.waiting = () => ['stuck'];
+    assert.equal(await givesUpWithin(2 * HANG), true);
+  });
+});
+
+it('pgcm status names the cause', () => {
+  const reports = [
+    { ...standby, name: 'pg01', unserved: 'the port is closed' },
+    { ...standby, name: 'pg02' },
+  ];
+  const value = { members: [], moves: [], maintenance: false, reports };
+  const found = servingFindings({ coordination: { kind: 'answer', value } });
+  assert.deepEqual(
+    found.map(({ weight, kind, subject, text }) => [weight, kind, subject, text]),
+    [['forbids', 'cannot-serve', 'pg01', 'the port is closed']],
+  );
+});

@@ -22,8 +22,10 @@ import type { NodeApi } from '../domain/node-api.js';
 import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { listen } from '../grpc/listen.js';
 import type { PostgresTls } from '../postgres/client/login.js';
+import { PostgresClients } from '../postgres/client/local-clients.js';
 import { LocalRoleReader } from '../postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../postgres/client/login-probes.js';
+import { PostgresAdmission } from '../postgres/server/admission.js';
 import { isOwnArchive } from '../postgres/server/backup-archive.js';
 import { storedSettings } from '../postgres/server/spec-files.js';
 import { PostgresConfigurator } from '../postgres/server/configurator.js';
@@ -132,6 +134,8 @@ export async function nativeOptions(
         ? { address: self.address, pem: identity.tls }
         : undefined,
     ),
+    admission: new PostgresAdmission(options),
+    clients: new PostgresClients(local, self.address, options.standbyUser),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
     record,

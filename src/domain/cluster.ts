@@ -5,6 +5,7 @@ import { PgcmError } from './errors.js';
 import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from './inspection.js';
 import type { Probe } from './node-api.js';
+import type { ServingWatch } from './serving.js';
 import type { SyncPolicy } from './spec.js';
 import type { Milliseconds } from './time.js';
 import type { Member, Topology } from './topology.js';
@@ -134,6 +135,9 @@ export interface BuiltInManager {
 
   /** Undefined if an external cluster manager decides whether a host is lost. */
   readonly standbyHosts?: StandbyHostCheck | undefined;
+
+  /** Undefined if an external cluster manager decides whether the primary is replaced. */
+  readonly serving?: ServingWatch | undefined;
 
   /** Whether pgcm runs on this standby, reports nothing against its promotion, and no other rehearses better. */
   readonly couldTakeOver: (member: string) => boolean;

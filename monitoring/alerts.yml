@@ -197,6 +197,14 @@ groups:
           summary: 'A member or an index of {{ $labels.job }} sorts text otherwise than the primary. Run `pgcm status`.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#the-sort-order-differs
 
+      - alert: PgcmConnectionsScarce
+        expr: pgcm_connections_used >= 0.9 * pgcm_connections_limit
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has used 90 % of max_connections. Run `pgcm status`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#no-connection-is-free
+
       - alert: PgcmDown
         expr: up{job=~"pgcm.*"} == 0
         for: 1m

@@ -14,7 +14,8 @@ import { apiServer } from '../grpc/server.js';
 import { TemplatedOutput } from '../proxy/outputs/templated-output.js';
 import { BouncerAbilities } from '../pgbouncer/abilities.js';
 import { PgBouncerIni, type PgBouncerIniOptions } from '../pgbouncer/pgbouncer-ini.js';
-import { textOf, withConnection } from '../postgres/client/connection.js';
+import { askClients } from '../postgres/client/clients.js';
+import { withConnection } from '../postgres/client/connection.js';
 import { HandshakeProbe } from '../postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../postgres/client/login.js';
 import { PostgresRouteProbe } from '../postgres/client/route-probe.js';
@@ -37,6 +38,7 @@ import {
   runDaemon,
   topologyStore,
 } from './parts.js';
+import { consoleUsersOf } from './proxy-console-users.js';
 import { endpointsOf } from './proxy-endpoints.js';
 import { proxyHttp } from './proxy-http.js';
 import { copyRules } from './proxy-rules.js';
@@ -210,12 +212,8 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
   return {
     file,
     admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
-    ask: async (primary, signal) => {
-      const rows = await withConnection({ ...login, socketDir: primary }, timeout, signal, (connection) =>
-        connection.query('SELECT name, secret FROM pgcm.clients() ORDER BY name'),
-      );
-      return rows.map((row) => ({ name: textOf(row['name']), secret: textOf(row['secret']) }));
-    },
+    ask: (primary, signal) => withConnection({ ...login, socketDir: primary }, timeout, signal, askClients),
+    consoleUsers: (signal) => consoleUsersOf(config, signal),
     copyRules: hasRules
       ? (primary, signal) =>
           withConnection({ ...login, socketDir: primary }, timeout, signal, (connection) =>

@@ -34,6 +34,7 @@ import {
 } from '../telemetry/process-metrics.js';
 import { httpEndpoint } from './http.js';
 import type { WebPage } from './web-page.js';
+import { connectionMetrics } from '../member/observing/connection-metrics.js';
 import { careMetrics } from '../member/observing/care-metrics.js';
 import { askVoters } from '../etcd/voters.js';
 
@@ -179,6 +180,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
     alarmMetric(parts),
     votersMetric(parts),
     ...checkupMetrics(parts),
+    ...connectionMetrics(parts),
     ...careMetrics(parts),
     ...pauseMetrics(keeper),
   ];

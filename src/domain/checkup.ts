@@ -42,6 +42,8 @@ export interface ServerCheckup {
   /** Undefined if this server does not archive. */
   readonly archive: ArchiveQueue | undefined;
   readonly slots: readonly Slot[];
+  /** Undefined if the member runs an older version. */
+  readonly connections: ConnectionSlots | undefined;
   /** The views and functions that pgcm's role may not use. */
   readonly denied: readonly string[];
   /** The rules of pg_hba.conf, in order. Empty if they are not known. */
@@ -111,6 +113,14 @@ export interface ArchiveQueue {
   readonly error: string | undefined;
 }
 
+/** The slots of max_connections. */
+export interface ConnectionSlots {
+  readonly used: number;
+  readonly total: number;
+  /** The last slots, which ordinary clients cannot take. */
+  readonly reserved: number;
+}
+
 export interface Replay {
   /** The standby's application_name. */
   readonly name: string;
@@ -164,7 +174,7 @@ export function whyOutdated(
   { inRecovery, receiving }: { readonly inRecovery: boolean; readonly receiving: boolean },
 ): string | undefined {
   // PostgreSQL still answers queries in these states, so its answer contradicts nothing.
-  if (state === 'hanging' || state === 'foreign') return undefined;
+  if (state === 'hanging' || state === 'giving-up' || state === 'foreign') return undefined;
   const role = inRecovery ? 'standby' : 'primary';
   if (state !== role) return `it says ${state}, but PostgreSQL runs as a ${role}`;
   if (!inRecovery || streams === receiving) return undefined;

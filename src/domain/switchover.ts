@@ -1,3 +1,4 @@
+import type { ShutOut } from './client-names.js';
 import type { EndpointState, ProxyBackends } from './endpoints.js';
 import type { BouncerInspection } from './inspection.js';
 import type { Revision } from './route.js';
@@ -111,12 +112,16 @@ export interface ProxyState {
   /** Set once the clients that a switchover had paused have been served. */
   readonly waits?: ProxyWaits | undefined;
   readonly bouncers: readonly BouncerInspection[];
-  /** Older versions omit the next four fields. */
+  /** Older versions omit the fields from here to `preparesStatements`. */
   readonly endpoints?: readonly EndpointState[] | undefined;
   /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
   readonly backends?: ProxyBackends | undefined;
   /** The dumps and restores that have recently used a pooled endpoint. */
   readonly pooledTools?: readonly PooledTool[] | undefined;
+  /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */
+  readonly mostPooled?: number | undefined;
+  /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
+  readonly shutOut?: readonly ShutOut[] | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
   /** Older versions do not rehearse. */

@@ -46,6 +46,7 @@ const server = object({
       ...{ xmin_age: integer, retained_bytes: integer, oversized: flag },
     }),
   ),
+  connections: optional(object({ used: integer, total: integer, reserved: integer })),
   denied: many(text),
   access_rules: many(
     object({

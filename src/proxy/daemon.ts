@@ -20,6 +20,7 @@ import { Outage } from './outage.js';
 import { OutputUpdater, type OutputState } from './outputs/output-updater.js';
 import { OverdueClients } from './overdue-clients.js';
 import { PauseRequestHandler } from './pause-request-handler.js';
+import { PoolKeeper } from './pool-keeper.js';
 import { PooledWatch } from './pooled-watch.js';
 import { Registrar } from './registrar.js';
 import { RouteApplier } from './route-applier.js';
@@ -47,7 +48,9 @@ export interface ProxyParts {
   /** Config files of other programs, such as HAProxy. */
   readonly outputs: readonly Output[];
   /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
-  readonly clients?: Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules'> | undefined;
+  readonly clients?:
+    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'consoleUsers'>
+    | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly trials?: ProxyTrials;
@@ -115,6 +118,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
+ *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Rehearsal            tries whether this host's clients could use each member
  *     Registrar            publishes the state of this proxy in etcd
@@ -215,6 +219,11 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const pooled =
     parts.connections &&
     new PooledWatch({ connections: parts.connections, isPaused: () => pauses.paused, log });
+  const keeperOf = (bouncer: Bouncer | undefined): readonly PoolKeeper[] =>
+    bouncer?.poolReader === undefined
+      ? []
+      : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
+  const keepers = bouncers.flatMap(keeperOf);
   const rehearsal =
     parts.trials &&
     new Rehearsal({
@@ -235,6 +244,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     follows,
     endpoints: others.states,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
+    mostPooled: keepers.map(({ most }) => most),
+    shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
     rehearsal: rehearsal?.state,
     timeout,
@@ -262,6 +273,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       registrar,
       ...others.services,
       ...(pooled ? [pooled] : []),
+      ...keepers,
+      ...keeperOf(parts.endpoints?.readOnly?.bouncer),
       ...outputs,
       ...(clients ? [clients] : []),
       ...(standbys ? [standbys] : []),

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Bouncer, PauseScope } from '../domain/bouncer.js';
+import type { ShutOut } from '../domain/client-names.js';
 import type { EndpointState, ProxyBackends } from '../domain/endpoints.js';
 import type { HoldState } from '../domain/hold.js';
 import type { Registration } from '../domain/stores.js';
@@ -35,6 +36,9 @@ export interface RegistrarOptions {
   readonly follows: () => PauseScope;
   readonly endpoints?: readonly Latest<EndpointState>[];
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
+  /** One for each pooled PgBouncer. */
+  readonly mostPooled?: readonly Latest<number | undefined>[];
+  readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
@@ -87,11 +91,11 @@ export class Registrar implements Service {
   }
 
   async #inspectForever(signal: AbortSignal): Promise<void> {
-    const { bouncers, follows, timeout, pauses, lookInterval = LOOK_INTERVAL } = this.#options;
+    const { bouncers, follows, timeout, pauses, hold, lookInterval = LOOK_INTERVAL } = this.#options;
     while (!signal.aborted) {
       // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the
-      // meantime.
-      if (pauses.status.value.reasons.length === 0) {
+      // meantime. After hold-timeout, query_wait_timeout can be lowered for a moment, which must not be published.
+      if (pauses.status.value.reasons.length === 0 && hold.value.kind !== 'over') {
         this.#inspections.set(
           await Promise.all(bouncers.map((one) => inspectBouncer(one, follows, timeout, signal))),
         );
@@ -130,6 +134,8 @@ export class Registrar implements Service {
           requests.pause,
           requests.waits,
           pauses.status,
+          ...(this.#options.mostPooled ?? []),
+          ...(this.#options.shutOut ? [this.#options.shutOut] : []),
           hold,
           this.#inspections,
           ...endpoints,
@@ -173,6 +179,8 @@ export class Registrar implements Service {
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
     const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
     const pooledTools = this.#options.pooledTools?.value ?? [];
+    const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];
+    const shutOut = this.#options.shutOut?.value ?? [];
     const expires = this.#options.certificateExpires?.();
     return {
       ...identity,
@@ -194,6 +202,8 @@ export class Registrar implements Service {
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
+      ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
+      ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),
       error: troubleOf(routes.states.value),

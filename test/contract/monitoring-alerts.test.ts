@@ -81,6 +81,8 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmRestartPending', { 'pg01 pgcm_hosts_with_old_code': 1 }],
   ['PgcmProgramMixed', { 'pg01 pgcm_program_mixed': 1 }],
   ['PgcmSortOrderDiffers', { 'pg01 pgcm_sort_order_problems': 1 }],
+  [undefined, { 'pg01 pgcm_connections_used': 80, 'pg01 pgcm_connections_limit': 97 }],
+  ['PgcmConnectionsScarce', { 'pg01 pgcm_connections_used': 90, 'pg01 pgcm_connections_limit': 97 }],
   ['PgcmDown', { 'pg01 up': 0 }],
 ];
 

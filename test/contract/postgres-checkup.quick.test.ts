@@ -94,6 +94,13 @@ describe('the checkup of a real PostgreSQL', () => {
     });
   });
 
+  it('counts the used connection slots', async () => {
+    const clients = await Promise.all([1, 2, 3].map(() => primary.connect()));
+    const { connections } = await check().finally(() => Promise.all(clients.map((client) => client.end())));
+    assert.ok(connections !== undefined && connections.used >= 4 && connections.used < connections.total);
+    assert.equal(connections.reserved, 3);
+  });
+
   it('finds nothing on healthy servers, and the same settings on both', async () => {
     const [first, second] = [await check(), await check(standby)];
     for (const { configErrors, pendingRestart, readOnly, commitsWait, weakCommits, replayPaused, denied } of [

@@ -299,6 +299,15 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'lost');
     });
 
+    it("a standby that streams from the primary does not try that primary's port", async () => {
+      host.tells({ reports: [] });
+      await new Promise((resolve) => host.postgres.close(resolve));
+      host.role = { ...standby, received: record.timeline };
+      assert.equal(await host.decides(), 'standby');
+      host.role = { ...standby, receives: false, received: 0 };
+      assert.equal(await host.decides(), 'lost');
+    });
+
     it('a standby that may lack acknowledged commits is not promoted', async () => {
       host.reports({ primaryOf: 0 });
       host.role = { ...standby, position: 0xffn };

@@ -24,6 +24,7 @@ import {
 import { historyFindings, lockFindings, routeFindings, silentEtcdFindings } from './etcd.js';
 import { entitlementFindings, leftoverMoves, managerFindings, primaryApiFindings } from './manager.js';
 import { nodeFindings } from './nodes.js';
+import { poolFindings } from './pools.js';
 import {
   failedPauseFindings,
   leftoverPauses,
@@ -31,6 +32,7 @@ import {
   proxyFindings,
   vanishedFindings,
 } from './proxies.js';
+import { servingFindings } from './serving.js';
 import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
 import { careFindings } from './care.js';
@@ -93,7 +95,12 @@ function checkupFindings(facts: Facts, options: CheckOptions): readonly Finding[
     return kind === 'replay-lag' ? isSlowToPromote(facts, target, options.maxLag) : endangers !== 'never';
   };
   // Other findings refuse the switchover if a member is down, or if etcd accepts no reports.
-  const information = [...commitFindings(facts), ...postgresErrorFindings(facts), ...outdatedFindings(facts)];
+  const information = [
+    ...servingFindings(facts),
+    ...commitFindings(facts),
+    ...postgresErrorFindings(facts),
+    ...outdatedFindings(facts),
+  ];
   return [
     ...(target === undefined ? [] : lostSlotFindings(facts, target)),
     ...[...concernsOf(facts), ...accessConcerns(facts)].map((concern) =>
@@ -124,6 +131,7 @@ function readinessFindings(facts: Facts, ofMembers: readonly Finding[]): readonl
     endangers === 'always' || (endangers === 'needed' && needed.includes(subject));
   return [
     ...alarmFindings(facts),
+    ...servingFindings(facts),
     ...majorityFindings(facts),
     ...commitFindings(facts),
     ...postgresErrorFindings(facts),
@@ -161,6 +169,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...proxies.map((finding) => weighed({ ...finding, subject: `proxy ${finding.subject}` }, 'forbids')),
     ...brokenEndpointFindings(facts, forbids),
     ...fullEndpointFindings(facts),
+    ...poolFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { quote } from '../../domain/address.js';
+import { shutOutReasons } from '../../domain/client-names.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -165,6 +166,22 @@ export const proxyState = new StoredRecord(
         10,
         'The dumps and restores that have used a pooled endpoint in the last hour. Absent if there are none.',
       ).optional(),
+      most_pooled: count(
+        'How many connections to PostgreSQL the present pools can take. Absent if that is unknown.',
+      ).optional(),
+      shut_out: list(
+        object({
+          name: text(256, 'The role or the database.'),
+          why: z
+            .codec(z.string(), z.enum(shutOutReasons), {
+              decode: (sent) => shutOutReasons.find((known) => known === sent) ?? 'other',
+              encode: (why) => why,
+            })
+            .meta({ description: '`console-user`, `own-prefix`, `too-long` or `console-database`.' }),
+        }),
+        10,
+        'What clients cannot use through PgBouncer, because of its name. Absent if there is nothing.',
+      ).optional(),
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
@@ -180,6 +197,8 @@ export const proxyState = new StoredRecord(
     'endpoints',
     'backends',
     'pooledTools',
+    'mostPooled',
+    'shutOut',
     'preparesStatements',
     'rehearsal',
   ),

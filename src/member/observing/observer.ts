@@ -1,9 +1,10 @@
+import type { Address } from '../../domain/address.js';
 import type { Entitlement } from '../../domain/entitlement.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import { memberIn } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { LocalRole, LocalRoles } from '../../domain/local-role.js';
-import { listens } from '../../util/listens.js';
+import { tryPort } from '../../util/listens.js';
 import { monotonic } from '../../util/clock.js';
 import { formatDuration } from '../../util/durations.js';
 import type { View } from '../control/decide.js';
@@ -339,9 +340,7 @@ export class Observer {
       // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. In that
       // case, nothing updates the primary's status report in etcd. So check directly whether PostgreSQL still listens.
       const isAlone = host.state === 'refuses' && listed !== undefined;
-      return isAlone && !(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))
-        ? 'lost'
-        : 'works';
+      return isAlone && (await this.#isClosed(listed, record, signal)) ? 'lost' : 'works';
     }
     // The record names a primary, but that member does not report itself as the primary. If its report is up to date,
     // the primary is lost. A report from before the member's promotion proves nothing.
@@ -349,12 +348,25 @@ export class Observer {
     if (isCurrent) return 'lost';
     // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.
     if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
-    if (!(await listens(listed.address, listed.port, PORT_TIMEOUT, signal))) return 'lost';
-    // PostgreSQL's port accepts connections, but that only proves that the kernel is alive. The primary counts as
+    if (await this.#isClosed(listed, record, signal)) return 'lost';
+    // PostgreSQL's port is not closed, but that only proves that the kernel is alive. The primary counts as
     // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
     // hang-timeout.
     const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
+  }
+
+  /**
+   * Whether the primary's PostgreSQL refuses connections. Silence proves nothing here: the queue of a busy PostgreSQL
+   * fills up. Each attempt adds to that queue, so a standby that streams from the primary makes none.
+   */
+  async #isClosed(
+    { address, port }: { readonly address: Address; readonly port: number },
+    { timeline }: Entitlement,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    if (this.acceptsQueries && this.#answered?.received === timeline) return false;
+    return (await tryPort(address, port, PORT_TIMEOUT, signal)) === 'closed';
   }
 
   /** How many other standbys come before this member in the order of promotion. */

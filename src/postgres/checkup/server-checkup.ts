@@ -10,6 +10,7 @@ import {
 import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
+import { connectionSlots } from './connection-slots.js';
 import { contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
@@ -78,6 +79,7 @@ export function checkServer(
           ? await ifAllowed('pg_ls_archive_statusdir', archiveQueue(connection))
           : undefined,
       slots: await slots(connection),
+      connections: await connectionSlots(connection),
       denied,
       accessRules: hba?.length === 0 ? await accessRules(connection) : [],
       logins: await remoteLogins(connection),

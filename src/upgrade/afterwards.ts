@@ -1,3 +1,4 @@
+import { PgcmError } from '../domain/errors.js';
 import type { UpgradeFindings } from '../domain/upgrade.js';
 import { textOf } from '../postgres/client/connection.js';
 import { prepareRunning } from '../postgres/server/create.js';
@@ -16,12 +17,31 @@ const LARGEST_TABLES = `SELECT string_agg(name, ', ') AS names FROM (
 const OUTDATED_EXTENSIONS =
   'SELECT name FROM pg_available_extensions WHERE installed_version <> default_version';
 
+/** ANALYZE evaluates the expressions of indexes. So its error can quote a row, and must not get into etcd. */
+async function analyse(tools: Tools, statements: readonly string[], database: string): Promise<void> {
+  try {
+    await tools.ask(statements, database);
+  } catch (error) {
+    const { code, severity } = ((error as Error).cause ?? {}) as { code?: string; severity?: string };
+    if (severity === undefined) throw error;
+    const where = `See ${tools.options.logFile} on ${tools.options.member}`;
+    throw new PgcmError(
+      'unavailable',
+      `in the database ${database}, PostgreSQL has reported the error ${code ?? ''}. ${where}`,
+    );
+  }
+}
+
 /** Clients wait for this, but only for a moment. So the largest tables come first. */
 export async function analyseRoughly(tools: Tools): Promise<void> {
   for (const database of await tools.databases()) {
     const [{ names } = {}] = await tools.ask(LARGEST_TABLES, database);
     if (names)
-      await tools.ask([`${QUIET}; SET default_statistics_target = 1`, `ANALYZE ${textOf(names)}`], database);
+      await analyse(
+        tools,
+        [`${QUIET}; SET default_statistics_target = 1`, `ANALYZE ${textOf(names)}`],
+        database,
+      );
   }
 }
 
@@ -29,7 +49,7 @@ export async function afterwards(tools: Tools): Promise<UpgradeFindings> {
   // A new version can have new roles that pgcm needs.
   await prepareRunning(tools.options, tools.signal);
   // Unlike vacuumdb, ANALYZE includes partitioned tables. Outside a transaction, it commits after each table.
-  for (const database of await tools.databases()) await tools.ask([QUIET, 'ANALYZE'], database);
+  for (const database of await tools.databases()) await analyse(tools, [QUIET, 'ANALYZE'], database);
   const outdated = await namesEverywhere(tools, OUTDATED_EXTENSIONS);
   const names = [...new Set(outdated.map(([, name]) => name))];
   const where = (name: string): string =>

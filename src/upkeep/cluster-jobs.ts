@@ -5,6 +5,7 @@ import { EtcdBackupStore } from '../etcd/stores/backup-store.js';
 import { EtcdCertificateStore } from '../etcd/stores/certificate-store.js';
 import { EtcdHostReports } from '../etcd/stores/host-reports.js';
 import { keys } from '../etcd/stores/keys.js';
+import { scrubHistory, scrubJournal } from '../etcd/stores/scrub.js';
 import { APP_ROLE } from '../setup/etcd.js';
 import { repositoryKeys } from '../setup/repository-keys.js';
 import { hostStore, readRoster, type EtcdAccess } from '../setup/roster.js';
@@ -26,6 +27,8 @@ export async function doClusterJobs(host: ThisHost, change: CaChange | undefined
   if (!granted.includes(keys.upkeep) && granted.includes(keys.topology))
     await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
   await new EtcdBackupStore(etcd, repositoryKeys).sealRepositories(signal);
+  await scrubHistory(etcd, signal);
+  await scrubJournal(etcd, signal);
   if (change === undefined || change.phase === 'done') return;
   const [hosts, reports] = [await allHosts(host, signal), await new EtcdHostReports(etcd).list(signal)];
   if (awaited(change, hosts, reports).length > 0) return;

@@ -1,4 +1,5 @@
 import { oneLine } from '../domain/one-line.js';
+import { withoutStatements } from '../domain/statements.js';
 import type { View } from './view.js';
 
 /** A view as JSON, for the two kinds of viewers. */
@@ -8,12 +9,6 @@ export interface ViewTexts {
 }
 
 const LONGEST_TEXT = 2_000;
-
-/**
- * Stored reports quote a statement after these words: see `describeTransaction`. Nothing marks the end of the
- * statement, so the rest of the text goes with it. Release 218ece8e has no "had".
- */
-const QUERY = /(has (?:had )?a transaction open for [^:]{0,80}): .*/;
 
 /** Errors of PostgreSQL can quote a setting or a command, such as `primary_conninfo` or `archive_command`. */
 const SECRETS: readonly (readonly [RegExp, string])[] = [
@@ -32,8 +27,7 @@ const DIRECTION_MARKS = /[\u202a-\u202e\u2066-\u2069]/g;
 export function viewTexts(view: View): ViewTexts {
   const json = (clean: (text: string) => string): string =>
     JSON.stringify(view, (_, value: unknown) => (typeof value === 'string' ? clean(value) : value));
-  const withoutQuery = (text: string): string =>
-    withoutSecrets(text).replace(QUERY, '$1 (the statement is hidden; to see it, run: pgcm history)');
+  const withoutQuery = (text: string): string => withoutSecrets(withoutStatements(text));
   return { withQueries: json(withoutSecrets), withoutQueries: json(withoutQuery) };
 }
 

@@ -419,7 +419,7 @@ const families: Readonly<Record<string, readonly Case[]>> = {
     {
       what: 'a transaction has been open for longer than quiet-timeout',
       change: transaction({ age: 61_000 }),
-      finds: ['overridable', 'blocker', 'pg01', /pid 4711 \(user app.*1m1s, active: UPDATE stock/],
+      finds: ['overridable', 'blocker', 'pg01', /pid 4711 \(user app.*1m1s, active: "UPDATE stock/],
     },
     {
       what: 'an idle transaction has been open for more than 1 s',

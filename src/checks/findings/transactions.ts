@@ -1,4 +1,5 @@
 import type { OpenTransaction, PostgresInspection } from '../../domain/inspection.js';
+import { quoteStatement } from '../../domain/statements.js';
 import type { Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../util/durations.js';
@@ -104,10 +105,11 @@ export function blockersAmong(
   });
 }
 
+/** A stored text keeps all of this but the statement: see `withoutStatements`. */
 export function describeTransaction(transaction: OpenTransaction): string {
   const { pid, user, database, application, address, age, state, query } = transaction;
   const who = [`user ${user}`, `database ${database}`];
   if (application !== '') who.push(`application ${application}`);
   if (address !== '') who.push(`from ${address}`);
-  return `pid ${pid} (${who.join(', ')}) has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${query}`;
+  return `pid ${pid} (${who.join(', ')}) has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${quoteStatement(query)}`;
 }

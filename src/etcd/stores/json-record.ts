@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { quote } from '../../domain/address.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Revision } from '../../domain/route.js';
+import { withoutStatements } from '../../domain/statements.js';
 import type { KeyValue } from '../client/kv.js';
 
 export { object, sparse } from '../../util/wire-object.js';
@@ -73,8 +74,20 @@ function describeIssues({ issues }: z.ZodError): string {
 export function text(max: number, description: string): z.ZodString {
   return z
     .string()
-    .overwrite((value) => shorten(value, max))
+    .overwrite((value) => shorten(isHiding ? withoutStatements(value) : value, max))
     .meta({ description });
+}
+
+let isHiding = false;
+
+/** While `convert` runs, every `text` field loses its statements. A schema also serves for output, which keeps them. */
+export function hidingStatements<T>(convert: () => T): T {
+  isHiding = true;
+  try {
+    return convert();
+  } finally {
+    isHiding = false;
+  }
 }
 
 export function shorten(value: string, max: number): string {

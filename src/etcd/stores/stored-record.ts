@@ -4,7 +4,7 @@ import { quote } from '../../domain/address.js';
 import type { PgcmError } from '../../domain/errors.js';
 import { FORMAT, NEWEST_FORMAT, newerFormatError } from '../../domain/formats.js';
 import type { KeyValue } from '../client/kv.js';
-import { JsonRecord } from './json-record.js';
+import { hidingStatements, JsonRecord } from './json-record.js';
 import { keys } from './keys.js';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -20,17 +20,18 @@ export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
   /** @throws PgcmError `unsupported` if the value has a newer format, or `invalid-answer` if it is not valid */
   override parse(value: Buffer, where: string): T {
     refuseNewer({ key: where, value });
-    return super.parse(value, where);
+    return hidingStatements(() => super.parse(value, where));
   }
 
   /**
-   * Returns the text to store in etcd.
+   * Returns the text to store in etcd. It has no SQL statements, because application hosts can read it.
    * @param before the value that the text replaces. Its fields are kept if this build does not know them.
    * @throws PgcmError `unsupported` if `before` has a newer format
    */
   stored(value: T, before?: Stored): string {
     refuseNewer(before);
-    const own = { ...(JSON.parse(this.serialise(value)) as Fields), ...this.versionOf(value) };
+    const json = hidingStatements(() => this.serialise(value));
+    const own = { ...(JSON.parse(json) as Fields), ...this.versionOf(value) };
     const text = JSON.stringify(withUnknown(this.schema, own, before && fieldsOf(before.value)));
     // No build reads a value above the size limit, so the unknown fields would make the whole record useless.
     return Buffer.byteLength(text) <= this.maxBytes ? text : JSON.stringify(own);

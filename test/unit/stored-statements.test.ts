@@ -1,0 +1,121 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { describeTransaction } from '../../src/checks/findings/transactions.js';
+import { newOperation } from '../../src/domain/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/spec.js';
+import { withoutStatements } from '../../src/domain/statements.js';
+import type { Etcd } from '../../src/etcd/client/client.js';
+import { switchoverReport } from '../../src/etcd/stores/history-store.js';
+import { clusterSpec, journalEntry, operationRecord } from '../../src/etcd/stores/operation-records.js';
+import { scrubHistory, scrubJournal } from '../../src/etcd/stores/scrub.js';
+import { reportOf } from '../fakes/history.js';
+
+const at = '2030-01-01T00:00:00Z';
+const never = new AbortController().signal;
+
+const blocker = (query: string): string =>
+  describeTransaction({
+    ...{ pid: 7, user: 'app', database: 'shop', application: 'a: b', address: '::1', age: 61_500 },
+    ...{ state: 'active', query },
+  });
+
+/** As a release has written it. */
+const released =
+  "pid 7 (user app, database shop) has had a transaction open for 7s, active: SELECT 'secret': wait";
+
+describe('what is stored in etcd', () => {
+  it('loses each statement, and keeps the text around it', () => {
+    for (const query of ["SELECT 'secret'", '"secret": ";\n secret\\', `${released}"; secret`]) {
+      const stored = withoutStatements(`${blocker(query)}; ${blocker(query)}: use --force`);
+      assert.doesNotMatch(stored, /secret/);
+      assert.match(stored, /^pid 7 .*hidden\); pid 7 .*hidden\): use --force$/);
+      assert.equal(withoutStatements(stored), stored);
+    }
+    assert.doesNotMatch(withoutStatements(blocker('SELECT secret, more').slice(0, -4)), /secret/);
+  });
+
+  it("loses what PostgreSQL's errors quote", () => {
+    for (const text of [
+      'Failed process was running: SELECT secret',
+      'invalid input syntax for type integer: "secret"',
+      'Key (email)=(secret) is duplicated.',
+      'Failing row contains (1, secret).',
+    ])
+      assert.doesNotMatch(withoutStatements(text), /secret/);
+  });
+
+  it('has no statement in any text of a record, although the output of the command has', () => {
+    const text = blocker("SELECT 'secret'");
+    const findings = [{ weight: 'notice', kind: 'blocker', subject: 'pg01', text, wayOut: '' }] as const;
+    const report = reportOf('run', {
+      message: text,
+      findings,
+      steps: [{ name: 'pause', ms: 1, error: text }],
+    });
+    const outcome = { result: 'stopped', message: text } as const;
+    const request = {
+      id: 'x',
+      kind: 'restart',
+      summary: '',
+      by: '',
+      requestedAt: at,
+      at,
+      members: [],
+      flags: [],
+    };
+    const operation = {
+      ...newOperation({ ...request, proposal: undefined }),
+      failure: text,
+      steps: [text],
+      outcome,
+    };
+    for (const stored of [
+      switchoverReport.stored(report),
+      operationRecord.stored(operation),
+      journalEntry.stored({ id: 'x', at, kind: 'restart', by: '', text, elapsed: 1, outcome }),
+    ]) {
+      assert.match(stored, /pid 7/);
+      assert.doesNotMatch(stored, /secret/);
+    }
+    assert.match(switchoverReport.serialise(report), /secret/);
+  });
+
+  it('keeps a setting that only looks like a statement', () => {
+    assert.match(
+      clusterSpec.stored({ ...EMPTY_SPEC, settings: { log_line_prefix: 'QUERY: %m' } }),
+      /QUERY: %m/,
+    );
+  });
+
+  it('opens the report of a release, without its statement', () => {
+    const value = Buffer.from(switchoverReport.serialise(reportOf('run', { message: released })));
+    assert.match(
+      switchoverReport.parse(value, 'key').message,
+      /^pid 7 .* active: \(the statement is hidden\)$/,
+    );
+  });
+
+  it('is scrubbed once, and the journal keeps its order', async () => {
+    const values = [{ text: 'first' }, { text: released, unknown: 1 }, { text: 'last' }];
+    const written: string[] = [];
+    const etcd = {
+      getPrefix: () =>
+        Promise.resolve({
+          kvs: values.map((one, i) => ({
+            key: String(i),
+            modRevision: BigInt(i),
+            value: Buffer.from(JSON.stringify(one)),
+          })),
+        }),
+      repeatableTxn({ then: [write] }: { then: [{ put: string; value: string }] }) {
+        written.push(write.put);
+        values[Number(write.put)] = JSON.parse(write.value) as (typeof values)[number];
+        return Promise.resolve({ succeeded: true });
+      },
+    } as unknown as Etcd;
+    await scrubJournal(etcd, never);
+    await scrubHistory(etcd, never);
+    assert.deepEqual(written, ['1', '2']);
+    assert.deepEqual(values[1], { text: withoutStatements(released), unknown: 1 });
+  });
+});

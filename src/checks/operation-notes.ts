@@ -1,5 +1,5 @@
 import type { Coordination } from '../domain/coordination.js';
-import { unfinished } from '../domain/operation.js';
+import { titleOf, unfinished } from '../domain/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/spec.js';
 import type { Upgraded } from '../domain/upgrade.js';
 
@@ -14,11 +14,12 @@ export function operationNotes({
     .map(({ name }) => name);
   const update = `PostgreSQL, an extension or a library was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
   return [
-    ...unfinished(operations).map(({ id, summary, by, phase, at }) =>
-      phase === '' && at !== undefined
+    ...unfinished(operations).map((operation) => {
+      const [{ id, by, phase, at }, summary] = [operation, titleOf(operation)];
+      return phase === '' && at !== undefined
         ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
-        : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`,
-    ),
+        : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;
+    }),
     ...(spec?.members ?? [])
       .filter(({ maintenance }) => maintenance)
       .map(({ name }) => `${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`),

@@ -1,6 +1,6 @@
 import { readTomlFile } from '../config/files.js';
 import { PgcmError } from '../domain/errors.js';
-import type { SpecVersion } from '../domain/operation.js';
+import { restartFlags, type SpecVersion } from '../domain/operation.js';
 import { describeChanges } from '../domain/spec-changes.js';
 import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../domain/spec.js';
 import { EtcdJournal } from '../etcd/stores/journal.js';
@@ -43,7 +43,8 @@ export const run: Command<'config'> = async (context) => {
   });
 };
 
-function store(given: Given, spec: Spec, what: string): Promise<number> {
+/** @param names the settings that the command has named. With --restart, they count even if they are stored already. */
+function store(given: Given, spec: Spec, what: string, names: readonly string[] = []): Promise<number> {
   const { config, flags: typed } = given.context;
   const passed = switchoverFlags(
     config,
@@ -53,7 +54,7 @@ function store(given: Given, spec: Spec, what: string): Promise<number> {
   return propose(given.context, given, {
     spec,
     summary,
-    flags: [...flagsOf(config, 'restart', 'force'), ...passed],
+    flags: [...flagsOf(config, 'restart', 'force'), ...passed, ...restartFlags(config.restart ? names : [])],
   });
 }
 
@@ -81,7 +82,8 @@ function set(given: Given): Promise<number> {
     given.spec,
   );
   // A value may contain a password, and the summary goes into the log.
-  return store(given, spec, `set ${pairs.map(([name]) => name).join(' ')}`);
+  const names = pairs.map(([name]) => name);
+  return store(given, spec, `set ${names.join(' ')}`, names);
 }
 
 function unset(given: Given): Promise<number> {
@@ -95,7 +97,8 @@ function unset(given: Given): Promise<number> {
         : withSetting(one, context.config.member, name, undefined),
     given.spec,
   );
-  return store(given, spec, `unset ${pairs.map(([name]) => name).join(' ')}`);
+  const names = pairs.map(([name]) => name);
+  return store(given, spec, `unset ${names.join(' ')}`, names);
 }
 
 function edit(given: Given): Promise<number> {

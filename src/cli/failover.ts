@@ -1,19 +1,21 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
-import { pid } from 'node:process';
+import { env, pid } from 'node:process';
 import type { ConfigOf } from '../config/options.js';
 import { forbids, notice } from '../checks/findings/finding.js';
 import { managerName } from '../checks/observe.js';
 import { events } from '../domain/events.js';
 import { managerLog } from '../domain/log.js';
 import type { NodeApi } from '../domain/node-api.js';
-import type { Finding } from '../domain/switchover.js';
+import type { Finding, SwitchoverReport } from '../domain/switchover.js';
 import type { PauseState } from '../domain/upgrade.js';
 import { etcdAlarms } from '../etcd/alarms.js';
 import { EtcdHistoryStore } from '../etcd/stores/history-store.js';
 import { EtcdLockView } from '../etcd/stores/lock-view.js';
 import { EtcdFailoverLock } from '../etcd/stores/lock.js';
+import { scrubHistory } from '../etcd/stores/scrub.js';
 import { nodeApi } from '../grpc/client.js';
+import { ATTEMPT_VARIABLE, idInAttempt, resultOfAttempt } from '../switchover/attempt-of-operation.js';
 import { newContext, type SwitchoverContext, type SwitchoverOptions } from '../switchover/context.js';
 import { describeDryRun, dryRun } from '../switchover/dry-run.js';
 import type { Interrupt } from '../switchover/outcome.js';
@@ -22,6 +24,7 @@ import { describeReport } from '../switchover/report.js';
 import { runSwitchover, switchoverSteps } from '../switchover/switchover.js';
 import { switchoverReport } from '../etcd/stores/history-store.js';
 import { planJson } from './text/json.js';
+import { withTimeout } from '../util/deadline.js';
 import { Interrupted } from '../util/interrupt.js';
 import { probeHost } from '../util/probe-host.js';
 import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from './app-host.js';
@@ -64,6 +67,10 @@ export async function runFailover(
   });
   const masterKey = config['etcd-postgres-master-key'];
   const followed = { ...config, 'etcd-stream-poll-interval': POLL_INTERVAL };
+  const [job, attempt] = env[ATTEMPT_VARIABLE]?.split(' ') ?? [];
+  const id = attempt === undefined ? randomUUID() : idInAttempt(attempt, randomUUID().slice(0, 8));
+  const lockView = new EtcdLockView(etcd, masterKey);
+  const history = new EtcdHistoryStore(etcd);
   const context: SwitchoverContext = newContext(
     {
       apis,
@@ -71,17 +78,17 @@ export async function runFailover(
       ofCaller: await callerFindings(config, apis, signal),
       log: managerLog(log, () => context.facts && managerName(context.facts)),
       lock: new EtcdFailoverLock(etcd, masterKey, log),
-      lockView: new EtcdLockView(etcd, masterKey),
+      lockView,
       routes: routeStore(etcd, followed, log),
       requests: pauseRequests(etcd, followed, log),
       proxies: proxyRegistry(etcd, followed, log),
       topology: topologyStore(etcd, followed, log),
-      history: new EtcdHistoryStore(etcd),
+      history,
       coordination: coordinationStore(etcd, config, log),
       alarms: etcdAlarms(etcd),
     },
     switchoverOptions(config),
-    { id: randomUUID(), host: hostname(), pid, since: new Date().toISOString() },
+    { id, host: hostname(), pid, since: new Date().toISOString() },
   );
   try {
     if (config['for-upgrade'] !== '') {
@@ -99,8 +106,16 @@ export async function runFailover(
       stdout.write(config.json ? `${planJson(plan)}\n` : describeDryRun(plan));
       return plan.status;
     }
-    const report = await runSwitchover(context, { signal, of: interruptOf }, steps);
+    const begin = (): Promise<SwitchoverReport> => runSwitchover(context, { signal, of: interruptOf }, steps);
+    const report =
+      attempt === undefined
+        ? await begin()
+        : await resultOfAttempt({ lockView, history }, attempt, job === 'move' ? begin : undefined, signal);
+    if (report === undefined) return 0;
     stdout.write(config.json ? `${switchoverReport.serialise(report)}\n` : describeReport(report));
+    // Not every cluster runs `pgcm upkeep`, which does this too. If it fails, the next switchover tries again.
+    if (report.status === 0)
+      await scrubHistory(etcd, withTimeout(signal, config['etcd-timeout'])).catch(() => undefined);
     return report.status;
   } finally {
     for (const api of apis) api.close();

@@ -67,7 +67,7 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
   await until(isDecided, polling, signal).finally(() => etcd.close());
   if (found.to === undefined) return say(found.whyNot);
-  const failure = await runSwitchover(found.to, FLAGS);
+  const failure = await runSwitchover({ kind: 'move', to: found.to }, FLAGS);
   say(failure || `${found.to} is the primary now`);
   return failure === '' ? 0 : 1;
 };

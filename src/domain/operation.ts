@@ -145,6 +145,47 @@ export function newOperation(request: Request): Operation {
   return { ...request, ...NOT_BEGUN, steps: [], waitsFor: '', isCancelled: false, outcome: undefined };
 }
 
+export const isDryRun = ({ flags }: Pick<Request, 'flags'>): boolean => flags.includes('dry-run');
+
+/** The request in words, for those who have not made it. */
+export const titleOf = (request: Request): string =>
+  isDryRun(request) ? `${request.summary} --dry-run` : request.summary;
+
+/** The flag that allows a restart for this setting, or for any. */
+export const restartFlag = (setting = ''): string =>
+  `for:${setting
+    .toLowerCase()
+    .replace(/[^\w.]/g, '_')
+    .slice(0, 100)}`;
+
+/** An operation has room for 20 flags. */
+const MOST_RESTART_FLAGS = 6;
+
+export const restartFlags = (settings: readonly string[]): readonly string[] =>
+  settings.length > MOST_RESTART_FLAGS ? [restartFlag()] : settings.map((name) => restartFlag(name));
+
+/** Joins the steps in the result of a dry run. A stored text has no line breaks, so the command adds them here. */
+export const THEN = '. Then it would ';
+
+/** What an operation wants from `pgcm failover`. */
+export type SwitchoverJob =
+  /** Only the checks. Findings about the subjects in `except` do not count. */
+  | { readonly kind: 'trial'; readonly except: readonly string[] }
+  /**
+   * The result of this attempt, which an earlier planner may have begun. Only `move` begins it otherwise.
+   * The id of the switchover starts with `attempt`, if there is one.
+   */
+  | { readonly kind: 'move' | 'result'; readonly to: string; readonly attempt?: string };
+
+/** Begins the `failure` of a switchover that had already asked for the move. */
+export const AFTER_MOVE = 'the switchover has failed after the move had begun: ';
+
+/** The `failure` of a switchover that has succeeded. It is shown only if the old primary is the primary again. */
+export const MOVED_BACK = 'it has moved back';
+
+/** The `failure` of a switchover whose host has died, or that a failover has made needless. */
+export const NO_REPORT = 'the switchover has left no report';
+
 /** The one operation that may change the cluster now. */
 export function running(operations: readonly Operation[] = []): Operation | undefined {
   return operations.find(({ phase, outcome }) => phase !== '' && outcome === undefined);

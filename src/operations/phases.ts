@@ -1,5 +1,6 @@
+import { AFTER_MOVE, MOVED_BACK } from '../domain/operation.js';
 import type { Milliseconds } from '../domain/time.js';
-import { end, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
+import { end, has, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
 
 /** The parts that several operations have in common. Each returns undefined when its work is done. */
 
@@ -16,19 +17,49 @@ export function untilSpared(world: World): Next | undefined {
 }
 
 /**
- * Moves the primary away from `operation.from`. A failover serves as well.
+ * Moves the primary away from `operation.from`. A failover serves as well. Stops if the switchover fails, also after
+ * the move.
  * @param wanted the new primary, or '' for any
  */
 export function untilMoved(world: World, wanted = ''): Next | undefined {
   const { operation, primary, entitled } = world;
   const { phase, from, failure } = operation;
-  if (primary !== from) return undefined;
+  if (primary !== from) {
+    // The planner that began the switchover may have died, or lost its lease.
+    if (operation.to !== '' && failure === '')
+      return { kind: 'switchover', to: operation.to, hasMoved: true };
+    return stopIfFailedAfterMove(world);
+  }
   if (failure !== '') return afterFailure(world);
   const to = wanted || successors(world).find((name) => entitled.includes(name));
   if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted');
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
-  if (to === operation.to) return { kind: 'switchover', to };
+  if (to === operation.to) return { kind: 'switchover', to, hasMoved: false };
   return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, { to });
+}
+
+function stopIfFailedAfterMove({ operation: { failure, summary }, primary }: World): Next | undefined {
+  if (!failure.startsWith(AFTER_MOVE)) return undefined;
+  return end('stopped', `${primary} is the primary now, but ${failure}. "${summary}" has gone no further`);
+}
+
+/** The text for the step after `untilMoved`. It is empty unless something else has moved the primary. */
+export function moveNote({ operation: { failure }, primary }: World): string {
+  return failure === '' || failure === MOVED_BACK
+    ? ''
+    : `${primary} has become the primary, but not by a complete switchover: ${failure}`;
+}
+
+/**
+ * Refuses an operation whose switchover would be refused.
+ * @param except the members whose problems the operation may cure before its switchover. '' is the whole cluster.
+ */
+export function untilTried(world: World, except: readonly string[]): Next | undefined {
+  if (!has(world, 'tried')) return { kind: 'trial', except };
+  const { failure } = world.operation;
+  if (failure === '') return undefined;
+  const advice = 'To accept such a problem, move the primary yourself: pgcm failover --force';
+  return end('refused', `the primary could not be moved: ${failure}. ${advice}`);
 }
 
 /** A member whose pgcm has just died, or the switchover of an earlier planner, can be in the way for this long. */

@@ -9,7 +9,7 @@ import { restart } from './kinds/restart.js';
 import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
-import { answerOf, end, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
+import { answerOf, end, has, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
 import type { Next, Planner, World } from './planning.js';
 
 /** To add an operation, write one file in kinds/, and add it here. */
@@ -37,10 +37,29 @@ const PRIMARY_LIMIT: Milliseconds = 120_000;
 
 /** Chooses the next step of an operation. It depends only on `world`, so any member can continue at any time. */
 export function plan(world: World): Next {
-  const { operation, primary, maintenance } = world;
+  const next = choose(world);
+  const { kind, proposal } = world.operation;
+  // "Refused" promises that nothing is changed. But this restart follows a change that is stored.
+  const followsChange = kind === 'restart' && proposal !== undefined && !has(world, 'dry-run');
+  return followsChange && next.kind === 'end' && next.result === 'refused'
+    ? end(
+        'stopped',
+        `revision ${world.spec.revision} is stored, but no member was restarted: ${next.message}`,
+      )
+    : next;
+}
+
+function choose(world: World): Next {
+  const { operation, primary, maintenance, rival } = world;
+  if (rival !== undefined)
+    return end(
+      'cancelled',
+      `this dry run has made way for "${rival.summary}", which ${rival.by} has requested`,
+    );
   const hasBegun = operation.phase !== '';
   // Clients that wait for an upgrade must first get a primary again.
   if (operation.isCancelled && !holdsClients(operation) && operation.phase !== 'undone') {
+    if (has(world, 'dry-run')) return end('cancelled', 'a dry run changes nothing');
     if (operation.kind === 'restore' && operation.phase === 'prepare')
       return end('cancelled', 'the cluster keeps its present data');
     return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');

@@ -26,6 +26,8 @@ export interface World {
   readonly isStrict: boolean;
   /** Whether the whole cluster is in maintenance mode. */
   readonly maintenance: boolean;
+  /** Only for a dry run: a real operation that is due. */
+  readonly rival?: Operation | undefined;
   /** The time since the last step of the operation. */
   readonly waited: Milliseconds;
   /** The time by which the operation is overdue. */
@@ -45,7 +47,7 @@ export type Next = Move & {
   readonly record?: Entitlement;
 };
 
-type Change = Partial<Progress & Pick<Operation, 'upgrade'>>;
+type Change = Partial<Progress & Pick<Operation, 'upgrade' | 'flags'>>;
 
 type Move =
   | { readonly kind: 'wait'; readonly what: string }
@@ -54,11 +56,14 @@ type Move =
       /** Empty if the step is of no interest to the administrator. */
       readonly text: string;
       /** With `kind`, another planner continues the operation. */
-      readonly change: Change & Partial<Pick<Operation, 'kind' | 'flags' | 'members'>>;
+      readonly change: Change & Partial<Pick<Operation, 'kind' | 'members'>>;
       readonly spec?: Spec;
     }
   | { readonly kind: 'pause'; readonly isTrial: boolean }
-  | { readonly kind: 'switchover'; readonly to: string }
+  /** Sets `failure`. If the primary has moved already, nothing is begun, and only the result is fetched. */
+  | { readonly kind: 'switchover'; readonly to: string; readonly hasMoved: boolean }
+  /** Runs only the checks of a switchover. Sets `failure`, and the flag `tried`. */
+  | { readonly kind: 'trial'; readonly except: readonly string[] }
   | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
 
 /**
@@ -132,6 +137,10 @@ export function refuseAbsent(world: World, members: readonly string[]): Next | u
   const advice = 'Start it there, or leave the member out with --force';
   return end('refused', `pgcm supervise on ${named(absent)} is down, or cannot reach etcd. ${advice}`);
 }
+
+/** A sentence to append to a result, or ''. */
+export const leftOut = (members: readonly string[]): string =>
+  members.length === 0 ? '' : `. Left out, because of --force: ${named(members)}`;
 
 /** Refuses if the disks of one of these members rule out this use. */
 export function refuseLayout(world: World, use: LayoutUse, members: readonly string[]): Next | undefined {

@@ -1,18 +1,24 @@
-import { answerOf, answers, named, type World } from './planning.js';
+import { restartFlag } from '../domain/operation.js';
+import { answerOf, answers, has, named, type World } from './planning.js';
 
 /** What the members' answers say about restarts. */
 
 export const lowersLimits = (world: World): boolean =>
   (answerOf(world, world.primary)?.lowered.length ?? 0) > 0;
 
+/** A change with the flag `restart` restarts a member only for one of its own settings. */
+export const isAskedFor = (world: World, setting: string): boolean =>
+  has(world, restartFlag(setting)) || has(world, restartFlag());
+
 /** A standby cannot use a lower limit until the primary does. */
 export function needingRestart(world: World): readonly string[] {
+  const counts = (name: string): boolean => !has(world, 'restart') || isAskedFor(world, name);
   return answers(world)
     .filter(
       ({ member, pending, lowered, isOldProgram }) =>
-        pending.length > 0 ||
-        isOldProgram ||
-        (lowered.length > 0 && (member === world.primary || !lowersLimits(world))),
+        pending.some(counts) ||
+        (isOldProgram && !has(world, 'restart')) ||
+        (lowered.some(counts) && (member === world.primary || !lowersLimits(world))),
     )
     .map(({ member }) => member);
 }

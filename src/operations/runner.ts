@@ -5,8 +5,8 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
-import { running, unfinished } from '../domain/operation.js';
-import type { Journal, Leadership, Operation, OperationStore } from '../domain/operation.js';
+import { isDryRun, MOVED_BACK, running, unfinished } from '../domain/operation.js';
+import type { Journal, Leadership, Operation, OperationStore, SwitchoverJob } from '../domain/operation.js';
 import { EMPTY_SPEC, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Pauser } from '../domain/upgrade.js';
@@ -32,7 +32,7 @@ export interface RunnerOptions {
   readonly journal: Pick<Journal, 'add' | 'addVersion'>;
   readonly hosts?: HostReports;
   /** Runs a switchover to its end. Resolves with the reason if it has failed, and otherwise with ''. */
-  readonly switchover: (to: string, flags: readonly string[]) => Promise<string>;
+  readonly switchover: (job: SwitchoverJob, flags: readonly string[]) => Promise<string>;
   readonly pauser: () => Promise<Pauser>;
   /** Whether the option sync-mode of this host is strict. */
   readonly strict: boolean;
@@ -113,7 +113,10 @@ export class OperationRunner implements Service {
     if (operation === undefined) return false;
     const expected = shared.record?.revision ?? 0n;
     const hosts = operation.flags.includes('hosts') ? await this.#options.hosts?.list(signal) : undefined;
-    const next = plan({ ...this.#world(operation, known), hosts });
+    const rival = isDryRun(operation)
+      ? unfinished(known.operations).find((one) => !isDryRun(one) && isDue(one))
+      : undefined;
+    const next = plan({ ...this.#world(operation, known), hosts, rival });
     const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
     const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
     const after = await this.#carryOut(told, next, signal);
@@ -167,9 +170,14 @@ export class OperationRunner implements Service {
         return operation;
       case 'switchover': {
         // A switchover must not stop halfway, so it goes on if this process ends.
-        const failure = await unlessAborted(switchover(next.to, operation.flags), signal);
-        // The planner reads `failure` only if it finds the old primary.
-        return { ...operation, failure: failure || 'it has moved back', steps: [...operation.steps, ''] };
+        const attempt = `${operation.id}.${operation.steps.length}`;
+        const job = { kind: next.hasMoved ? 'result' : 'move', to: next.to, attempt } as const;
+        const failure = await unlessAborted(switchover(job, operation.flags), signal);
+        return { ...operation, failure: failure || MOVED_BACK, steps: [...operation.steps, ''] };
+      }
+      case 'trial': {
+        const failure = await unlessAborted(switchover(next, operation.flags), signal);
+        return { ...operation, failure, flags: ['tried', ...operation.flags] };
       }
       case 'end': {
         const { result, message } = next;
@@ -211,12 +219,10 @@ export class OperationRunner implements Service {
 /** The operation to work on. One that is cancelled ends at once, even while another runs. */
 function dueIn(known: Coordination | undefined): Operation | undefined {
   const open = unfinished(known?.operations);
-  return (
-    open.find(({ isCancelled }) => isCancelled) ??
-    running(open) ??
-    open.find(({ at }) => at === undefined || Date.parse(at) <= Date.now())
-  );
+  return open.find(({ isCancelled }) => isCancelled) ?? running(open) ?? open.find(isDue);
 }
+
+const isDue = ({ at }: Operation): boolean => at === undefined || Date.parse(at) <= Date.now();
 
 function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {

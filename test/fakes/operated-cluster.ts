@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import {
+  AFTER_MOVE,
+  MOVED_BACK,
+  NO_REPORT,
   newOperation,
   type Answer,
   type Operation,
@@ -33,6 +36,11 @@ export class SimulatedCluster {
   failsOn = '';
   /** The next switchovers fail with these messages. */
   failures: string[] = [];
+  /** What the checks of a switchover refuse. */
+  refusals: { readonly subject: string; readonly text: string }[] = [];
+  /** These members wait for a restart because of an earlier change, or an update. */
+  readonly unrelated = new Map<string, Partial<Answer>>();
+  rival: Operation | undefined;
   turns = 0;
   readonly actions: string[] = [];
   readonly harms: string[] = [];
@@ -48,6 +56,10 @@ export class SimulatedCluster {
 
   get limits(): readonly number[] {
     return this.#members.map(({ limit }) => limit);
+  }
+
+  switchOff(name: string): void {
+    this.#member(name).off = Infinity;
   }
 
   everUsed(name: string): readonly string[] {
@@ -66,7 +78,13 @@ export class SimulatedCluster {
       const { steps } = this.#operation;
       if (next.kind === 'step')
         this.#operation = { ...this.#operation, ...next.change, steps: [...steps, next.text] };
-      if (next.kind === 'switchover') this.#switchOver(next.to);
+      if (next.kind === 'switchover' && next.hasMoved)
+        this.#operation = { ...this.#operation, failure: NO_REPORT };
+      else if (next.kind === 'switchover') this.#switchOver(next.to);
+      if (next.kind === 'trial') {
+        const failure = this.refusals.find(({ subject }) => !next.except.includes(subject))?.text ?? '';
+        this.#operation = { ...this.#operation, failure, flags: ['tried', ...this.#operation.flags] };
+      }
       for (const member of this.#members) this.#act(member);
       this.hosts = this.hosts.map((host) => this.#restartServices(host));
       this.#chooseRoles();
@@ -130,6 +148,9 @@ export class SimulatedCluster {
       member.stopped = 2;
     }
     const difference = member.stopped > 0 ? 0 : this.#configured(member) - member.limit;
+    const { proposal = this.spec } = this.#operation;
+    const limitIn = (spec: Spec): unknown => configurationOf(spec, member.name).settings['max_connections'];
+    const changed = limitIn(proposal) === limitIn(this.spec) ? [] : ['max_connections'];
     const hasFailed = member.name === this.failsOn && this.#operation.trying.includes(member.name);
     member.answer = {
       ...{ order: order.id, revision: 0, isOldProgram: false, problem: hasFailed ? 'it has failed' : '' },
@@ -137,15 +158,14 @@ export class SimulatedCluster {
         pending: difference > 0 ? ['max_connections'] : [],
         lowered: difference < 0 ? ['max_connections'] : [],
       },
+      ...(order.kind === 'check' ? { pending: changed, lowered: [] } : this.unrelated.get(member.name)),
     };
   }
 
   #switchOver(to: string): void {
     const failure = this.failures.shift();
-    if (failure !== undefined) {
-      this.#operation = { ...this.#operation, failure };
-      return;
-    }
+    this.#operation = { ...this.#operation, failure: failure ?? MOVED_BACK };
+    if (failure?.startsWith(AFTER_MOVE) === false) return;
     this.actions.push(`switchover ${to}`);
     this.#member(this.#primary).stopped = 2;
     this.#promote(to);
@@ -191,6 +211,7 @@ export class SimulatedCluster {
       },
       members: this.#members.map(({ name }) => name),
       hosts: this.hosts,
+      rival: this.rival,
       primary: this.#isUp(this.#primary) ? this.#primary : '',
       ...{ lastPrimary: this.#primary, timeline: 1, highest: 1, now: new Date(0).toISOString() },
       entitled: this.#sync === '' ? [] : [this.#sync],

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { showOutcome } from '../../src/cli/operations/watch.js';
+import { AFTER_MOVE, type Operation } from '../../src/domain/operation.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/spec.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 
@@ -101,14 +103,90 @@ describe('the planner of operations', () => {
           // A failover can undo a lower limit, which then takes another switchover.
           const most = limit < 100 ? 2 : 1;
           assert.ok(cluster.actions.filter((one) => one.startsWith('switchover')).length <= most, what);
-          // Only an operation whose own member has become the primary may fail to finish.
+          // Only an operation whose own member has become the primary may fail to finish, or be refused its restart.
           if (result !== 'done' && result !== 'refused')
-            assert.match(message, /has become the primary/, what);
+            assert.match(message, /has become the primary|is stored, but no member was restarted/, what);
           if (result === 'done') assert.deepEqual(cluster.limits, [limit, limit, limit], what);
         }
       }
     });
   }
+});
+
+describe('an operation does only what was asked, and says what has happened', () => {
+  const settings = { kind: 'configure', flags: ['restart'] };
+
+  it('restarts nothing for a setting or an update that is not its own', () => {
+    const backup = { isOn: true, repository: 'r', keep: '2' } as NonNullable<typeof EMPTY_SPEC.backup>;
+    for (const request of [
+      { ...settings, proposal: proposal({ work_mem: '8MB' }) },
+      { ...settings, kind: 'backup-setup', proposal: { ...EMPTY_SPEC, backup } },
+    ]) {
+      const cluster = new SimulatedCluster();
+      cluster.unrelated.set('a', { pending: ['shared_buffers'] });
+      const { result, message } = cluster.run(request);
+      assert.deepEqual([result, cluster.actions], ['done', []]);
+      assert.match(message, /A restart is needed for shared_buffers/);
+    }
+    const cluster = new SimulatedCluster();
+    cluster.unrelated.set('a', { pending: ['shared_buffers'], isOldProgram: true });
+    cluster.run({
+      ...settings,
+      proposal: withMember(EMPTY_SPEC, 'c', { settings: { max_connections: '200' } }),
+    });
+    assert.deepEqual(cluster.actions, ['restart c']);
+  });
+
+  it('is not done if its switchover has failed after the move', () => {
+    for (const request of [
+      { kind: 'maintain', members: ['a'] },
+      { kind: 'restart' },
+      { kind: 'switchover' },
+    ]) {
+      const cluster = Object.assign(new SimulatedCluster(), { failures: [`${AFTER_MOVE}no rejoin`] });
+      const { result, message } = cluster.run(request);
+      assert.deepEqual([result, cluster.spec], ['stopped', EMPTY_SPEC]);
+      assert.match(message, /is the primary now, but the switchover has failed .*no rejoin/);
+    }
+  });
+
+  it('restarts no standby if the switchover at the end would be refused', () => {
+    const cluster = new SimulatedCluster();
+    cluster.switchOff('c');
+    cluster.refusals = [{ subject: 'c', text: 'c does not answer' }];
+    const { result, message } = cluster.run({ kind: 'restart', flags: ['force'] });
+    assert.deepEqual([result, cluster.actions], ['refused', []]);
+    assert.match(message, /c does not answer.*pgcm failover --force/);
+  });
+
+  it('still restarts a standby whose problem the restart may cure', () => {
+    const cluster = Object.assign(new SimulatedCluster(), { refusals: [{ subject: 'b', text: 'unfit' }] });
+    assert.equal(cluster.run({ kind: 'restart' }).result, 'done');
+  });
+
+  it('does not claim that nothing is changed if only the restart is refused', () => {
+    const request = { ...settings, proposal: proposal({ max_connections: '200' }) };
+    const { result, message } = new SimulatedCluster(['a']).run(request);
+    assert.equal(result, 'stopped');
+    assert.match(message, /^revision 1 is stored, but no member was restarted: no standby/);
+  });
+
+  it('ends a dry run that is in the way of a real operation', () => {
+    const rival = { summary: 'restart', by: 'root@a' } as Operation;
+    const cluster = Object.assign(new SimulatedCluster(), { rival });
+    assert.equal(cluster.run({ kind: 'upgrade', flags: ['dry-run'] }).result, 'cancelled');
+  });
+
+  it('prints each step of a dry run on a line of its own', () => {
+    const request = { kind: 'restart', flags: ['dry-run'] };
+    const operation = { ...request, outcome: new SimulatedCluster().run(request) } as unknown as Operation;
+    let printed = '';
+    showOutcome(operation, false, { isTerminal: false, write: (text: string) => void (printed += text) });
+    assert.match(
+      printed,
+      /^Dry run: pgcm would restart c.*\nThen it would restart b.*\nThen it would move .*\n$/,
+    );
+  });
 });
 
 describe('pgcm restart --pending after an update', () => {

@@ -6,7 +6,13 @@ import type { ConfigOf } from '../../config/options.js';
 import type { Coordination } from '../../domain/coordination.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { newOperation, running, type Operation, type Request } from '../../domain/operation.js';
+import {
+  isDryRun as isDry,
+  newOperation,
+  running,
+  type Operation,
+  type Request,
+} from '../../domain/operation.js';
 import type { Etcd } from '../../etcd/client/client.js';
 import { EtcdOperationStore } from '../../etcd/stores/operation-store.js';
 import { isAppEtcdUser } from '../app-host.js';
@@ -117,7 +123,8 @@ function whyNot({ reports, operations, newer }: Coordination, { at }: Operation)
   if (newer !== undefined) return newer.join('. ');
   if (reports.length === 0) return 'pgcm supervise runs on no member. See: pgcm status';
   const other = running(operations);
-  if (other === undefined || at !== undefined) return undefined;
+  // A dry run makes way for a real operation, and another dry run waits for it.
+  if (other === undefined || isDry(other) || at !== undefined) return undefined;
   const advice = `To watch it, run: pgcm operations ${other.id}. To end it, run: pgcm cancel ${other.id}`;
   return `another operation is running (${other.summary}, for ${other.by}). ${advice}`;
 }

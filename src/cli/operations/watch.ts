@@ -1,6 +1,6 @@
 import type { Coordination, CoordinationStore } from '../../domain/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Operation, Outcome } from '../../domain/operation.js';
+import { THEN, type Operation, type Outcome } from '../../domain/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { operationRecord } from '../../etcd/stores/operation-records.js';
 import { monotonic } from '../../util/clock.js';
@@ -122,7 +122,8 @@ export function showOutcome(
     stdout.write(`Scheduled for ${localTime(new Date(at))}: ${summary}\nTo cancel it: pgcm cancel ${id}\n`);
   } else {
     const isPlan = flags.includes('dry-run') && outcome.result === 'done';
-    stdout.write(`${isPlan ? planLead : LEADS[outcome.result]}: ${outcome.message}\n`);
+    const message = isPlan ? outcome.message.replaceAll(THEN, THEN.replace(' ', '\n')) : outcome.message;
+    stdout.write(`${isPlan ? planLead : LEADS[outcome.result]}: ${message}\n`);
   }
   return outcome === undefined ? 0 : STATUSES[outcome.result];
 }

@@ -1,4 +1,5 @@
 import { describeToolOptions } from '../../domain/backup-options.js';
+import { restartFlag } from '../../domain/operation.js';
 import { active, end, has, named, orders, present, problems, refuseAbsent, step } from '../planning.js';
 import type { Planner, World } from '../planning.js';
 
@@ -45,6 +46,8 @@ function store(world: World, text: string): ReturnType<Planner['begin']> {
     phase: 'begin',
     to: '',
     todo: [],
+    // An earlier setup may have stored this setting, and stopped before the restart.
+    flags: [...world.operation.flags, restartFlag('archive_mode')],
     orders: orders(world, 'look', present(world)),
   };
   return { kind: 'step', text, change };

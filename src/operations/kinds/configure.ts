@@ -1,8 +1,9 @@
+import { restartFlags } from '../../domain/operation.js';
 import { configurationOf, settingsPartOf, type Spec } from '../../domain/spec.js';
 import { isSameConfiguration } from '../../domain/spec-changes.js';
 import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
 import { step, successors, type Next, type Planner, type World } from '../planning.js';
-import { pendingSettings, restartAdvice } from '../restart-needs.js';
+import { isAskedFor, pendingSettings, restartAdvice } from '../restart-needs.js';
 
 /** `pgcm config` and `pgcm member set`: every member validates a proposal, the standbys try it, and then it is stored. */
 export const configure: Planner = {
@@ -11,7 +12,9 @@ export const configure: Planner = {
     const refusal = whyNot(world, proposal) ?? refuseAbsent(world, affected(world, active(world)));
     if (refusal !== undefined) return refusal;
     if (world.operation.proposal === undefined)
-      return has(world, 'dry-run') ? end('done', 'nothing would change') : inEffect(world);
+      return has(world, 'dry-run') && restartsFor(world).length === 0
+        ? end('done', 'nothing would change')
+        : inEffect(world);
     const members = affected(world, present(world));
     const text = members.length === 0 ? '' : `PostgreSQL validates the change on ${named(members)}`;
     return step('check', text, { orders: orders(world, 'check', members), settings: pendingSettings(world) });
@@ -21,16 +24,21 @@ export const configure: Planner = {
     if (problems(world) !== '') return end('refused', problems(world));
     const warnings = [...new Set(answers(world).flatMap((answer) => answer.warnings ?? []))];
     const warning = warnings.map((one) => `. Warning: ${one}`).join('');
+    // These answers name only the settings that this change touches.
+    const settings = pendingSettings(world);
     if (has(world, 'dry-run')) {
-      const settings = pendingSettings(world);
-      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.`;
+      const who = has(world, 'restart') ? ' pgcm would do that, and a restart of the primary moves it.' : '';
+      const restart = settings.length === 0 ? '' : ` A restart would be needed for ${named(settings)}.${who}`;
       return end('done', `the change is valid.${restart} Storing it closes no connection${warning}`);
     }
     const trying = affected(world, present(world)).filter((name) => name !== world.primary);
     const text =
       (trying.length === 0 ? 'the change is valid' : `trying the change on ${named(trying)}`) + warning;
     // Members follow only a spec that exists, so they need one to go back to.
-    return step('try', text, { trying, orders: orders(world, 'look', present(world)) }, world.spec);
+    const flags = [
+      ...new Set([...world.operation.flags, ...restartFlags(has(world, 'restart') ? settings : [])]),
+    ];
+    return step('try', text, { trying, flags, orders: orders(world, 'look', present(world)) }, world.spec);
   },
 
   try(world) {
@@ -48,14 +56,20 @@ export const configure: Planner = {
 function inEffect(world: World): Next {
   const stored = `revision ${world.spec.revision} is`;
   if (problems(world) !== '') return end('stopped', `${stored} stored, but has failed on ${problems(world)}`);
-  if (!has(world, 'restart') || pendingSettings(world).length === 0) {
+  const settings = restartsFor(world);
+  if (settings.length === 0) {
     const state = pendingSettings(world).length === 0 ? 'in effect' : 'stored';
-    return end('done', `${stored} ${state}${restartAdvice(world)}`);
+    const absent = active(world).filter((name) => !present(world).includes(name));
+    const later = absent.length === 0 ? '' : `. ${named(absent)} gets it when its pgcm supervise is back`;
+    return end('done', `${stored} ${state}${later}${restartAdvice(world)}`);
   }
   const flags = ['pending', ...world.operation.flags];
   const change = { kind: 'restart', phase: 'begin', members: [], flags };
-  return { kind: 'step', text: `a restart is needed for ${named(pendingSettings(world))}`, change };
+  return { kind: 'step', text: `a restart is needed for ${named(settings)}`, change };
 }
+
+const restartsFor = (world: World): readonly string[] =>
+  has(world, 'restart') ? pendingSettings(world).filter((name) => isAskedFor(world, name)) : [];
 
 const proposalOf = ({ operation, spec }: World): Spec => operation.proposal ?? spec;
 

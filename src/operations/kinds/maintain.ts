@@ -1,6 +1,7 @@
 import { memberIn, withMember, type Spec } from '../../domain/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { refuseLastStandby, stopEffect, SWITCHOVER_EFFECT, untilMoved, untilSpared } from '../phases.js';
+import { moveNote, refuseLastStandby, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
+import { untilMoved, untilSpared, untilTried } from '../phases.js';
 import { end, has, reportOf, step, streams, successors, wait, waitAtMost } from '../planning.js';
 import type { Planner, World } from '../planning.js';
 
@@ -28,12 +29,13 @@ export const maintain: Planner = {
     if (refusal !== undefined) return refusal;
     if (has(world, 'dry-run')) {
       const effect = isPrimary ? `The primary would move. ${SWITCHOVER_EFFECT}` : stopEffect(world, member);
-      return end('done', `pgcm would leave ${member} alone. ${effect}`);
+      const trial = isPrimary ? untilTried(world, []) : undefined;
+      return trial ?? end('done', `pgcm would leave ${member} alone. ${effect}`);
     }
     return isPrimary ? step('move', '', { from: member }) : step('spare', '', { spared: member });
   },
 
-  move: (world) => untilMoved(world) ?? step('rejoin', '', { spared: memberOf(world) }),
+  move: (world) => untilMoved(world) ?? step('rejoin', moveNote(world), { spared: memberOf(world) }),
 
   // In maintenance, pgcm would not start the old primary again.
   rejoin: (world) =>
@@ -59,9 +61,11 @@ export const maintain: Planner = {
     const { state, readers } = reportOf(world, member) ?? {};
     if (state === 'standby' && readers !== 'gone')
       return waitAtMost(world, LIMIT, `the readers have left ${member}`);
+    const postgres =
+      state === 'standby' ? 'and PostgreSQL keeps running' : 'where no standby is known to run';
     return end(
       'done',
-      `pgcm leaves ${member} alone, and PostgreSQL keeps running. To end this, run: pgcm maintenance off ${member}`,
+      `pgcm leaves ${member} alone, ${postgres}. To end this, run: pgcm maintenance off ${member}`,
     );
   },
 };

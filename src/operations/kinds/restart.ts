@@ -1,7 +1,10 @@
+import { THEN } from '../../domain/operation.js';
 import { memberIn, withWorking } from '../../domain/spec.js';
 import { describeChanges } from '../../domain/spec-changes.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { stopEffect, SWITCHOVER_EFFECT, untilMoved, untilSpared } from '../phases.js';
+import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
+import { untilMoved, untilSpared, untilTried } from '../phases.js';
+import { leftOut } from '../planning.js';
 import { active, answerOf, end, has, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
 import { step, streams, successors, waitAtMost, type Next, type Planner, type World } from '../planning.js';
 import { lowersLimits, needingRestart, pendingSettings, restartAdvice } from '../restart-needs.js';
@@ -36,14 +39,21 @@ export const restart: Planner = {
     }
     const wanted = has(world, 'pending') ? needingRestart(world) : up;
     const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
-    if (todo.length + hostsToRestart(world).length === 0) return end('done', 'no member needs a restart');
+    if (todo.length + hostsToRestart(world).length === 0)
+      return end('done', `no member needs a restart${leftOut(down)}`);
     if (todo.includes(primary) && isAlone(world) && !has(world, 'force')) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
       return end('refused', `no standby can take over from ${primary}. ${advice}`);
     }
-    if (has(world, 'dry-run')) return end('done', describe(world, todo));
+    if (todo.includes(primary) && !isAlone(world)) {
+      // Nothing that this operation does brings back a member that is left out.
+      const trial = untilTried(world, down.length > 0 ? todo : ['', ...todo]);
+      if (trial !== undefined) return trial;
+    }
+    if (has(world, 'dry-run')) return end('done', describe(world, todo) + leftOut(down));
     const lowers = todo.includes(primary) && lowersLimits(world);
-    return step('next', '', { todo, lowers, settings: pendingSettings(world) });
+    const text = down.length === 0 ? '' : `leaving out ${named(down)}`;
+    return step('next', text, { todo, lowers, settings: pendingSettings(world) });
   },
 
   next(world) {
@@ -52,7 +62,8 @@ export const restart: Planner = {
       return untilAllRun(world) ?? step('verify', '', { orders: orders(world, 'look', present(world)) });
     }
     if (member !== world.primary) return step('spare', '', { spared: member });
-    if (!isAlone(world) || !has(world, 'force')) return step('move', '', { from: member });
+    if (!isAlone(world) || !has(world, 'force'))
+      return step('move', '', { from: member, to: '', failure: '' });
     return step('alone', `restarting ${member}. ${ALONE_EFFECT}`, {
       ...{ from: member, to: member },
       orders: orders(world, 'restart-primary', [member]),
@@ -75,7 +86,13 @@ export const restart: Planner = {
       : waitFor(world, spared, 'has stopped');
   },
 
-  move: (world) => untilMoved(world) ?? step('old-primary', ''),
+  move(world) {
+    const next = untilMoved(world);
+    if (next === undefined) return step('old-primary', moveNote(world));
+    // The switchover also fails if the old primary does not start with the new settings. Then these must go back.
+    const hasMoved = world.primary !== world.operation.from;
+    return (hasMoved && next.kind === 'end' ? failedStart(world, world.operation.from) : undefined) ?? next;
+  },
 
   'old-primary': (world) => untilBack(world, world.operation.from),
 
@@ -105,7 +122,12 @@ export const restart: Planner = {
 const scope = (world: World): readonly string[] =>
   world.operation.members.length > 0 ? world.operation.members : active(world);
 
-const complete = ({ primary }: World): string => `the restart is complete, and ${primary} is the primary`;
+function complete(world: World): string {
+  const { primary } = world;
+  const down = scope(world).filter((name) => name !== primary && !streams(world, name));
+  const but = down.length === 0 ? '' : `. But ${named(down)} does not stream from it`;
+  return `the restart is complete, and ${primary} is the primary${but}`;
+}
 
 const isAlone = (world: World): boolean => successors(world).length === 0;
 
@@ -125,7 +147,7 @@ function describe(world: World, todo: readonly string[]): string {
     lines.push('restart the standbys once the primary has the lower limits');
   }
   lines.push(...hostsToRestart(world).map((host) => `restart ${describeRestart(host)}`));
-  return `pgcm would ${lines.join('. Then it would ')}`;
+  return `pgcm would ${lines.join(THEN)}`;
 }
 
 /** A member that does not run cannot say whether it needs another restart. */

@@ -1,4 +1,4 @@
-import { untilMoved } from '../phases.js';
+import { moveNote, untilMoved } from '../phases.js';
 import { end, step, type Planner } from '../planning.js';
 
 /** `pgcm failover --at TIME`. */
@@ -13,7 +13,7 @@ export const switchover: Planner = {
     const next = untilMoved(world, wanted);
     if (next !== undefined) return next;
     return wanted === '' || wanted === world.primary
-      ? end('done', `${world.primary} is the primary now`)
+      ? end('done', moveNote(world) || `${world.primary} is the primary now`)
       : end('stopped', `${world.primary} has become the primary instead of ${wanted}. See: pgcm history`);
   },
 };

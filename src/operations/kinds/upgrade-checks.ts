@@ -37,7 +37,8 @@ export const checks: Planner = {
     if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
     const change = {
       from: primary,
-      spared: reserveOf(world),
+      // A spared standby stops being synchronous, which a dry run must not cause.
+      spared: has(world, 'dry-run') ? '' : reserveOf(world),
       orders: orders(world, 'survey', present(world)),
     };
     return withObstacles(step('survey', `checking ${named(members)}`, change), clusterObstacles(world));
@@ -77,10 +78,11 @@ export const checks: Planner = {
     const count = operation.steps.filter((line) => line.startsWith(OBSTACLE)).length;
     if (count > 0)
       return end('refused', count === 1 ? 'there is one obstacle' : `there are ${count} obstacles`);
+    const spared = has(world, 'dry-run') ? reserveOf(world) : operation.spared;
     const reserve =
-      operation.spared === ''
+      spared === ''
         ? 'No member can keep the old version, so afterwards only a backup leads back'
-        : `${operation.spared} keeps the old version as a reserve`;
+        : `${spared} keeps the old version as a reserve`;
     const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${seconds(predicted)}. ${reserve}`;
     return has(world, 'dry-run')
       ? end('done', text)

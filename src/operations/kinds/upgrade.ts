@@ -92,7 +92,11 @@ export const upgrade: Planner = {
     const waited =
       pause.kind === 'ended' ? [`clients have waited ${seconds(pause.elapsed)}`, ...pause.problems] : [];
     const text = `${primary} runs PostgreSQL ${spec.upgraded?.to ?? ''}. Rebuilding the planner's statistics`;
-    return { ...step('analyse', text, { orders: orders(world, 'analyse', [primary]) }), lines: waited };
+    const failure = pause.kind === 'ended' ? pause.problems.join('; ') : '';
+    return {
+      ...step('analyse', text, { failure, orders: orders(world, 'analyse', [primary]) }),
+      lines: waited,
+    };
   },
 
   analyse(world) {
@@ -105,6 +109,7 @@ export const upgrade: Planner = {
     const { to = 0, from = 0, reserve = '' } = spec.upgraded ?? {};
     const next = [
       `the cluster runs PostgreSQL ${to}`,
+      ...(operation.failure === '' ? [] : [`But the pause has not ended in order: ${operation.failure}`]),
       ...(answer.problem === '' ? [] : [`But ANALYZE has failed, so run it yourself: ${answer.problem}`]),
       ...(spec.backup?.isOn === true
         ? ['A new full backup begins. Save the recovery kit again: pgcm backup kit']
@@ -113,7 +118,7 @@ export const upgrade: Planner = {
       'When all is well, run: pgcm upgrade --finish',
     ];
     return {
-      ...end(answer.problem === '' ? 'done' : 'stopped', next.join('. ')),
+      ...end(answer.problem === '' && operation.failure === '' ? 'done' : 'stopped', next.join('. ')),
       lines: answer.upgrade?.lines ?? [],
     };
   },

@@ -28,6 +28,11 @@ export interface MemberStatus {
   readonly timeline: number | undefined;
 }
 
+/** Whether the member's own PostgreSQL has just answered as a primary. The cluster manager notices a loss only later. */
+export function answersAsPrimary({ timeline, streaming }: MemberStatus): boolean {
+  return timeline !== undefined && streaming === undefined;
+}
+
 /** All members that are named by the cluster manager, by the published topology, or by a node's failover API. */
 export function membersOf(facts: Facts): readonly MemberStatus[] {
   const topology = topologyOf(facts);

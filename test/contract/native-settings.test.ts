@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -149,6 +149,20 @@ describe('ordinary settings and mistakes on a native cluster', () => {
     await third.ask('SELECT pg_wal_replay_resume()');
     await standby.stop('SIGKILL');
     await entitles(third, standby);
+  });
+
+  it("a member's report has PostgreSQL's own error if its replay lacks a folder", async () => {
+    const { primary, standby } = await begin(2);
+    const folder = join(primary.folder, 'fast');
+    await standby.crash();
+    mkdirSync(folder, { mode: 0o700 });
+    await primary.ask(`CREATE TABLESPACE fast LOCATION '${folder}'`);
+    await primary.ask('DROP TABLESPACE fast');
+    rmSync(folder, { recursive: true });
+    standby.start();
+    await until(cluster, 'the report has the error', async () =>
+      /FATAL: +directory .*fast.* does not exist/.test((await cluster.report(standby))?.problem ?? ''),
+    );
   });
 
   it("a member's report has PostgreSQL's own error if PostgreSQL does not start", async () => {

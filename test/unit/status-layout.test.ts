@@ -121,10 +121,12 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       first({ unknown, members: [{ ...pg01, online: undefined }] }),
       'Not sure: some checks got no answer. The last known primary is pg01.',
     );
-    assert.match(
-      first({ unknown, members: [{ ...pg01, online: false }] }) ?? '',
-      /The primary pg01 is offline/,
-    );
+    for (const online of [true, false, undefined]) {
+      assert.match(
+        first({ unknown, members: [{ ...pg01, online, timeline: undefined }] }) ?? '',
+        /answer\. pgcm sees no primary: pg01 had that role, but does not answer\.$/,
+      );
+    }
     assert.match(
       first({ unknown, members: [pg01, { ...pg01, ...at(2) }] }) ?? '',
       /pg01 and pg02 claim to be/,

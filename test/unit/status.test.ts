@@ -565,6 +565,12 @@ describe('certificates and updates', () => {
     assert.match(wrong.join(), /^the certificate of app01 expires on 2026-01-10/);
   });
 
+  it('a host that is off runs no old code', async () => {
+    nodes['pg03'] = new PgcmError('unavailable', 'no connection');
+    const { notes } = await withHosts(...['pg02', 'pg03'].map((name) => host(name, { old: ['pgbouncer'] })));
+    assert.match(notes.join('\n'), /^pg02: these services still run/m);
+  });
+
   it('old code is a note, with what its restart means for clients', async () => {
     const status = await withHosts(
       host('a', { old: ['pgbouncer'] }),

@@ -1,8 +1,10 @@
 import type { Coordination } from '../../domain/coordination.js';
 import type { Finding } from '../../domain/switchover.js';
 import type { CaChange, HostReport } from '../../domain/upkeep.js';
-import { valueOf, type Facts } from '../observe.js';
+import { isSameName } from '../absence.js';
+import { reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
+import { vanishedProxies } from './proxies.js';
 
 /** What `pgcm status` says about updates of the operating system. */
 export function careFindings(facts: Facts): readonly Finding[] {
@@ -11,7 +13,7 @@ export function careFindings(facts: Facts): readonly Finding[] {
   const change = facts.caChange && valueOf(facts.caChange);
   return [
     ...postgresFindings(reports),
-    ...serviceFindings(hosts),
+    ...serviceFindings(hosts.filter(({ name }) => !isOff(name, facts))),
     ...sortFindings({ reports, ...(sortOrder && { sortOrder }) }),
     ...changeFindings(change, hosts),
     ...(turn === undefined
@@ -55,6 +57,18 @@ function postgresFindings(reports: Coordination['reports']): readonly Finding[] 
         'to see why, run there: journalctl --unit pgcm-supervise',
       ),
   ].filter((one) => one !== false);
+}
+
+/** The report of a host outlives it. But a host that is off runs no code, and starts with the new one. */
+function isOff(name: string, facts: Facts): boolean {
+  const isOn = ({ id, host }: { readonly id: string; readonly host: string }): boolean =>
+    id === name || isSameName(host, name);
+  const lives =
+    reportOf(facts, name) !== undefined ||
+    facts.nodes.some((node) => node.name === name && node.inspection.kind === 'answer') ||
+    valueOf(facts.proxies)?.proxies.some(isOn) === true;
+  const isMember = topologyOf(facts)?.members.some((one) => one.name === name) === true;
+  return !lives && (isMember || vanishedProxies(facts).some(isOn));
 }
 
 const MOST_HOSTS = 10;

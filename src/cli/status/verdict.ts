@@ -1,3 +1,4 @@
+import { answersAsPrimary, type MemberStatus } from '../../checks/members.js';
 import { isWell, type ClusterStatus } from '../../checks/status.js';
 import type { Line } from '../terminal/lines.js';
 import { counted, plain } from '../text/format.js';
@@ -17,20 +18,19 @@ export function verdict(status: ClusterStatus): Line {
 }
 
 function aboutPrimary({ members }: ClusterStatus): string {
-  const primaries = members.filter(({ role }) => role === 'primary');
-  const [first, second] = primaries;
-  if (first === undefined) {
-    // Without etcd, no role is known. But only a server that is not in recovery has a timeline and no `streaming`.
-    const writers = members.filter(
-      ({ timeline, streaming }) => timeline !== undefined && streaming === undefined,
-    );
-    const names = writers.map(({ name }) => name).join(' and ');
-    return names === '' ? 'pgcm sees no primary' : `PostgreSQL runs as a primary on ${names}`;
-  }
-  if (second !== undefined)
-    return `${primaries.map(({ name }) => name).join(' and ')} claim to be the primary`;
-  if (first.online === undefined) return `The last known primary is ${first.name}`;
-  return first.online ? `${first.name} is the primary` : `The primary ${first.name} is offline`;
+  const names = (some: readonly MemberStatus[]): string => some.map(({ name }) => name).join(' and ');
+  const listed = members.filter(({ role }) => role === 'primary');
+  const answering = listed.filter(answersAsPrimary);
+  const [first, second] = answering;
+  if (second !== undefined) return `${names(answering)} claim to be the primary`;
+  if (first?.online === true) return `${first.name} is the primary`;
+  if (first !== undefined && first.online === undefined) return `The last known primary is ${first.name}`;
+  // Without etcd, no role is known. And a new primary may be faster than the cluster manager's view.
+  const writers = members.filter(answersAsPrimary);
+  if (writers.length > 0) return `PostgreSQL runs as a primary on ${names(writers)}`;
+  if (listed.length === 0) return 'pgcm sees no primary';
+  const how = listed.some(({ timeline }) => timeline !== undefined) ? 'runs as a standby' : 'does not answer';
+  return `pgcm sees no primary: ${names(listed)} had that role, but ${how}`;
 }
 
 export function clientsWaiting({ proxies = [] }: ClusterStatus): number {

@@ -2,6 +2,7 @@ import { open, readFile, stat } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
+import { lastDeath, lastError } from './log-reasons.js';
 import type { ServerOptions } from './options.js';
 
 /** How many bytes to read from the end of a log file. This is enough for the last messages of PostgreSQL. */
@@ -97,39 +98,10 @@ export function portInUse({ member, local }: ServerOptions): PgcmError {
   );
 }
 
-/** Lines that PostgreSQL logs before "configuration file contains errors", which alone would not help. */
-const CONFIGURATION_ERROR =
-  /\bLOG: +((syntax error|unrecognized configuration parameter|invalid value for parameter|could not open configuration|.* is outside the valid range|parameter ".*" requires).*)/;
-
-/**
- * The last FATAL or PANIC message with its details, or the last line if there is no such message. Ignores FATAL
- * messages such as "the database system is starting up", which only reject a client.
- */
-function lastError(text: string): string {
-  const lines = text.split('\n').filter((line) => line.trim() !== '');
-  const at = lines.findLastIndex(
-    (line) => /\b(FATAL|PANIC): /.test(line) && !line.includes('the database system is'),
-  );
-  const error = (lines.at(at) ?? '').replace(/^.*\b(?=(FATAL|PANIC): )/, '').trim();
-  if (at === -1) return error;
-  const cause = error.includes('contains errors')
-    ? CONFIGURATION_ERROR.exec(text)
-    : /\bDETAIL: +(.*)/.exec(lines[at + 1] ?? '');
-  return cause === null ? error : `${error}: ${cause[1]}`;
-}
-
-/** The postmaster logs one of these lines when it begins to run, and when it is asked to stop. */
-const ORDERLY =
-  /\bLOG: +(starting PostgreSQL|database system is ready to accept|received \w+ shutdown request)/;
-const CRASH = /\bPANIC: .*|(?<=\bLOG: +)\S.* \(PID \d+\) (was terminated by|exited with exit code [2-9]).*/;
-
 /** See `Server.whyDied`. */
 export async function whyDied(options: ServerOptions): Promise<string | undefined> {
   const texts = await Promise.all((await logFiles(options)).map((path) => tail(path, 0)));
-  const lines = (texts.at(-1) ?? '').split('\n');
-  const last = lines.slice(lines.findLastIndex((line) => ORDERLY.test(line)) + 1).join('\n');
-  const crash = CRASH.exec(last)?.[0];
-  const reason = crash ?? (/\bstartup process \(PID \d+\) exited/.test(last) ? lastError(last) : undefined);
+  const reason = lastDeath(texts.at(-1) ?? '');
   return (
     reason &&
     `PostgreSQL of ${options.member} has died: ${quote(reason, 400)}. For details, read ${options.logFile}`

@@ -1,5 +1,5 @@
 import type { ClusterStatus } from '../../checks/status.js';
-import { unfinished, type JournalEntry, type Operation } from '../../domain/operation.js';
+import { titleOf, unfinished, type JournalEntry, type Operation } from '../../domain/operation.js';
 import type { SwitchoverReport } from '../../domain/switchover.js';
 import { counted } from '../format.js';
 import type { OperationView, Some, View } from '../view.js';
@@ -48,18 +48,10 @@ export function composeView(
   return { ...parts, verdict: verdictOf(parts, status) };
 }
 
-function operationView({
-  id,
-  summary,
-  by,
-  phase,
-  at,
-  requestedAt,
-  steps,
-  waitsFor,
-}: Operation): OperationView {
+function operationView(operation: Operation): OperationView {
+  const { id, by, phase, at, requestedAt, steps, waitsFor } = operation;
   const dueAt = phase === '' ? Date.parse(at ?? requestedAt) : undefined;
-  return { id, summary, by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
+  return { id, summary: titleOf(operation), by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
 }
 
 function verdictOf(view: Omit<View, 'verdict'>, status: ClusterStatus): View['verdict'] {
@@ -71,7 +63,13 @@ function verdictOf(view: Omit<View, 'verdict'>, status: ClusterStatus): View['ve
   if (switchover?.level === 'busy') return { level: 'busy', text: 'A switchover is running' };
   if (held > 0) return problem('Clients wait for a primary');
   const isKnown = members.some(({ role }) => role !== 'unknown');
-  if (isKnown && !members.some(({ role }) => role === 'primary')) return problem('There is no primary');
+  if (isKnown && !members.some(({ role }) => role === 'primary')) {
+    // Only its pgcm may be silent, while PostgreSQL works.
+    const silent = status.members.find(({ role, timeline }) => role === 'primary' && timeline === undefined);
+    return problem(
+      silent === undefined ? 'There is no primary' : `No primary is seen: ${silent.name} does not answer`,
+    );
+  }
   if (findings.wrong.total > 0) return problem(counted(findings.wrong.total, 'problem'));
   if (failing > 0) return problem(counted(failing, 'problem'));
   if (findings.unknown.total > 0) return { level: 'unknown', text: 'Not everything could be checked' };

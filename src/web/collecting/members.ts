@@ -1,4 +1,4 @@
-import type { MemberStatus } from '../../checks/members.js';
+import { answersAsPrimary, type MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
 import { memberIn } from '../../domain/spec.js';
 import { roundedSize } from '../../util/sizes.js';
@@ -12,7 +12,7 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
   return status.members.map((member) => {
     const { name, address, timeline, lag } = member;
     const { zone, maintenance } = memberIn(coordination?.spec, name);
-    const isLost = name === lost && member.role === 'primary';
+    const isLost = member.role === 'primary' && (name === lost || !answersAsPrimary(member));
     const role = member.online === false ? 'offline' : isLost ? 'unknown' : member.role;
     const link = role === 'standby' ? linkOf(member) : role === 'unknown' ? 'unknown' : 'none';
     const level = isLost ? 'problem' : levelOf(role, link, member.api !== '');

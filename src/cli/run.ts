@@ -1,4 +1,4 @@
-import { type CommandName, commandNames, type Config } from '../config/options.js';
+import { type CommandName, commandNames, declaration, flagNames, type Config } from '../config/options.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
 import { showConfig } from '../config/show.js';
 import type { Environment } from '../config/sources.js';
@@ -13,6 +13,7 @@ import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
 import { buildId, version } from './version.js';
+import { nameLimitsOf } from '../util/limits.js';
 
 export interface Streams {
   readonly stdout: Output;
@@ -139,6 +140,8 @@ async function start(
   config: Config,
   { log, env, streams, signal, flags, words }: Surroundings,
 ): Promise<number> {
+  const own = flagNames.filter((option) => declaration(option).commands.includes(name));
+  nameLimitsOf(new Map(own.map((option) => [option, config[option]])));
   const command = await commands[name]();
   return await command.run({
     config,

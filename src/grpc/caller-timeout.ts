@@ -49,7 +49,13 @@ export async function withinCallerTimeout<T>(
   const span = patience - Math.min(250, Math.max(20, patience / 10));
   const over = new AbortController();
   const timer = setTimeout(
-    () => over.abort(new PgcmError('timed-out', `no answer within ${formatDuration(Math.round(span))}`)),
+    () =>
+      over.abort(
+        new PgcmError(
+          'timed-out',
+          `no answer within ${formatDuration(Math.round(span))} (the caller's health-check-timeout)`,
+        ),
+      ),
     Math.max(0, span),
   );
   try {

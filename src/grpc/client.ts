@@ -5,6 +5,7 @@ import type { NodeApi, PauseOrder } from '../domain/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Pem } from '../util/certificates.js';
 import { runWithDeadline } from '../util/deadline.js';
+import { growsWith, type TimeoutOption } from '../util/limits.js';
 import { tlsHost } from '../util/tls-host.js';
 import { unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
@@ -43,6 +44,21 @@ const CHANNEL_OPTIONS = {
   'grpc.min_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1_000,
 } as const;
+
+/** The option of `pgcm failover` or `pgcm status` that changes the time limit of each call. */
+const OPTIONS: Readonly<Record<string, TimeoutOption>> = {
+  health_check: 'health-check-timeout',
+  inspect: 'health-check-timeout',
+  unlogged_tables: 'health-check-timeout',
+  terminate: 'health-check-timeout',
+  checkpoint: 'checkpoint-timeout',
+  prepare_target: 'catch-up-timeout',
+  pause: 'pause-timeout',
+  migrate: 'pacemaker-timeout',
+  unmigrate: 'pacemaker-timeout',
+  resume: 'resume-timeout',
+  rejoin: 'rejoin-timeout',
+};
 
 type Call = <S extends z.ZodType>(
   rpc: string,
@@ -92,7 +108,7 @@ function caller(
     const metadata = timeoutMetadata(timeout);
     if (token !== undefined) setToken(metadata, token);
     if (member !== undefined) metadata.set(MEMBER, encodeURIComponent(member));
-    const response = await runWithDeadline(what, timeout, signal, (on) =>
+    const response = await runWithDeadline(what, growsWith(timeout, OPTIONS[rpc]), signal, (on) =>
       unary(client, service, rpc, { request, metadata }, on, what),
     );
     return parseMessage(schema, response, `${what}: the answer is not valid`);

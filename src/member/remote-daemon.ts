@@ -189,7 +189,7 @@ class RemoteNodes implements Partial<NodeService> {
         const commands = await members.on(member).rejoinCommands(member, signal);
         throw new PgcmError(
           'timed-out',
-          `rejoin: after ${formatDuration(timeout)}, ${member} does not stream from ${primary.name}: ${last}. The log of ` +
+          `rejoin: after ${formatDuration(timeout)} (rejoin-timeout), ${member} does not stream from ${primary.name}: ${last}. The log of ` +
             `the cluster manager on ${member} shows the reason. To copy the data to ${member} again, run: ${commands.join(' && ')}`,
         );
       }

@@ -1,6 +1,7 @@
 import type { ServerConnection, ServerConnections } from '../domain/endpoints.js';
 import type { Milliseconds } from '../domain/time.js';
 import { runWithDeadline, sleep } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 import { ALREADY_PAUSED, errorContains, quoted, type ConsoleClient, type Row } from './console-connection.js';
 
 const ANSWERED_WITHIN: Milliseconds = 10;
@@ -80,7 +81,9 @@ export class PgBouncerConnections implements ServerConnections {
       if ((await sleep(ANSWERED_WITHIN, done.signal)) === 'elapsed') await pause(on);
     };
     try {
-      await runWithDeadline('PAUSE', this.#timeout, signal, (on) => Promise.race([pause(on), again(on)]));
+      await runWithDeadline('PAUSE', setBy(this.#timeout, 'pgbouncer-timeout'), signal, (on) =>
+        Promise.race([pause(on), again(on)]),
+      );
     } finally {
       done.abort();
     }

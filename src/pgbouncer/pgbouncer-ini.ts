@@ -8,6 +8,7 @@ import type { Template } from '../templates/template.js';
 import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
 import { runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 import type { BouncerAbilities } from './abilities.js';
 import type { Dialect } from './dialect.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
@@ -91,8 +92,11 @@ export class PgBouncerIni implements BouncerConfig {
     const text = this.render(view);
     checkHosts(text, this.#options.templateFile);
     this.#text = undefined;
-    const outcome = await runWithDeadline(what, this.#options.timeout, signal, (within) =>
-      writeConfigFile(this.name, text, within),
+    const outcome = await runWithDeadline(
+      what,
+      setBy(this.#options.timeout, 'pgbouncer-timeout'),
+      signal,
+      (within) => writeConfigFile(this.name, text, within),
     );
     const leads = leadsTo(text, view.host);
     this.#text = text;

@@ -3,6 +3,7 @@ import { kill } from 'node:process';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 import { removeFile } from '../util/folders.js';
 import { ifExists } from '../util/if-exists.js';
 import { until } from '../util/until.js';
@@ -33,7 +34,9 @@ export async function handOverPort(
 ): Promise<void> {
   const admin = await ConsoleConnection.open(options, 'handing over the port', signal);
   const ask = (command: string): Promise<readonly Row[]> =>
-    runWithDeadline(command, options.timeout, signal, (on) => admin.ask(command, on));
+    runWithDeadline(command, setBy(options.timeout, 'pgbouncer-timeout'), signal, (on) =>
+      admin.ask(command, on),
+    );
   const wait = (holds: () => boolean | Promise<boolean>, limit: Milliseconds): Promise<boolean> =>
     until(holds, { what: 'handing over the port', every: INTERVAL, limit }, signal);
   try {

@@ -5,6 +5,7 @@ import type { NodeHealth, NodeService, PauseOrder } from '../domain/node-api.js'
 import type { Milliseconds } from '../domain/time.js';
 import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
 import { runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 
 export interface ControlOptions {
   /** The value of the option `proxy-id`. */
@@ -32,7 +33,12 @@ export class ProxyControl implements Pick<NodeService, 'healthCheck' | 'pause' |
     const { id, bouncers, timeout } = this.#options;
     const asked = await Promise.allSettled(
       bouncers.map((bouncer) =>
-        runWithDeadline(`SHOW DATABASES on ${bouncer.name}`, timeout, signal, (on) => bouncer.databases(on)),
+        runWithDeadline(
+          `SHOW DATABASES on ${bouncer.name}`,
+          setBy(timeout, 'pgbouncer-timeout'),
+          signal,
+          (on) => bouncer.databases(on),
+        ),
       ),
     );
     const problems = asked.flatMap((one) => (one.status === 'rejected' ? [describeError(one.reason)] : []));

@@ -5,7 +5,7 @@ import type { ProxyListing } from '../domain/stores.js';
 import type { ProxyPause, ProxyState } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { runUntil } from '../util/deadline.js';
-import { formatDuration } from '../util/durations.js';
+import { describeLimit, growsWith, type Limit } from '../util/limits.js';
 import { attemptOf, planOf, type SwitchoverContext } from './context.js';
 
 /**
@@ -51,10 +51,16 @@ export async function untilProxiesPaused(
       `these proxies stopped before they had paused their clients: ${gone.join(', ')}; the log of pgcm proxy on their hosts shows the reason`,
     );
   };
-  await untilNoneMissing(context, missing, context.options.pauseTimeout + GRACE, signal, {
-    what: 'that they had paused their clients',
-    then: 'see the logs of pgcm proxy and PgBouncer on their hosts',
-  });
+  await untilNoneMissing(
+    context,
+    missing,
+    growsWith(context.options.pauseTimeout + GRACE, 'pause-timeout'),
+    signal,
+    {
+      what: 'that they had paused their clients',
+      then: 'see the logs of pgcm proxy and PgBouncer on their hosts',
+    },
+  );
   return paused;
 }
 
@@ -108,18 +114,24 @@ export async function untilProxiesRun(
       return revision !== undefined && (state.route?.revision ?? 0n) < revision;
     });
   };
-  await untilNoneMissing(context, missing, context.options.resumeTimeout + GRACE, signal, {
-    what: 'that they had resumed their clients',
-    then: 'paused clients continue after the pause-expiry timeout; see the logs of these proxies',
-    event: events.clientsResume,
-  });
+  await untilNoneMissing(
+    context,
+    missing,
+    growsWith(context.options.resumeTimeout + GRACE, 'resume-timeout'),
+    signal,
+    {
+      what: 'that they had resumed their clients',
+      then: 'paused clients continue after the pause-expiry timeout; see the logs of these proxies',
+      event: events.clientsResume,
+    },
+  );
 }
 
 /** Waits until `missingIn` returns no ids. @throws PgcmError `timed-out` with the ids that remain after `limit` */
 async function untilNoneMissing(
   { watched, pausing, log }: SwitchoverContext,
   missingIn: (listing: ProxyListing) => readonly string[],
-  limit: Milliseconds,
+  limit: Limit,
   signal: AbortSignal,
   { what, then, event }: { what: string; then: string; event?: typeof events.clientsResume },
 ): Promise<void> {
@@ -142,7 +154,7 @@ async function untilNoneMissing(
         );
       const more = missing.length > 10 ? ` and ${missing.length - 10} more` : '';
       const names = `${missing.slice(0, 10).join(', ')}${more}`;
-      const text = `these proxies did not report within ${formatDuration(limit)} ${what}: ${names}; ${then}`;
+      const text = `these proxies did not report within ${describeLimit(limit)} ${what}: ${names}; ${then}`;
       throw new PgcmError('timed-out', text, { cause: error });
     }
   });

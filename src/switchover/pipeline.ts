@@ -5,6 +5,7 @@ import type { StepReport } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/clock.js';
 import { abortError, runWithDeadline } from '../util/deadline.js';
+import { growsWith, type TimeoutOption } from '../util/limits.js';
 
 /** Undoes a step. The step may have done nothing, a part of its work, or all of it. */
 export interface Undo<C> {
@@ -13,6 +14,8 @@ export interface Undo<C> {
   readonly describe: (context: C) => string;
   /** The time limit for the undo. It is separate from the step's limit, because the step may have timed out. */
   readonly timeout: (context: C) => Milliseconds;
+  /** The option that changes `timeout`. */
+  readonly option?: TimeoutOption;
   /** True if this undo resumes paused clients. It then runs before every other undo. */
   readonly clientsFirst?: true;
   run(context: C, signal: AbortSignal): Promise<void>;
@@ -48,6 +51,8 @@ export interface Step<C> {
    * timeouts to tell the user how long the remaining steps may take.
    */
   readonly timeout?: (context: C) => Milliseconds;
+  /** The option that changes `timeout`. */
+  readonly option?: TimeoutOption | undefined;
   /**
    * @param signal is aborted if the user presses Ctrl-C or pgcm loses the failover lock. The signal of a clean-up step
    * (see `cleanup`) is never aborted.
@@ -68,7 +73,9 @@ export function withStepTimeout<C>(step: Step<C> & Required<Pick<Step<C>, 'timeo
   return {
     ...step,
     run: (context, signal) =>
-      runWithDeadline(step.name, step.timeout(context), signal, (on) => step.run(context, on)),
+      runWithDeadline(step.name, growsWith(step.timeout(context), step.option), signal, (on) =>
+        step.run(context, on),
+      ),
   };
 }
 
@@ -84,6 +91,7 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
     undoes: undo.name,
     cleanup: true,
     timeout: undo.timeout,
+    option: undo.option,
     run: (context, signal) => undo.run(context, signal),
   });
 }
@@ -123,8 +131,11 @@ export async function runPipeline<C>(
   const undos = [...registered.filter((u) => u.clientsFirst), ...registered.filter((u) => !u.clientsFirst)];
   for (const undo of undos) {
     const work = (): Promise<void> =>
-      runWithDeadline(undo.name, undo.timeout(context), new AbortController().signal, (on) =>
-        undo.run(context, on),
+      runWithDeadline(
+        undo.name,
+        growsWith(undo.timeout(context), undo.option),
+        new AbortController().signal,
+        (on) => undo.run(context, on),
       );
     const failed = await timed(undo.name, reports, work, log, undoEvents);
     if (failed !== undefined) cleanupFailures.push({ name: undo.name, error: failed.error });

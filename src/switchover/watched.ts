@@ -1,5 +1,6 @@
 import type { Milliseconds } from '../domain/time.js';
 import { abortError, runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 import { Latest } from '../util/latest.js';
 
 /**
@@ -24,7 +25,7 @@ export class Watched<T> {
    * @throws PgcmError `timed-out` if there was no value in time
    */
   async first(timeout: Milliseconds, signal: AbortSignal): Promise<T> {
-    return await runWithDeadline(`reading ${this.#what}`, timeout, signal, (on) =>
+    return await runWithDeadline(`reading ${this.#what}`, setBy(timeout, 'etcd-timeout'), signal, (on) =>
       this.until((value) => ({ value }), on).then(({ value }) => value),
     );
   }

@@ -2,12 +2,12 @@ import { setMaxListeners } from 'node:events';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { timerSpan } from './clock.js';
-import { formatDuration } from './durations.js';
+import { describeLimit, spanOf, type Limit } from './limits.js';
 
 /** On a timeout, runWithDeadline() and runUntil() set this error as the `reason` of their AbortSignal. */
 export class DeadlinePassed extends PgcmError {
-  constructor(what: string, ms: Milliseconds) {
-    super('timed-out', `${what}: no answer within ${formatDuration(ms)}`);
+  constructor(what: string, limit: Limit) {
+    super('timed-out', `${what}: no answer within ${describeLimit(limit)}`);
     this.name = 'DeadlinePassed';
   }
 }
@@ -25,12 +25,13 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
  * cases, this function throws immediately, even if `work` ignores its signal. So a frozen server cannot block the
  * caller.
  *
+ * @param ms if an option changes this limit, say so with `setBy` or `growsWith`. The message then names the option.
  * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
  * are rethrown.
  */
 export async function runWithDeadline<T>(
   what: string,
-  ms: Milliseconds,
+  ms: Limit,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
@@ -46,7 +47,7 @@ export async function runWithDeadline<T>(
       controller.abort(error);
       reject(error);
     };
-    const timer = setTimeout(() => end(new DeadlinePassed(what, ms)), timerSpan(ms));
+    const timer = setTimeout(() => end(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
     // The async wrapper turns a synchronous exception from `work` into a rejected promise.
@@ -64,12 +65,12 @@ export async function runWithDeadline<T>(
  */
 export async function runUntil<T>(
   what: string,
-  ms: Milliseconds,
+  ms: Limit,
   signal: AbortSignal,
   work: (signal: AbortSignal, late: () => boolean) => Promise<T>,
 ): Promise<T> {
   const limit = new AbortController();
-  const timer = setTimeout(() => limit.abort(new DeadlinePassed(what, ms)), timerSpan(ms));
+  const timer = setTimeout(() => limit.abort(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
   try {
     return await work(AbortSignal.any([signal, limit.signal]), () => limit.signal.aborted);
   } finally {

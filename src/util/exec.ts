@@ -3,16 +3,16 @@ import { kill } from 'node:process';
 import type { Readable } from 'node:stream';
 import { PgcmError } from '../domain/errors.js';
 import { abortError } from './deadline.js';
+import { describeLimit, spanOf, type Limit } from './limits.js';
 import type { Milliseconds } from '../domain/time.js';
 import { timerSpan } from './clock.js';
-import { formatDuration } from './durations.js';
 
 /** How long to wait for a killed program to exit. */
 const KILL_GRACE: Milliseconds = 500;
 
 export interface ExecOptions {
   readonly signal: AbortSignal;
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The program is killed if its stdout or its stderr exceeds this many characters. */
   readonly maxOutput?: number;
   /** Instead of killing the program, keeps only the last `maxOutput` characters. */
@@ -94,10 +94,10 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
         end(
           new PgcmError(
             'timed-out',
-            `${what}: killed by pgcm, because it did not end within ${formatDuration(timeout)}`,
+            `${what}: killed by pgcm, because it did not end within ${describeLimit(timeout)}`,
           ),
         ),
-      timerSpan(timeout),
+      timerSpan(spanOf(timeout)),
     );
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });

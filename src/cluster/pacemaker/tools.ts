@@ -3,6 +3,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { exec, execOk, type ExecResult } from '../../util/exec.js';
 
 /** The state of Pacemaker's controller when it has nothing to do. */
@@ -31,7 +32,10 @@ export class PacemakerTools {
 
   /** Runs a read-only command, and returns its output. */
   async get(file: string, args: readonly string[], signal: AbortSignal): Promise<string> {
-    const { stdout } = await execOk(file, args, { signal, timeout: this.#options.getTimeout });
+    const { stdout } = await execOk(file, args, {
+      signal,
+      timeout: setBy(this.#options.getTimeout, 'pacemaker-get-timeout'),
+    });
     return stdout;
   }
 
@@ -55,7 +59,10 @@ export class PacemakerTools {
 
   /** Like `get`, but returns undefined if the command fails with "No such object". */
   async getOptional(file: string, args: readonly string[], signal: AbortSignal): Promise<string | undefined> {
-    const result = await exec(file, args, { signal, timeout: this.#options.getTimeout });
+    const result = await exec(file, args, {
+      signal,
+      timeout: setBy(this.#options.getTimeout, 'pacemaker-get-timeout'),
+    });
     if (result.status === 0) return result.stdout;
     if (result.status === NO_SUCH) return undefined;
     throw failed([file, ...args].join(' '), result);

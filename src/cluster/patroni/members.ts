@@ -6,6 +6,7 @@ import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, sleep, untilAborted, withEither } from '../../util/deadline.js';
+import { growsWith } from '../../util/limits.js';
 import { SharedQuestions } from '../../util/shared-questions.js';
 import { Addresses } from '../addresses.js';
 import { parseCluster, parseMemberStatus, parseSettings, type Cluster, type Settings } from './answers.js';
@@ -125,8 +126,11 @@ export class Members {
     try {
       // SharedQuestions adds an abort listener to the signal that it gets, and never removes the listener. So pass the
       // short-lived signal `on`. The caller's `signal` may live as long as the daemon, and would pile up listeners.
-      return await runWithDeadline(`asking Patroni on ${member}`, 2 * this.#rest.timeout, signal, (on) =>
-        this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
+      return await runWithDeadline(
+        `asking Patroni on ${member}`,
+        growsWith(2 * this.#rest.timeout, 'patroni-timeout'),
+        signal,
+        (on) => this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );
     } catch (error) {
       return { kind: 'silent', began: monotonic(), error };

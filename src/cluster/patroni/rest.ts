@@ -3,6 +3,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/certificates.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { http } from '../../util/node-http.js';
 
 export interface RestOptions {
@@ -87,7 +88,7 @@ export class Rest {
     signal: AbortSignal,
   ): Promise<Answer> {
     const what = `${options.method ?? ''} ${url}`;
-    return await runWithDeadline(what, timeout, signal, async (on) => {
+    return await runWithDeadline(what, setBy(timeout, 'patroni-timeout'), signal, async (on) => {
       const tls = await this.#options.tls(on);
       try {
         return await exchange(url, { ...options, ...pemOf(tls), signal: on }, body);

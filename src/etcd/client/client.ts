@@ -5,6 +5,7 @@ import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/route.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
@@ -124,8 +125,11 @@ export class Etcd {
    * `timeout` only limits how long this caller waits. The batched etcd call always uses `this.timeout`.
    */
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
-    return runWithDeadline(`${this.name}: ${whatIsRead(range)}`, timeout, signal, () =>
-      this.#together.read(range),
+    return runWithDeadline(
+      `${this.name}: ${whatIsRead(range)}`,
+      setBy(timeout, 'etcd-timeout', 'etcd-get-timeout'),
+      signal,
+      () => this.#together.read(range),
     );
   }
 

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import * as grpc from '@grpc/grpc-js';
 import { AuthClient, type ICallable } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/durations.js';
+import { describeLimit, setBy, type Limit } from '../../util/limits.js';
 import type { Endpoint } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { channelOptions, serviceClient, type KeepAlive, type ServiceName } from './rpc.js';
@@ -264,14 +264,15 @@ function exchange<T>(
     };
     const onAbort = (): void => end(fail('aborted', 'interrupted'));
     const onClosed = (): void => end(fail('aborted', 'the etcd client was closed'));
-    const unconnected = (ms: Milliseconds): void =>
-      end(fail('not-sent', `no connection within ${formatDuration(ms)}`));
+    const unconnected = (limit: Limit): void =>
+      end(fail('not-sent', `no connection within ${describeLimit(limit)}`));
     const deadline = setTimeout(() => {
-      if (connected()) end(fail('timed-out', `no answer within ${formatDuration(Math.round(timeout))}`));
-      else unconnected(Math.round(timeout));
+      // This is only what is left of the request's limit, so the caller names the option.
+      if (connected()) end(fail('timed-out', `no answer within ${describeLimit(timeout)}`));
+      else unconnected(timeout);
     }, timeout);
     const dial = setTimeout(() => {
-      if (!connected()) unconnected(dialTimeout);
+      if (!connected()) unconnected(setBy(dialTimeout, 'etcd-dial-timeout'));
     }, dialTimeout);
     signal.addEventListener('abort', onAbort);
     closed.addEventListener('abort', onClosed);

@@ -4,6 +4,7 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { patientTimer } from '../../util/patience.js';
 import { MemberFailure } from './failure.js';
 import type { Limits, Member } from './member.js';
@@ -90,7 +91,7 @@ export class Members {
     call: MemberCall<T>,
     timeout = this.#timeout,
   ): Promise<T> {
-    return this.#rounds(what, signal, monotonic() + timeout, call);
+    return namingLimit(timeout, (end) => this.#rounds(what, signal, end, call));
   }
 
   /**
@@ -171,7 +172,16 @@ export class Members {
     probe: MemberCall<unknown>,
     call: MemberCall<T>,
   ): Promise<T> {
-    const end = monotonic() + this.#timeout;
+    return namingLimit(this.#timeout, (end) => this.#once(what, signal, end, probe, call));
+  }
+
+  async #once<T>(
+    what: string,
+    signal: AbortSignal,
+    end: Milliseconds,
+    probe: MemberCall<unknown>,
+    call: MemberCall<T>,
+  ): Promise<T> {
     for (;;) {
       const member = await this.#liveMember(what, signal, end, probe);
       const timeout = Math.max(1, end - monotonic());
@@ -366,4 +376,23 @@ type Outcome<T> =
 
 function asError(error: unknown): Error {
   return error instanceof Error ? error : new Error(describeError(error));
+}
+
+/** A timer can fire a little early. */
+const TIMER_SLACK: Milliseconds = 5;
+
+/** If `work` has used up its time, its error says which option gives it more. */
+async function namingLimit<T>(timeout: Milliseconds, work: (end: Milliseconds) => Promise<T>): Promise<T> {
+  const end = monotonic() + timeout;
+  try {
+    return await work(end);
+  } catch (error) {
+    const limit = setBy(timeout, 'etcd-timeout', 'etcd-get-timeout');
+    if (error instanceof PgcmError && typeof limit !== 'number' && monotonic() >= end - TIMER_SLACK)
+      throw new PgcmError(error.code, `${error.message} (${limit.source})`, {
+        cause: error.cause,
+        retryable: error.retryable,
+      });
+    throw error;
+  }
 }

@@ -6,6 +6,7 @@ import type { Registration } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { LogOnce } from '../../util/log-once.js';
 import { backoffDelay, retryForever, type Backoff } from '../../util/retry.js';
@@ -155,7 +156,7 @@ export class LeasedRegistration<T> implements Registration<T> {
     try {
       await runWithDeadline(
         `deleting ${this.#options.key}`,
-        this.#etcd.timeout,
+        setBy(this.#etcd.timeout, 'etcd-timeout'),
         new AbortController().signal,
         (on) => lease.release(on),
       );

@@ -6,6 +6,7 @@ import type { LockView } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Service } from '../../util/service-group.js';
 
@@ -81,8 +82,11 @@ export class Janitor implements Service {
       this.#orphansBefore = new Set();
       return;
     }
-    const owner = await runWithDeadline('reading the failover lock', etcdTimeout, signal, (on) =>
-      lock.owner(on),
+    const owner = await runWithDeadline(
+      'reading the failover lock',
+      setBy(etcdTimeout, 'etcd-timeout'),
+      signal,
+      (on) => lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
     // All requests without a switchover id get the same id, UNNAMED. Requests are withdrawn by id, so withdrawing

@@ -2,6 +2,7 @@ import type { MandateCheck, OnBehalfOf } from '../../domain/mandate.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 
 /** How long a check of the failover lock stays valid, measured from the start of the etcd read. */
 const CHECK_VALID_FOR: Milliseconds = 1_000;
@@ -61,7 +62,7 @@ export class MandateGate {
     const began = monotonic();
     await runWithDeadline(
       'reading the failover lock to check whether this request is allowed',
-      this.#timeout,
+      setBy(this.#timeout, 'etcd-timeout'),
       signal,
       (on) => this.#check.verify(whom, on),
     );

@@ -9,6 +9,7 @@ import { reportedSteps, type SwitchoverReport } from '../../domain/switchover.js
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Service } from '../../util/service-group.js';
 import type { ClusterWatch } from '../observing/cluster-watch.js';
@@ -91,7 +92,7 @@ export class OrphanRejoin implements Service {
   async #check(served: TrackedSwitchover, signal: AbortSignal): Promise<boolean> {
     const { lock, history, etcdTimeout } = this.#options;
     const bounded = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
-      runWithDeadline(what, etcdTimeout, signal, work);
+      runWithDeadline(what, setBy(etcdTimeout, 'etcd-timeout'), signal, work);
     // While a switchover holds the lock, that switchover decides what happens to the old primary.
     if ((await bounded('reading the failover lock', (on) => lock.owner(on))) !== undefined) return false;
     served.lockLostAt ??= monotonic();

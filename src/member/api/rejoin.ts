@@ -173,7 +173,7 @@ export class Rejoin {
     const did = isRequested ? requested : 'pgcm has not asked the cluster manager to start PostgreSQL';
     return new PgcmError(
       'timed-out',
-      `rejoin: after ${formatDuration(timeout)}, the old primary still does not stream from ${primary.name}; ${did}; last problem: ${lastProblem}`,
+      `rejoin: after ${formatDuration(timeout)} (in a switchover: rejoin-timeout), the old primary still does not stream from ${primary.name}; ${did}; last problem: ${lastProblem}`,
     );
   }
 }

@@ -3,6 +3,7 @@ import { describeError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import type { Service } from '../../util/service-group.js';
 
 export interface BouncerWatchOptions {
@@ -54,7 +55,9 @@ export class BouncerWatch implements Service {
   async #ask(bouncer: Bouncer, signal: AbortSignal): Promise<string | undefined> {
     const { timeout } = this.#options;
     try {
-      await runWithDeadline(bouncer.name, timeout, signal, (on) => bouncer.databases(on));
+      await runWithDeadline(bouncer.name, setBy(timeout, 'pgbouncer-timeout'), signal, (on) =>
+        bouncer.databases(on),
+      );
       return undefined;
     } catch (error) {
       return describeError(error);

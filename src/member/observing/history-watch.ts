@@ -7,6 +7,7 @@ import { switchoverOutcomes, type SwitchoverReport } from '../../domain/switchov
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { Service } from '../../util/service-group.js';
@@ -77,8 +78,11 @@ export class HistoryWatch implements Service {
   async #read(signal: AbortSignal): Promise<void> {
     const { history, timeout, log } = this.#options;
     try {
-      const { reports, revision } = await runWithDeadline('reading the history', timeout, signal, (on) =>
-        history.since(this.#lastRevision, on),
+      const { reports, revision } = await runWithDeadline(
+        'reading the history',
+        setBy(timeout, 'etcd-timeout'),
+        signal,
+        (on) => history.since(this.#lastRevision, on),
       );
       if (this.#lastRevision !== undefined && revision >= this.#lastRevision)
         for (const report of reports) this.#count(report);

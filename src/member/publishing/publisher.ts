@@ -14,6 +14,7 @@ import {
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
@@ -276,8 +277,11 @@ export class Publisher implements Service {
     const expected = revisionOf(before);
     if (!this.#mayWrite(name, expected)) return false;
     const age = Math.round(monotonic() - began);
-    const outcome = await runWithDeadline(`writing ${routes.key}`, etcdTimeout, signal, (on) =>
-      writer.write({ address, expected }, decision, on),
+    const outcome = await runWithDeadline(
+      `writing ${routes.key}`,
+      setBy(etcdTimeout, 'etcd-timeout'),
+      signal,
+      (on) => writer.write({ address, expected }, decision, on),
     );
     if (outcome.kind === 'refused') {
       throw new PgcmError(
@@ -304,8 +308,11 @@ export class Publisher implements Service {
 
   async #readAgain(before: RouteReading | undefined, signal: AbortSignal): Promise<void> {
     const { routes, etcdTimeout } = this.#options;
-    const reading = await runWithDeadline(`reading ${routes.key}`, etcdTimeout, signal, (on) =>
-      routes.read(on),
+    const reading = await runWithDeadline(
+      `reading ${routes.key}`,
+      setBy(etcdTimeout, 'etcd-timeout'),
+      signal,
+      (on) => routes.read(on),
     );
     this.#rememberUnlessChanged(reading, before);
   }

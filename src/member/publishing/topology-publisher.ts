@@ -8,6 +8,7 @@ import type { PublishedTopology } from '../../domain/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { LogOnce } from '../../util/log-once.js';
 import { runServices, type Service } from '../../util/service-group.js';
 import { WakeUp } from '../../util/wake-up.js';
@@ -192,8 +193,11 @@ export class TopologyPublisher implements Service, RouteWriter {
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const { topologies, etcdTimeout } = this.#options;
-    const outcome = await runWithDeadline('writing the topology', etcdTimeout, signal, (on) =>
-      topologies.publish(view, undefined, on),
+    const outcome = await runWithDeadline(
+      'writing the topology',
+      setBy(etcdTimeout, 'etcd-timeout'),
+      signal,
+      (on) => topologies.publish(view, undefined, on),
     );
     if (outcome.kind === 'published') this.#written(view, log);
     return outcome.kind === 'refused' ? outcome.why : undefined;

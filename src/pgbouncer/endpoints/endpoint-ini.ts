@@ -8,6 +8,7 @@ import { writeConfigFile } from '../../templates/replace-file.js';
 import { templateText } from '../../templates/template-text.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { ifExists } from '../../util/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
 import type { BouncerAbilities } from '../abilities.js';
@@ -78,8 +79,11 @@ export class EndpointIni implements EndpointConfig {
     if (this.#lookedAt === undefined) await this.#look(signal).catch(() => undefined);
     const { ini, address } = this.#derive(view);
     this.#text = undefined;
-    const outcome = await runWithDeadline(`writing ${this.name}`, this.#options.timeout, signal, (on) =>
-      writeConfigFile(this.name, ini, on),
+    const outcome = await runWithDeadline(
+      `writing ${this.name}`,
+      setBy(this.#options.timeout, 'pgbouncer-timeout'),
+      signal,
+      (on) => writeConfigFile(this.name, ini, on),
     );
     this.#text = ini;
     return { outcome, leads: leadsTo(ini, address) };

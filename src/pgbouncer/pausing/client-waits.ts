@@ -2,6 +2,7 @@ import type { Bouncer, BouncerPool, PauseScope } from '../../domain/bouncer.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 
 interface Sample {
   readonly clientsWaiting: number;
@@ -121,7 +122,9 @@ export class ClientWaits {
     try {
       return this.record(
         bouncer,
-        await runWithDeadline('SHOW POOLS', timeout, never, (on) => bouncer.pools(on)),
+        await runWithDeadline('SHOW POOLS', setBy(timeout, 'pgbouncer-timeout'), never, (on) =>
+          bouncer.pools(on),
+        ),
       );
     } catch {
       return undefined;

@@ -4,6 +4,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import type { ActivePause } from './active-pauses.js';
 
@@ -57,7 +58,9 @@ async function findObstacle(
 ): Promise<string | undefined> {
   for (const bouncer of bouncers) {
     const what = `SHOW DATABASES on ${bouncer.name}`;
-    const databases = await runWithDeadline(what, commandTimeout, signal, (on) => bouncer.databases(on));
+    const databases = await runWithDeadline(what, setBy(commandTimeout, 'pgbouncer-timeout'), signal, (on) =>
+      bouncer.databases(on),
+    );
     const mismatch = findMismatch(databases, target, pause?.ledBefore.get(bouncer));
     if (mismatch !== undefined) return `${bouncer.name} ${mismatch}`;
   }
@@ -94,7 +97,7 @@ function refusal({ target, pause }: Destination, timeout: Milliseconds, obstacle
     : 'until PgBouncer receives RESUME';
   return new PgcmError(
     'refused',
-    `PgBouncer does not point to ${target} after ${formatDuration(timeout)}: ${obstacle}; ` +
+    `PgBouncer does not point to ${target} after ${formatDuration(timeout)} (resume-timeout): ${obstacle}; ` +
       `clients wait ${end}. Check whether pgcm proxy runs on this host, and read the log of pgcm proxy`,
   );
 }

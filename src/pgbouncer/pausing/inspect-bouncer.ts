@@ -4,6 +4,7 @@ import type { BouncerInspection } from '../../domain/inspection.js';
 import { preparedStatementsOf } from '../../domain/prepared-statements.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 
 export interface InspectedBouncer {
   readonly inspection: BouncerInspection;
@@ -33,7 +34,7 @@ export async function inspectBouncer(
   try {
     return await runWithDeadline(
       `reading the settings of the PgBouncer at ${name}`,
-      timeout,
+      setBy(timeout, 'pgbouncer-timeout'),
       signal,
       async (on) => {
         const [databases, pools, poolMode, wait] = await Promise.all([

@@ -4,6 +4,7 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 
 /**
  * If PgBouncer fails to log in to PostgreSQL, it waits for server_login_retry (15 s by default) before it tries again.
@@ -49,7 +50,7 @@ export class LoginRetry {
       try {
         await runWithDeadline(
           `restoring server_login_retry on ${bouncer.name}`,
-          this.#timeout,
+          setBy(this.#timeout, 'pgbouncer-timeout'),
           signal,
           (on) => bouncer.set('server_login_retry', value, on),
         );

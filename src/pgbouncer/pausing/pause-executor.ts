@@ -6,6 +6,7 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, withEither } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { inLanes } from '../../util/lanes.js';
 import { LogOnce } from '../../util/log-once.js';
 import type { ActivePause } from './active-pauses.js';
@@ -320,6 +321,6 @@ export class PauseExecutor {
   }
 
   #ask<T>(what: string, signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    return runWithDeadline(what, this.#options.timeout, signal, work);
+    return runWithDeadline(what, setBy(this.#options.timeout, 'pgbouncer-timeout'), signal, work);
   }
 }

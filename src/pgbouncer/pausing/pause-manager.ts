@@ -7,6 +7,7 @@ import type { PauseOrder } from '../../domain/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, untilAborted } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { Latest } from '../../util/latest.js';
 import { LogOnce } from '../../util/log-once.js';
@@ -295,8 +296,11 @@ export class PauseManager implements Service {
     const lift = (on: AbortSignal): ReturnType<Bouncer['resume']> =>
       this.#enqueue(async () => {
         if (this.paused) return 'was-not-paused';
-        return await runWithDeadline(`RESUME on ${name}`, this.#options.timeout, on, (within) =>
-          bouncer.resume(within),
+        return await runWithDeadline(
+          `RESUME on ${name}`,
+          setBy(this.#options.timeout, 'pgbouncer-timeout'),
+          on,
+          (within) => bouncer.resume(within),
         );
       });
     const what = 'ending a pause that the previous process may have left';

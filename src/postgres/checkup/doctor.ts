@@ -4,6 +4,7 @@ import type { ArchiveQueue, Checkup, Disk, Doctor, UnloggedTables } from '../../
 import { describeError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { SharedQuestions } from '../../util/shared-questions.js';
 import type { PostgresOptions } from '../client/connection.js';
 import { checkServer } from './server-checkup.js';
@@ -31,7 +32,9 @@ export class PostgresDoctor implements Doctor {
   async checkup(signal: AbortSignal): Promise<Checkup> {
     const { build, runsPostgres, options, login, timeout, dataDirectory, spool } = this.#options;
     const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
-      runWithDeadline(what, timeout, signal, (on) => this.#questions.ask(what, on, work));
+      runWithDeadline(what, setBy(timeout, 'postgres-timeout'), signal, (on) =>
+        this.#questions.ask(what, on, work),
+      );
     const asking = ask('the checkup of PostgreSQL', async (on) =>
       checkServer(await login(on), runsPostgres, on),
     );

@@ -2,6 +2,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { newClient, type NewClient, type PostgresTls } from './login.js';
 
 export interface PostgresOptions {
@@ -130,7 +131,7 @@ export class Connection {
   ): Promise<T> {
     const what = placeOf(this.#options);
     try {
-      return await runWithDeadline(what, limit, signal, work);
+      return await runWithDeadline(what, setBy(limit, 'postgres-timeout'), signal, work);
     } catch (error) {
       this.destroy();
       throw postgresError(what, error);
@@ -192,7 +193,7 @@ export async function withConnection<T>(
   connection = Connection.start(options),
 ): Promise<T> {
   const what = placeOf(options);
-  return runWithDeadline(what, limit, signal, async (on) => {
+  return runWithDeadline(what, setBy(limit, 'postgres-timeout'), signal, async (on) => {
     const end = (): void => connection.destroy();
     on.addEventListener('abort', end, { once: true });
     try {

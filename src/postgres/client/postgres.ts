@@ -4,6 +4,7 @@ import type { Probe, Terminated } from '../../domain/node-api.js';
 import type { Postgres, PostgresState, Replication } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import {
   Connection,
   explainDenied,
@@ -172,7 +173,7 @@ export class LocalPostgres implements Postgres {
   #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {
     const what = placeOf(this.#options);
     const answer = this.#queue.then(() =>
-      runWithDeadline(what, this.#options.timeout, signal, async () =>
+      runWithDeadline(what, setBy(this.#options.timeout, 'postgres-timeout'), signal, async () =>
         (await this.#connected()).query(sql),
       ).catch((error: unknown) => {
         this.close();

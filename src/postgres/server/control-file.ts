@@ -5,6 +5,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ControlFile, TimelineSwitch } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { execOk } from '../../util/exec.js';
 import { parsePosition } from '../../domain/wal-position.js';
 import { VERSION_PLACEHOLDER } from './programs.js';
@@ -67,12 +68,18 @@ export async function readControlFile(
   if (!isAbsolute(dataDirectory)) {
     throw new PgcmError('usage', `the data directory ${quote(dataDirectory)} is not an absolute path`);
   }
-  const program = await runWithDeadline(`looking for pg_controldata`, timeout, signal, () =>
-    programOf(dataDirectory, options.binDir),
+  const program = await runWithDeadline(
+    `looking for pg_controldata`,
+    setBy(timeout, 'postgres-timeout'),
+    signal,
+    () => programOf(dataDirectory, options.binDir),
   );
   // Without LC_ALL=C, pg_controldata could translate the labels that we parse.
   const args = ['LC_ALL=C', program, '-D', dataDirectory];
-  const { stdout, stderr } = await execOk('env', args, { signal, timeout });
+  const { stdout, stderr } = await execOk('env', args, {
+    signal,
+    timeout: setBy(timeout, 'postgres-timeout'),
+  });
   return parseControlData(`${stdout}\n${stderr}`, dataDirectory);
 }
 

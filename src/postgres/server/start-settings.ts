@@ -7,6 +7,7 @@ import type { ServerOptions } from './options.js';
 import { programOf } from './programs.js';
 import { readSettings, type Settings } from './settings.js';
 import { hasLogicalSlots, isCopying } from './slot-settings.js';
+import { setBy } from '../../util/limits.js';
 
 /**
  * A primary ignores these settings, so they often stay in the configuration after a point-in-time restore. A standby
@@ -68,7 +69,7 @@ export async function configuredValue(
 ): Promise<string | undefined> {
   const program = await programOf(options, 'postgres');
   const args = [...startArguments(options), '-C', name];
-  const { timeout } = options.local;
+  const timeout = setBy(options.local.timeout, 'postgres-timeout');
   const { status, stdout } = await exec(program, args, { signal, timeout, encoding: 'latin1' });
   return status === 0 ? decodeExactly(Buffer.from(stdout, 'latin1')).trim() : undefined;
 }

@@ -5,6 +5,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { TimelineSwitch } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import {
   INSUFFICIENT_PRIVILEGE,
   missingRight,
@@ -113,7 +114,7 @@ export async function readLocalHistory(
 ): Promise<readonly TimelineSwitch[] | undefined> {
   if (timeline === FIRST_TIMELINE) return [];
   const file = join(dataDirectory, 'pg_wal', historyName(timeline));
-  return runWithDeadline(file, timeout, signal, async (on) => {
+  return runWithDeadline(file, setBy(timeout, 'postgres-timeout'), signal, async (on) => {
     try {
       return parseTimelineHistory(await readFile(file, { encoding: 'utf8', signal: on }), timeline, file);
     } catch (error) {

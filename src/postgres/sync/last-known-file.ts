@@ -7,6 +7,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { LastKnown, LastKnownStore } from '../../domain/last-known.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { ifExists } from '../../util/if-exists.js';
 import { makeFolder, replaceDurably } from '../server/files.js';
 
@@ -36,7 +37,12 @@ export class LastKnownFile implements LastKnownStore {
   }
 
   async read(signal: AbortSignal): Promise<LastKnown | undefined> {
-    const fields = await runWithDeadline(`reading ${this.#file}`, this.#within, signal, () => this.#fields());
+    const fields = await runWithDeadline(
+      `reading ${this.#file}`,
+      setBy(this.#within, 'postgres-timeout'),
+      signal,
+      () => this.#fields(),
+    );
     if (fields === undefined) return undefined;
     const { data } = content.safeParse(fields);
     if (data === undefined) throw new PgcmError('invalid-answer', `${this.#file} is damaged`);
@@ -45,7 +51,7 @@ export class LastKnownFile implements LastKnownStore {
   }
 
   write(known: LastKnown, signal: AbortSignal): Promise<void> {
-    return runWithDeadline(`writing ${this.#file}`, this.#within, signal, (on) => {
+    return runWithDeadline(`writing ${this.#file}`, setBy(this.#within, 'postgres-timeout'), signal, (on) => {
       const write = async (): Promise<void> => {
         if (on.aborted) return;
         const fields = { ...(await this.#fields()), format: FORMAT, ...known };

@@ -5,6 +5,7 @@ import type { SeenRecord } from '../../domain/entitlement.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { makeFolder, replaceDurably } from '../server/files.js';
 
 /**
@@ -38,7 +39,9 @@ async function read(
   within: Milliseconds,
   signal: AbortSignal,
 ): Promise<SeenRecord | undefined> {
-  const text = await runWithDeadline(`reading ${file}`, within, signal, () => contentOf(file));
+  const text = await runWithDeadline(`reading ${file}`, setBy(within, 'postgres-timeout'), signal, () =>
+    contentOf(file),
+  );
   if (text.trim() === '') return undefined;
   const match = /^(\d{1,20}) (\d{1,10}) (\d{1,15})$/.exec(text.trim());
   if (match === null) {

@@ -9,6 +9,7 @@ import { writeConfigFile, type Attributes } from '../../templates/replace-file.j
 import type { Template } from '../../templates/template.js';
 import { TemplateFile } from '../../templates/template-file.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { type Limit } from '../../util/limits.js';
 import { exec, execOk } from '../../util/exec.js';
 import { removeFile } from '../../util/folders.js';
 
@@ -50,7 +51,7 @@ export class TemplatedOutput implements Output {
     this.#applied = undefined;
     const attributes = { ...(this.#owner ??= await findOwner(owner, timeout, signal)), mode };
     // Twice the timeout: once for writing the file, and once for the `check` command.
-    const outcome = await runWithDeadline(`writing ${file}`, 2 * timeout, signal, (within) =>
+    const outcome = await runWithDeadline(`writing ${file}`, limitOf(2 * timeout), signal, (within) =>
       writeConfigFile(file, text, within, {
         attributes,
         beforeRename: (temporary) => this.#check(temporary, within),
@@ -104,8 +105,13 @@ async function runCommand(
   signal: AbortSignal,
 ): Promise<void> {
   const [program, ...args] = command.map((part) => part.replaceAll(FILE_PLACEHOLDER, file));
-  if (program !== undefined) await execOk(program, args, { timeout, signal });
+  if (program !== undefined) await execOk(program, args, { timeout: limitOf(timeout), signal });
 }
+
+const limitOf = (span: Milliseconds): Limit => ({
+  span,
+  source: 'depends on the key timeout of this output',
+});
 
 /**
  * Resolves `USER` or `USER:GROUP` to numeric ids. If `GROUP` is omitted, the config file keeps its current group.

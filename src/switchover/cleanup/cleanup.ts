@@ -15,6 +15,7 @@ import {
 } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
 import { runUntil, runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { forgetProxy, releaseNodes, releaseProxies, removeMove } from './removals.js';
 import type { CleanupLine, CleanupContext } from './context.js';
 
@@ -161,13 +162,20 @@ async function acquire(
   signal: AbortSignal,
 ): Promise<HeldLock> {
   try {
-    return await runUntil('waiting for the failover lock', options.lockTimeout, signal, (on) =>
-      lock.acquire({ ...self, id: run }, on),
+    return await runUntil(
+      'waiting for the failover lock',
+      setBy(options.lockTimeout, 'lock-timeout'),
+      signal,
+      (on) => lock.acquire({ ...self, id: run }, on),
     );
   } catch (cause) {
     signal.throwIfAborted();
     if (!hasCode(cause, 'lock-held')) throw cause;
-    throw new PgcmError('refused', `a new failover has begun: ${WAIT_ADVICE}`, { cause });
+    throw new PgcmError(
+      'refused',
+      `a new failover has begun, and holds the lock for longer than lock-timeout: ${WAIT_ADVICE}`,
+      { cause },
+    );
   }
 }
 

@@ -4,7 +4,7 @@ import type { HeldLock } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { movesOf, pausedProxies, valueOf, type Facts } from '../../checks/observe.js';
 import { runUntil, sleep } from '../../util/deadline.js';
-import { formatDuration } from '../../util/durations.js';
+import { describeLimit, setBy } from '../../util/limits.js';
 import type { CleanupContext } from './context.js';
 
 /**
@@ -76,7 +76,7 @@ export async function releaseProxies(
     });
   }
   for (const id of late) {
-    const text = `proxy ${id} has not resumed its clients within ${formatDuration(resumeTimeout)}; these clients continue after the pause-expiry timeout of switchover ${run}`;
+    const text = `proxy ${id} has not resumed its clients within ${describeLimit(setBy(resumeTimeout, 'resume-timeout'))}; these clients continue after the pause-expiry timeout of switchover ${run}`;
     say({ kind: 'left', text });
   }
   await requests.clear(held, signal);
@@ -93,7 +93,7 @@ async function waitUntilRunning(
 ): Promise<readonly string[]> {
   const done = new AbortController();
   let holding: readonly string[] = [];
-  await runUntil('waiting for the proxies', within, signal, (on) =>
+  await runUntil('waiting for the proxies', setBy(within, 'resume-timeout'), signal, (on) =>
     proxies.follow(
       (listing) => {
         const paused = listing.proxies.filter(

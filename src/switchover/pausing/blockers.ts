@@ -3,6 +3,7 @@ import type { OpenTransaction } from '../../domain/inspection.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { describeTransaction } from '../../checks/findings/transactions.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { growsWith } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
@@ -42,8 +43,11 @@ export async function transactionsOn(
 ): Promise<readonly OpenTransaction[]> {
   const timeout = inspectionTimeout(context.options);
   const api = apiOf(context, planOf(context).primary);
-  const { postgres } = await runWithDeadline('looking for open transactions', 2 * timeout, signal, (on) =>
-    retryRequest(on, () => api.inspect(timeout, on)),
+  const { postgres } = await runWithDeadline(
+    'looking for open transactions',
+    growsWith(2 * timeout, 'health-check-timeout'),
+    signal,
+    (on) => retryRequest(on, () => api.inspect(timeout, on)),
   );
   return postgres?.transactions ?? [];
 }

@@ -4,6 +4,7 @@ import type { TargetState } from '../../domain/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { growsWith } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
@@ -40,7 +41,7 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
   const api = apiOf(context, primary);
   const state = await runWithDeadline(
     `waiting for ${member} to catch up with ${primary}`,
-    timeout + GRACE,
+    growsWith(timeout + GRACE, 'catch-up-timeout'),
     signal,
     (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
   );

@@ -3,6 +3,7 @@ import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { primaryNode, valueOf } from '../../checks/observe.js';
 import { planOf, type SwitchoverContext } from '../context.js';
@@ -30,7 +31,9 @@ export const checkpoint: Step<SwitchoverContext> = {
     const timeout = options.checkpointTimeout;
     if (timeout === 'skip' || hasNoRole(context)) return;
     try {
-      await runWithDeadline('checkpoint', timeout, signal, (on) => twice(context, timeout, on));
+      await runWithDeadline('checkpoint', setBy(timeout, 'checkpoint-timeout'), signal, (on) =>
+        twice(context, timeout, on),
+      );
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
       log.warn(

@@ -2,6 +2,7 @@ import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { HeldLock } from '../../domain/stores.js';
 import { runWithDeadline } from '../../util/deadline.js';
+import { growsWith } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
@@ -23,7 +24,7 @@ export const lock: Step<SwitchoverContext> = {
     stopWhenLost(context, context.held);
     await runWithDeadline(
       'repeating the check while holding the failover lock',
-      settleTimeout(options),
+      growsWith(settleTimeout(options), 'health-check-timeout'),
       signal,
       (on) => examineAgain(context, on),
     );
@@ -32,6 +33,7 @@ export const lock: Step<SwitchoverContext> = {
     name: 'unlock',
     describe: () => 'release the lock',
     timeout: ({ options }) => options.etcdTimeout,
+    option: 'etcd-timeout',
     async run({ held, log }, signal) {
       if (held === undefined) return;
       log.info(events.etcdLockRelease, {}, 'releasing the failover lock in etcd');

@@ -5,6 +5,7 @@ import type { NodeApi } from '../../domain/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../util/deadline.js';
+import { growsWith, setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, apisFirst, mandateOf } from '../nodes.js';
@@ -23,6 +24,7 @@ export const migrate: Step<SwitchoverContext> = {
     `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}; ` +
     `the new primary must start accepting writes within ${formatDuration(options.promoteTimeout)}`,
   timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
+  option: 'promote-timeout',
   async run(context, signal) {
     await requireStillPaused(context, signal);
     // If this process was frozen, its failover lock in etcd may have expired unnoticed. So check the lock before the
@@ -40,7 +42,7 @@ async function move(context: SwitchoverContext): Promise<void> {
   context.move = { kind: 'accepted', target };
   const route = await runWithDeadline(
     `waiting until ${target.name} (${target.address}) accepts writes and is published as the primary`,
-    options.promoteTimeout,
+    setBy(options.promoteTimeout, 'promote-timeout'),
     new AbortController().signal,
     (on) => untilPrimary(context, target, on),
   );
@@ -141,7 +143,12 @@ async function requestThroughNodes(context: SwitchoverContext): Promise<Located>
     return accepted ?? (await findRequestedMove(context, signal, failures));
   };
   try {
-    return await runWithDeadline('migrate', requestTimeout(options), new AbortController().signal, work);
+    return await runWithDeadline(
+      'migrate',
+      growsWith(requestTimeout(options), 'pacemaker-timeout'),
+      new AbortController().signal,
+      work,
+    );
   } catch (error) {
     // The move is ruled out only if every node that pgcm asked has refused. A node that did not answer may have
     // forwarded the request to the cluster manager.

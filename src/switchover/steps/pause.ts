@@ -5,6 +5,7 @@ import { countSessions, sessionPids } from '../../checks/findings/endpoints.js';
 import { valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, manyListeners, runWithDeadline, sleep } from '../../util/deadline.js';
+import { growsWith } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
@@ -98,7 +99,7 @@ async function attempt(
   const isLast = !mayRepeat(context) || wanted * 1.5 > options.pauseTimeout;
   const limit = isLast ? options.pauseTimeout : wanted;
   try {
-    await runWithDeadline('pause', options.pauseTimeout + GRACE, signal, (on) =>
+    await runWithDeadline('pause', growsWith(options.pauseTimeout + GRACE, 'pause-timeout'), signal, (on) =>
       pauseAll(context, pausing, limit, on),
     );
     return 'paused';
@@ -130,8 +131,11 @@ async function resume(context: SwitchoverContext): Promise<boolean> {
   // `release` gets its own copy of the context, because it may still be running after its timeout.
   const own = { ...context };
   try {
-    await runWithDeadline(release.name, release.timeout(own), new AbortController().signal, (on) =>
-      release.run(own, on),
+    await runWithDeadline(
+      release.name,
+      growsWith(release.timeout(own), 'resume-timeout'),
+      new AbortController().signal,
+      (on) => release.run(own, on),
     );
   } catch {
     return false;
@@ -159,12 +163,16 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   const left = timeLeft(pausing.since, options.pauseExpiry);
   // A node without a proxy does not report whether its clients are still paused. So pgcm pauses them again.
   if (pausing.byRpc.length > 0) {
-    await runWithDeadline('pausing again', options.pauseTimeout + GRACE, signal, (on) =>
-      all(
-        pausing.byRpc.map((api) =>
-          pauseNode(context, api, { timeout: options.pauseTimeout, expiry: left }, manyListeners(on)),
+    await runWithDeadline(
+      'pausing again',
+      growsWith(options.pauseTimeout + GRACE, 'pause-timeout'),
+      signal,
+      (on) =>
+        all(
+          pausing.byRpc.map((api) =>
+            pauseNode(context, api, { timeout: options.pauseTimeout, expiry: left }, manyListeners(on)),
+          ),
         ),
-      ),
     );
     timeLeft(pausing.since, options.pauseExpiry);
   }

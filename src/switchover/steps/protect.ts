@@ -3,6 +3,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { sleep } from '../../util/deadline.js';
+import { describeLimit, setBy } from '../../util/limits.js';
 import { formatDuration } from '../../util/durations.js';
 import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
@@ -25,6 +26,7 @@ export const protect: Step<SwitchoverContext> = withStepTimeout({
     return `wait up to ${formatDuration(timeout)} until a standby may be promoted again`;
   },
   timeout: (context) => limitOf(context) + 2 * inspectionTimeout(context.options),
+  option: 'rejoin-timeout',
   async run(context, signal) {
     const { move } = context;
     const limit = limitOf(context);
@@ -38,7 +40,7 @@ export const protect: Step<SwitchoverContext> = withStepTimeout({
       if (monotonic() > end || (await sleep(POLL_INTERVAL, signal)) === 'aborted') {
         throw new PgcmError(
           'timed-out',
-          `after ${formatDuration(limit)}, ${why}. Until a standby may be promoted, the loss of ${name} causes an outage. Run: pgcm status`,
+          `after ${describeLimit(setBy(limit, 'rejoin-timeout'))}, ${why}. Until a standby may be promoted, the loss of ${name} causes an outage. Run: pgcm status`,
         );
       }
     }

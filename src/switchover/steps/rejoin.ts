@@ -26,6 +26,7 @@ export const rejoin: Step<SwitchoverContext> = withStepTimeout({
     return `bring ${plan?.primary ?? ''} back as a standby, in at most ${formatDuration(timeout)}`;
   },
   timeout: ({ options }) => (options.rejoinTimeout === 'skip' ? 0 : options.rejoinTimeout) + GRACE,
+  option: 'rejoin-timeout',
   async run(context, signal) {
     const { log, options, move } = context;
     if (options.rejoinTimeout === 'skip' || move.kind !== 'done') return;

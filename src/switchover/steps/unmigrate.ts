@@ -19,6 +19,7 @@ export const unmigrate: Undo<SwitchoverContext> = {
   describe: () => 'ask the cluster manager to remove the request to move the primary',
   // pgcm asks the nodes one after another. It may wait a full moveTimeout for each node that is down.
   timeout: ({ options, apis }) => options.moveTimeout * apis.length,
+  option: 'pacemaker-timeout',
   async run(context, signal) {
     if (context.move.kind === 'not-begun') return;
     context.log.info(

@@ -20,6 +20,7 @@ import type { PublishedTopology } from '../domain/published-topology.js';
 import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline, withEither } from '../util/deadline.js';
+import { growsWith, type Limit } from '../util/limits.js';
 import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { Answer, NodeFacts } from './node-facts.js';
@@ -219,7 +220,8 @@ export async function ask<T>(
 ): Promise<Answer<T>> {
   if (work === undefined) return { kind: 'not-asked' };
   try {
-    return { kind: 'answer', value: await runWithDeadline(whom, timeout, signal, work) };
+    const limit: Limit = growsWith(timeout, whom === 'etcd' ? 'etcd-timeout' : 'health-check-timeout');
+    return { kind: 'answer', value: await runWithDeadline(whom, limit, signal, work) };
   } catch (error) {
     if (signal.aborted) throw error;
     const refused = hasCode(error, 'unavailable') ? 'restarting' : 'other';

@@ -172,8 +172,8 @@ export async function nativeOptions(
       store: new EtcdOperationStore(etcd),
       journal: new EtcdJournal(etcd),
       hosts: new EtcdHostReports(etcd),
-      switchover: async (to, flags) =>
-        (await import('./operations/switchover-child.js')).runSwitchover(to, flags),
+      switchover: async (job, flags) =>
+        (await import('./operations/switchover-child.js')).runSwitchover(job, flags),
       pauser: async () => new (await import('./operations/pause-child.js')).ChildPauser(),
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },

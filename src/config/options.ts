@@ -583,8 +583,7 @@ export const options = {
     kind: boolean(),
     default: false,
     commands: ['supervise'],
-    explain:
-      'Shows the text of SQL statements to all viewers of the web page. Otherwise, only viewers on this host see it.',
+    explain: 'Has no effect any more. The web page has no SQL statements, because pgcm does not store them.',
   }),
 
   // The cluster manager and PostgreSQL
@@ -1240,7 +1239,7 @@ export const options = {
     kind: boolean(),
     default: false,
     commands: ['config'],
-    explain: 'If a changed setting needs a restart, continues like pgcm restart --pending.',
+    explain: 'Restarts the members that need it for a setting of this command, as pgcm restart does.',
   }),
   member: option({
     kind: text({ empty: 'allowed' }, 'MEMBER'),

@@ -46,7 +46,7 @@ export async function lostFiles({ mode, ca, cert, key }: ServerTls): Promise<rea
   const isMissing = (path: string): Promise<boolean> =>
     access(path).then(
       () => false,
-      ({ code }: NodeJS.ErrnoException) => code === 'ENOENT',
+      (error: unknown) => (error as NodeJS.ErrnoException).code === 'ENOENT',
     );
   const lost: string[] = [];
   for (const path of mode === 'disable' ? [] : [ca, cert, key].filter((one) => isAbsolute(one))) {

@@ -4,6 +4,7 @@ import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { abortError, runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 
 export interface ConsoleOptions {
   /** The folder of the unix socket (unix_socket_dir in pgbouncer.ini). */
@@ -70,7 +71,9 @@ export class ConsoleConnection {
     const onAbort = (): void => void socket.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
-      await runWithDeadline(`${where}: connecting`, options.timeout, signal, () => client.connect());
+      await runWithDeadline(`${where}: connecting`, setBy(options.timeout, 'pgbouncer-timeout'), signal, () =>
+        client.connect(),
+      );
       return new ConsoleConnection(options, client, socket, socketFile);
     } catch (error) {
       socket.destroy();
@@ -221,7 +224,7 @@ export class ConsoleClient {
    */
   ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
-    return runWithDeadline(what, this.#options.timeout, signal, (within) => {
+    return runWithDeadline(what, setBy(this.#options.timeout, 'pgbouncer-timeout'), signal, (within) => {
       const asking = this.#lastAsk.then(() => {
         within.throwIfAborted();
         return this.askPatiently(command, within, () => undefined);

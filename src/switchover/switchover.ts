@@ -3,6 +3,7 @@ import { events } from '../domain/events.js';
 import type { SwitchoverReport } from '../domain/switchover.js';
 import { monotonic } from '../util/clock.js';
 import { runWithDeadline } from '../util/deadline.js';
+import { setBy } from '../util/limits.js';
 import { formatDuration } from '../util/durations.js';
 import type { SwitchoverContext } from './context.js';
 import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
@@ -117,8 +118,11 @@ async function store(context: SwitchoverContext, report: SwitchoverReport): Prom
   const { history, options, log } = context;
   const what = 'writing the report to the history in etcd';
   try {
-    await runWithDeadline(what, options.etcdTimeout, new AbortController().signal, (on) =>
-      history.add(report, on),
+    await runWithDeadline(
+      what,
+      setBy(options.etcdTimeout, 'etcd-timeout'),
+      new AbortController().signal,
+      (on) => history.add(report, on),
     );
     return report;
   } catch (error) {

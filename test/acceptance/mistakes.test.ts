@@ -48,10 +48,11 @@ async function promisesFailover(
   { says }: Mistake,
   on: ReadmeHost,
 ): Promise<{ isPromised: boolean; said: string }> {
-  for (const end = performance.now() + NOTICED_WITHIN; ; await sleep(2_000)) {
+  for (const end = performance.now() + NOTICED_WITHIN; ;) {
     const isLast = performance.now() > end;
     const { status, stdout: said } = await hosts.run(on, `${patiently} pgcm status`);
     if (says.test(said) || isLast) return { isPromised: status === 0 || !says.test(said), said };
+    await sleep(2_000);
   }
 }
 

@@ -95,6 +95,7 @@ export const subset: readonly FaultCase[] = [
   faultCase('etcd-member', 'SIGSTOP', 'release'),
   faultCase('supervise-old', 'SIGKILL', 'catch-up'),
   faultCase('supervise-target', 'SIGKILL', 'protect'),
+  faultCase('proxy-app', 'SIGKILL', 'verify'),
   // `pgcm failover` dies after the primary has moved, but before it tells the proxies to resume their clients.
   faultCase('command', 'SIGKILL', 'release'),
 ];

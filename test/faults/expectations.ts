@@ -25,7 +25,7 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *                    - `lock` to `catch-up`: it rolls back.
  *                    - `pause`: it rolls back, but without the lock it may be unable to finish the clean-up.
  *                    - `migrate` to `protect`: it must not exit with status 0.
- *                    - `unlock`: the switchover is already complete, so status 0 is allowed.
+ *                    - `verify` and `unlock`: the switchover is already complete, so status 0 is allowed.
  *   supervise-*      This is `pgcm supervise` on the old primary, on the target, or on the third node.
  *                    If killed, it is back after 2 s. If frozen, it is restarted by its watchdog after 10 s. Several
  *                    steps need an answer from this daemon:
@@ -34,7 +34,7 @@ import { stepNames, type FaultCase, type FaultSignal, type StepName, type Victim
  *                    - `migrate` asks the target whether its PostgreSQL accepts writes.
  *   proxy-app        This is `pgcm proxy` on the application host. If killed, it is back after 2 s and handles the
  *                    pause request. If frozen, it cannot confirm a pause or a resume until its watchdog restarts it.
- *                    By then, pause-timeout or resume-timeout has expired.
+ *                    By then, pause-timeout or resume-timeout has expired. Only the rehearsal waits that long.
  *   bouncer-app      This is PgBouncer on the application host. If killed, it comes back unpaused, and `pgcm proxy`
  *                    pauses it again. If frozen, it answers neither PAUSE nor RESUME.
  *   etcd-*           This is the etcd leader, or the etcd member that `pgcm failover` uses. Electing a new leader takes
@@ -47,36 +47,36 @@ export type ExpectedStatus = number | 'killed';
 // One column per step, in the order of `stepNames`. Pacemaker skips `catch-up` and `protect`.
 const table: Readonly<Record<Victim, Readonly<Record<FaultSignal, string>>>> = {
   command: {
-    SIGKILL: '  killed killed killed killed killed killed killed killed killed killed killed',
-    SIGSTOP: '  0      4      4      4      4|6    5|6    5|6    6      6      6      0|6',
+    SIGKILL: '  killed killed killed killed killed killed killed killed killed killed killed killed',
+    SIGSTOP: '  0      4      4      4      4|6    5|6    5|6    6      6      6      0|6    0|6',
   },
   'supervise-old': {
-    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0|6    0|6    0',
-    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0|6    0|6    0|6    0|6    0|6    0',
+    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0|6    0|6    0      0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0|6    0|6    0|6    0|6    0|6    0      0',
   },
   'supervise-target': {
-    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0      0      0',
-    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0',
+    SIGKILL: '  0|3    0|4    0|4    0|4    0      0      0      0      0      0      0      0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0      0',
   },
   'supervise-third': {
-    SIGKILL: '  0|3    0      0      0      0      0      0      0      0      0      0',
-    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0',
+    SIGKILL: '  0|3    0      0      0      0      0      0      0      0      0      0      0',
+    SIGSTOP: '  3      0|4    0|4    0|4    0|4|5  0      0      0      0      0      0      0',
   },
   'proxy-app': {
-    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0',
-    SIGSTOP: '  3|4    4      4      4      0|6    0|6    6      0      0      0      0',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0      0',
+    SIGSTOP: '  0|3|4  4      4      4      0|6    0|6    6      0      0      0      0      0',
   },
   'bouncer-app': {
-    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0',
-    SIGSTOP: '  3|4    4      4      4      0|6    0|6    6      0      0      0      0',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0      0      0|6    0      0      0      0      0',
+    SIGSTOP: '  0|3|4  4      4      4      0|6    0|6    6      0      0      0      0      0',
   },
   'etcd-leader': {
-    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
-    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6    0|6',
+    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6    0|6',
   },
   'etcd-member': {
-    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
-    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6',
+    SIGKILL: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6    0|6',
+    SIGSTOP: '  0|3|4  0|4    0|4    0|4    0|4|5  0|5|6  0|6    0|6    0|6    0|6    0|6    0|6',
   },
 };
 

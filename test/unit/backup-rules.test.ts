@@ -78,7 +78,10 @@ describe('the retention', () => {
     const spec = { ...EMPTY_SPEC, backup: policy };
     const restored = { id: 'a', at: on(0), keeper: 'pg01', before: 1 };
     assert.equal(expiryHold({ spec }), undefined);
-    assert.match(expiryHold({ spec, operations: [{ kind: 'restore' } as Operation] }) ?? '', /restore runs/);
+    const during = (...flags: string[]) =>
+      expiryHold({ spec, operations: [{ kind: 'restore', flags } as unknown as Operation] });
+    assert.match(during() ?? '', /restore runs/);
+    assert.equal(during('dry-run'), undefined);
     assert.match(expiryHold({ spec: { ...spec, restored } }) ?? '', /pgcm restore --discard/);
   });
 

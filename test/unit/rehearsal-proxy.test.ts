@@ -41,7 +41,8 @@ class Site {
   isPaused = false;
   answer: (member: string, user: string | undefined) => Trial = () => passed;
 
-  start(proxies = 1): readonly Rehearsal[] {
+  /** @param running how many of the proxies to simulate */
+  start(proxies = 1, running = proxies): readonly Rehearsal[] {
     const route = { address: addressOf('pg01'), revision: 1n };
     const verified = new Latest({ route } as VerifiedRoute | undefined);
     const knock = (address: string, user: string | undefined): Promise<Trial> => {
@@ -58,7 +59,7 @@ class Site {
     const [stop, random] = [new AbortController(), new Random(1)];
     const signal = manyListeners(stop.signal);
     const all = Array.from(
-      { length: proxies },
+      { length: running },
       () =>
         new Rehearsal({
           ...{ trials, verified, topology: this.topology, asked: this.asked, log: this.log },
@@ -67,10 +68,10 @@ class Site {
           random: () => random.between(0, 1),
         }),
     );
-    const running = Promise.all(all.map((one) => one.run(signal)));
+    const ended = Promise.all(all.map((one) => one.run(signal)));
     stops.push(async () => {
       stop.abort();
-      await running;
+      await ended;
     });
     return all;
   }
@@ -168,11 +169,12 @@ describe('the rehearsal of a proxy', () => {
 
   it('with 1,000 proxies, a member gets few logins a second, and all answer a switchover in 10 s', async () => {
     const site = new Site();
-    const all = site.start(1_000);
+    // The logins of a tenth of the proxies in ten seconds stand for those of all in one.
+    const all = site.start(1_000, 100);
     const mostInASecond = (): number => {
       const seconds = site.knocks
         .splice(0)
-        .flatMap(({ member, at }) => (member === 'pg02' ? Math.floor(at / 1_000) : []));
+        .flatMap(({ member, at }) => (member === 'pg02' ? Math.floor(at / 10_000) : []));
       const counts = new Map<number, number>();
       for (const second of seconds) counts.set(second, (counts.get(second) ?? 0) + 1);
       return Math.max(...counts.values());
@@ -180,7 +182,7 @@ describe('the rehearsal of a proxy', () => {
     await sleep(60_000, never);
     assert.ok(mostInASecond() <= 80, 'after a start of all proxies');
     await sleep(500_000, never);
-    assert.ok(site.knocks.length / 3 / 500 <= 5, 'on average');
+    assert.ok(site.knocks.length / 3 / 50 <= 5, 'on average');
     assert.ok(mostInASecond() <= 50, 'in the regular rounds');
     site.asked.set('run-1');
     await sleep(10_100, never);

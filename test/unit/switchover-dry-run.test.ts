@@ -23,7 +23,7 @@ describe('a dry run', () => {
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
     assert.equal(plan.status, 0, `the dry run must report no refusal: ${JSON.stringify(plan)}`);
     assert.deepEqual([plan.from, plan.to, plan.expected?.count], ['pg02', 'pg01', 2]);
-    assert.equal(plan.steps.length, 11);
+    assert.equal(plan.steps.length, 12);
     assert.match(describeDryRun(plan), /5\. pause: .*app01.*\n.*Clients would wait about/s);
     const deeds = cluster.deeds.slice(before).map((deed) => deed.split(' ')[0]);
     assert.deepEqual([...new Set(deeds)].toSorted(), ['health', 'inspect']);
@@ -35,7 +35,7 @@ describe('a dry run', () => {
       reportOf('rolled-back', { status: 4, steps: [{ name: 'pause', ms: 1, error: 'open' }] }),
     ];
     const plan = await dryRun(cluster.context(), switchoverSteps, never);
-    assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 11, undefined]);
+    assert.deepEqual([plan.status, plan.refusals, plan.steps.length, plan.expected], [0, [], 12, undefined]);
     assert.match(
       describeDryRun(plan),
       /Other findings:\n {2}notice: .* how long .*the wait is limited to 5s \(pause-expiry\)\n/,

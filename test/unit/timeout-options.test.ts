@@ -41,15 +41,13 @@ const UNNAMED: Readonly<Record<string, string>> = {
   'postgres/client/handshake-probe.ts': 'no option changes the limit',
   'postgres/client/login-probes.ts': 'the error is dropped',
   'postgres/client/route-probe.ts': 'no option changes the limit',
+  'postgres/client/wal-disk.ts': 'the error is dropped',
   'postgres/server/promote-file.ts': 'no option changes the limit',
   'proxy/endpoints/read-only-endpoint.ts': 'the switchover adds pause-timeout to the error',
+  'switchover/rehearse.ts': 'the limit ends the wait without an error',
+  'util/cpu-wait.ts': 'the error is dropped',
   'util/user-file.ts': 'no option changes the limit',
   'vip/probe.ts': 'no option changes the limit',
-  'checks/observe.ts': 'not named yet',
-  'pgbouncer/console-connection.ts': 'not named yet',
-  'postgres/sync/locked-session.ts': 'not named yet',
-  'switchover/steps/release.ts': 'not named yet',
-  'switchover/switchover.ts': 'not named yet',
 };
 
 /** The files with a sentence about a span that no option changes, or that has not run out. */
@@ -61,12 +59,7 @@ const OTHER_SPANS: readonly string[] = [
 ];
 
 /** These options end no wait with a message. */
-const SILENT: readonly string[] = [
-  'agent-start-timeout',
-  'etcd-keep-alive-timeout',
-  'hang-timeout',
-  'isolation-timeout',
-];
+const SILENT: readonly string[] = ['agent-start-timeout', 'etcd-keep-alive-timeout'];
 
 describe('a message about a timeout', () => {
   afterEach(() => nameLimitsOf(new Map()));

@@ -193,7 +193,7 @@ export const decisions = [
     name: 'cut-off',
     when: { local: 'primary', record: 'unreadable', isCutOff: true },
     action: 'stop',
-    why: 'etcd does not answer, and another member may already be the primary. If so, the data here is outdated',
+    why: 'etcd does not answer, and another member may already be the primary. If so, the data here is outdated. pgcm has waited for isolation-timeout',
   },
   {
     name: 'no-cluster',
@@ -229,7 +229,7 @@ export const decisions = [
     name: 'frozen',
     when: { isFrozen: true, local: ['starting', 'standby', 'primary'] },
     action: 'stop',
-    why: 'the postmaster does not answer new connections, so nobody can log in',
+    why: 'the postmaster has not answered new connections within hang-timeout, so nobody can log in',
   },
   {
     name: 'requested-away',

@@ -105,7 +105,10 @@ export class Observer {
     const { shared, host } = this.#options;
     const since = this.#lostSince ?? monotonic();
     if (host.state === 'silent')
-      return { why: 'its host did not answer', since: Math.min(since, host.heardAt ?? since) };
+      return {
+        why: 'its host did not answer within silence-timeout',
+        since: Math.min(since, host.heardAt ?? since),
+      };
     const { state = 'gone', problem, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
     return {
       why: problem ?? unserved ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`,

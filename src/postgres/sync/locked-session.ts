@@ -10,6 +10,7 @@ import { barrierAround } from '../../domain/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import {
   Connection,
   explainDenied,
@@ -212,7 +213,9 @@ export class LockedSession implements ReplicationSession {
    */
   async #ask<T>(signal: AbortSignal, work: (connection: Connection) => Promise<T>): Promise<T> {
     try {
-      return await runWithDeadline(this.#what, this.#options.timeout, signal, () => work(this.#connection));
+      return await runWithDeadline(this.#what, setBy(this.#options.timeout, 'postgres-timeout'), signal, () =>
+        work(this.#connection),
+      );
     } catch (error) {
       this.#isShutdown ||= isShutdown(error);
       this.close();

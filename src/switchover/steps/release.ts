@@ -8,6 +8,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { addressOf, labelOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
 import { manyListeners, runWithDeadline } from '../../util/deadline.js';
+import { setBy } from '../../util/limits.js';
 import { untilProxiesRun } from '../acknowledgements.js';
 import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { all, retryRequest, mandateOf, secondsSince } from '../nodes.js';
@@ -28,6 +29,7 @@ export const release: Undo<SwitchoverContext> = {
   // - 2 * PROBE_TIMEOUT, to probe all nodes twice after a failed move
   // - moveTimeout, to cancel a failed move
   timeout: ({ options }) => options.resumeTimeout + 2 * PROBE_TIMEOUT + 1_000 + options.moveTimeout,
+  option: 'resume-timeout',
   async run(context, outer) {
     const signal = manyListeners(outer);
     const { pausing } = context;
@@ -83,8 +85,11 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
   const first = await writableNode(context, signal);
   if (first !== context.plan?.primary) return first;
   try {
-    await runWithDeadline('unmigrate', context.options.moveTimeout, signal, (on) =>
-      unmigrate.run(context, on),
+    await runWithDeadline(
+      'unmigrate',
+      setBy(context.options.moveTimeout, 'pacemaker-timeout'),
+      signal,
+      (on) => unmigrate.run(context, on),
     );
   } catch (cause) {
     throw new PgcmError(

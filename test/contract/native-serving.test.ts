@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
+import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import type { Client } from 'pg';
 import { eventually, stays } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
+import { clientOf } from './postgres-client.js';
 import { RootShell } from './root-shell.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -28,9 +31,10 @@ describe('a primary that runs, but cannot serve', () => {
     for (const name of ['pg01', 'pg02', 'pg03'])
       cluster.addAs((place) => new NativeMember({ ...place, settings }), name);
     const first = cluster.member('pg01');
-    await root.mount(first.data, '200M');
     const { status, stderr } = await first.pgcm('create');
     assert.equal(status, 0, stderr);
+    await root.mount(first.data, '200M');
+    await root.run('rmdir "$1/lost+found"', first.data);
     for (const member of cluster.members) member.start();
     await root.run(
       `nft add table inet wall; nft add chain inet wall in '{ type filter hook input priority 0; }'`,
@@ -50,10 +54,8 @@ describe('a primary that runs, but cannot serve', () => {
   });
   afterEach(() => root.run('nft flush chain inet wall in'));
   after(async () => {
-    await root.run('nft delete table inet wall');
     for (const member of cluster.members) await member.crash();
-    await root.unmountAll();
-    root.end();
+    await root.unmountAll().finally(() => root.end());
     await cluster.remove();
   });
 
@@ -95,7 +97,7 @@ describe('a primary that runs, but cannot serve', () => {
     await other.crash();
     await primary.ask(COMMIT);
     assert.deepEqual(await entitled(), []);
-    await root.run('rm "$1"', filler);
+    await root.run('rm "$1"; mount -o remount,size=1G "$2"', filler, primary.data);
     for (const member of [lost, other]) member.start();
     await cluster.isComplete();
     assert.equal(await cluster.primary(), primary);
@@ -124,6 +126,28 @@ describe('a primary that runs, but cannot serve', () => {
     await reports(/because maintenance mode is on/);
     await keepsRole();
     await isReplacedAfter(() => primary.pgcm('maintenance', 'off'), /this primary cannot serve/);
+  });
+
+  it('keeps its role if only the members are shut out, because a proxy can log in again', async () => {
+    await primary.ask(`CREATE ROLE probe LOGIN PASSWORD 'probe'`);
+    const logIn = async (): Promise<Client> => {
+      const socket = new Socket();
+      const connect = socket.connect.bind(socket);
+      const target = { host: primary.address, port: 5432 };
+      socket.connect = () => connect({ ...target, localAddress: cluster.addressOf(8) });
+      const login = { user: 'probe', password: 'probe', application_name: 'pgcm' };
+      const client = clientOf({ ...target, ...login, stream: () => socket });
+      await client.connect();
+      return client;
+    };
+    const first = await logIn();
+    const second = new Promise((resolve) => first.once('end', resolve)).then(logIn);
+    await block(
+      `ip saddr != ${cluster.addressOf(8)} ip daddr ${primary.address} tcp dport 5432 'tcp flags & (syn | ack) == syn' drop`,
+    );
+    await reports(/because clients on other hosts still log in/);
+    await keepsRole();
+    await (await second).end();
   });
 
   it('is replaced if its pg_hba.conf shuts everybody out', async () => {

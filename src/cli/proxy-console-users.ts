@@ -2,7 +2,7 @@ import { dirname, join } from 'node:path';
 import type { ConfigOf } from '../config/options.js';
 import { consoleUsersIn } from '../pgbouncer/console-users.js';
 
-/** The values of admin_users and stats_users on all endpoints of this host. */
+/** The values of admin_users on all endpoints of this host. */
 export function consoleUsersOf(config: ConfigOf<'proxy'>, signal: AbortSignal): Promise<readonly string[]> {
   const pooled = config['pgbouncer-config-file'];
   const others = (['session', 'read-only'] as const)

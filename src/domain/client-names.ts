@@ -30,7 +30,7 @@ const sizeInFile = (text: string): number => new TextEncoder().encode(text.repla
 
 /**
  * Why a role must stay out of PgBouncer's auth_file, or undefined if it may be there.
- * @param consoleUsers pgcm's own user, and the values of admin_users and stats_users
+ * @param consoleUsers pgcm's own user, and the values of admin_users
  */
 export function whyNotListed(
   { name, secret }: ClientRole,
@@ -52,7 +52,7 @@ export function describeShutOut({ name, why }: ShutOut): { readonly text: string
   const kind = why === 'console-database' ? 'database' : 'role';
   const rename = `ALTER ${kind.toUpperCase()} ${quoted} RENAME TO NEW_NAME`;
   const reasons: Readonly<Record<ShutOut['why'], string>> = {
-    'console-user': "its password would open PgBouncer's console (admin_users, stats_users)",
+    'console-user': "its password would open PgBouncer's console (admin_users)",
     'own-prefix': 'names that begin with pgcm are reserved',
     'too-long': 'its name or its password hash is too long for PgBouncer',
     'console-database': "that name leads to PgBouncer's console",

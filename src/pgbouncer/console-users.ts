@@ -6,7 +6,7 @@ import { iniItems } from './ini-syntax.js';
 const DEEPEST_INCLUDE = 10;
 
 /**
- * The values of admin_users and stats_users in these configuration files, and in the files that they include. Unlike
+ * The values of admin_users in these configuration files, and in the files that they include. Unlike
  * the console, the files also answer while a PgBouncer is down. A file that pgcm cannot read is left out.
  */
 export async function consoleUsersIn(
@@ -18,7 +18,7 @@ export async function consoleUsersIn(
   for (const file of depth > DEEPEST_INCLUDE ? [] : files) {
     const text = await readUserBytes(file, { limit: LARGE_FILE, signal }).then(String, () => '');
     for (const item of iniItems(text)) {
-      if (item.kind === 'entry' && /^(admin|stats)_users$/.test(item.key)) lists.push(item.value);
+      if (item.kind === 'entry' && item.key === 'admin_users') lists.push(item.value);
       if (item.kind === 'include')
         lists.push(...(await consoleUsersIn([resolve(dirname(file), item.path)], signal, depth + 1)));
     }

@@ -23,7 +23,7 @@ export interface ClientListOptions {
   readonly primary: () => Address | undefined;
   /** Queries the primary for the login roles of the clients, and for the roles and databases with a reserved name. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly (ClientRole | ShutOut)[]>;
-  /** The values of admin_users and stats_users on all endpoints. */
+  /** The values of admin_users on all endpoints. */
   readonly consoleUsers?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
   /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
   readonly copyRules?:

@@ -12,7 +12,7 @@ import { eventually } from '../support/eventually.js';
 import { giveToServer, startPgBouncer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
-const CONSOLE_ROLES = ['dba', 'pgbouncer', 'pgbouncer, dba', 'stats'];
+const CONSOLE_ROLES = ['dba', 'pgbouncer', 'pgbouncer, dba'];
 const ORDINARY_ROLES = ['db', 'line\n"pgbouncer" "x', 'zebra'];
 
 describe('roles with names that mean something to PgBouncer', () => {
@@ -21,7 +21,7 @@ describe('roles with names that mean something to PgBouncer', () => {
   before(async () => {
     postgres = await startPostgres();
     admin = await postgres.connect();
-    for (const name of [...CONSOLE_ROLES, ...ORDINARY_ROLES, 'pgcmail', 'pgcm_proxy'])
+    for (const name of [...CONSOLE_ROLES, ...ORDINARY_ROLES, 'stats', 'pgcmail', 'pgcm_proxy'])
       await admin.query(`CREATE ROLE ${admin.escapeIdentifier(name)} LOGIN`);
     await admin.query('CREATE DATABASE pgbouncer');
     await admin.query(`CREATE SCHEMA pgcm;
@@ -77,6 +77,8 @@ describe('roles with names that mean something to PgBouncer', () => {
       await logIn('pgbouncer', 'pgbouncer', 'secret');
       for (const role of [...CONSOLE_ROLES, ...ORDINARY_ROLES])
         await assert.rejects(logIn(role, 'pgbouncer'), role);
+      // The site has chosen this role for its monitoring, and it can only read.
+      await logIn('stats', 'pgbouncer');
       for (const role of ORDINARY_ROLES) await logIn(role, 'postgres');
       assert.deepEqual(list.shutOut.value.map(({ why, name }) => `${why} ${name}`).sort(), [
         'console-database pgbouncer',

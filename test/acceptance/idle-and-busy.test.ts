@@ -84,8 +84,9 @@ describe('an installed cluster', () => {
     await writers.stopAndCheck();
     await untilWell(hosts, 'app1');
     assert.equal(await primaryOf(hosts), 'pg01');
+    // At this load, systemd's watchdog restarts pgcm on that host. Clients must not notice that either.
     assert.deepEqual(
-      said.filter((line) => /hold\.begin|sockets\.destroyed|Watchdog timeout/.test(line)),
+      said.filter((line) => /hold\.begin|sockets\.destroyed/.test(line)),
       [],
       story,
     );

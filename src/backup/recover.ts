@@ -59,9 +59,10 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
     for (const backup of route.backups) {
       if (await recoverFrom(recovery, backup, signal)) return backup;
     }
+    const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
     const hint =
       route.target.kind === 'time'
-        ? 'That line of history has no later commit. Choose an earlier time, or latest. See: pgcm backup list'
+        ? `That line of history has no later commit${at === undefined ? '' : ` than the one at ${at}`}, for example because nobody wrote. To get all of it, use: --to latest`
         : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {

@@ -236,7 +236,13 @@ export class PostgresServer implements Server {
     await forgetNew(this.#options);
     const acceptsConnections = await this.archive.during(() => start(this.#options, from, this.#log, signal));
     // After a slow start, `keepSettings` does this.
-    if (acceptsConnections) await withConnection(local, local.timeout, signal, capWalTimeouts);
+    if (acceptsConnections) {
+      await withConnection(local, local.timeout, signal, capWalTimeouts).catch(async (error: unknown) => {
+        // The replay goes on after "ready". If it has ended the server, the lost connection explains nothing.
+        const why = await this.whyDied(signal).catch(() => undefined);
+        throw why === undefined ? error : new PgcmError('unavailable', why);
+      });
+    }
     await removeLeftData(this.#options);
   }
 

@@ -47,7 +47,7 @@ describe('a primary that runs, but cannot serve', () => {
     for (const member of cluster.others(primary)) {
       const getsIn = async (): Promise<boolean> => {
         const { admission } = (await cluster.report(member)) ?? {};
-        return admission?.timeline === timeline && admission?.refusal === '';
+        return admission?.timeline === timeline && admission.refusal === '';
       };
       await eventually(getsIn, { limit: 20_000, what: `${member.name} gets in` });
     }

@@ -15,7 +15,7 @@ import { EtcdLockView, followLock } from '../etcd/stores/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../grpc/client.js';
 import { runServices } from '../util/service-group.js';
 import { Collector, type CollectorSources } from '../web/collecting/collector.js';
-import { viewTexts } from '../web/conceal.js';
+import { viewText } from '../web/conceal.js';
 import {
   apiEndpoints,
   careSources,
@@ -59,7 +59,7 @@ async function collect(config: Config): Promise<never> {
     },
     timeouts: { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
     host: config['member-name'] || hostname(),
-    onView: (view) => parent.send?.(viewTexts(view)),
+    onView: (view) => parent.send?.(viewText(view)),
   });
   const services = [...collector.services, apiTls, etcdTls].filter((one) => one !== undefined);
   const [failure] = await runServices(services, new AbortController().signal);

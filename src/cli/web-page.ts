@@ -20,7 +20,7 @@ export function webPage(config: ConfigOf<'supervise'>, build: string, log: Log):
   const listensOn = httpPlace(config['http-address'], 'supervise')?.host ?? '';
   const hosts = [hostname(), config['member-name'], listensOn, ...config['web-page-hosts']];
   return {
-    pages: webPages({ feed, build, hosts, showsQueries: config['web-page-queries'] }),
+    pages: webPages({ feed, build, hosts }),
     services: [feed],
   };
 }

@@ -17,7 +17,6 @@ export interface Reply {
 }
 
 export interface Caller {
-  readonly address: string;
   readonly headers: IncomingHttpHeaders;
 }
 
@@ -139,8 +138,7 @@ async function replyTo(request: IncomingMessage, pages: ReadonlyMap<string, Page
   const page = pages.get(path);
   if (page === undefined)
     return plain(404, `this path does not exist; use one of ${[...pages.keys()].join(', ')}`);
-  const caller = { address: request.socket.remoteAddress ?? '', headers };
-  return await page(query === undefined ? NO_QUERY : new URLSearchParams(query), caller);
+  return await page(query === undefined ? NO_QUERY : new URLSearchParams(query), { headers });
 }
 
 function pathOf({ url = '/' }: IncomingMessage): {

@@ -16,16 +16,3 @@ export function isKnownHost(host: string, names: readonly string[]): boolean {
   if (host === '') return false;
   return isIP(host) !== 0 || host === 'localhost' || names.some((name) => name.toLowerCase() === host);
 }
-
-/** A reverse proxy on this host connects from loopback too, but brings requests from elsewhere. */
-export function isLocal(caller: Caller): boolean {
-  const host = hostOf(caller);
-  const isForwarded = Object.keys(caller.headers).some((name) =>
-    /^(forwarded|via|x-forwarded-.*|x-real-ip)$/.test(name),
-  );
-  return isLoopback(caller.address) && (host === 'localhost' || isLoopback(host)) && !isForwarded;
-}
-
-function isLoopback(address: string): boolean {
-  return isIP(address) !== 0 && /^(::1$|(::ffff:)?127\.)/.test(address);
-}

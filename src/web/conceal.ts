@@ -2,12 +2,6 @@ import { oneLine } from '../domain/one-line.js';
 import { withoutStatements } from '../domain/statements.js';
 import type { View } from './view.js';
 
-/** A view as JSON, for the two kinds of viewers. */
-export interface ViewTexts {
-  readonly withQueries: string;
-  readonly withoutQueries: string;
-}
-
 const LONGEST_TEXT = 2_000;
 
 /** Errors of PostgreSQL can quote a setting or a command, such as `primary_conninfo` or `archive_command`. */
@@ -23,12 +17,11 @@ const SECRETS: readonly (readonly [RegExp, string])[] = [
 /** These characters reorder the text around them, so one name could pose as another. */
 const DIRECTION_MARKS = /[\u202a-\u202e\u2066-\u2069]/g;
 
-/** Treats every text in the view alike, so that a new field cannot be forgotten. */
-export function viewTexts(view: View): ViewTexts {
-  const json = (clean: (text: string) => string): string =>
-    JSON.stringify(view, (_, value: unknown) => (typeof value === 'string' ? clean(value) : value));
-  const withoutQuery = (text: string): string => withoutSecrets(withoutStatements(text));
-  return { withQueries: json(withoutSecrets), withoutQueries: json(withoutQuery) };
+/** A view as JSON. Treats every text in it alike, so that a new field cannot be forgotten. */
+export function viewText(view: View): string {
+  return JSON.stringify(view, (_, value: unknown) =>
+    typeof value === 'string' ? withoutSecrets(withoutStatements(value)) : value,
+  );
 }
 
 function withoutSecrets(text: string): string {

@@ -7,10 +7,9 @@ import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import type { Service } from '../util/service-group.js';
 import { WakeUp } from '../util/wake-up.js';
-import type { ViewTexts } from './conceal.js';
 
 export interface FeedOptions {
-  /** The program that collects the views. It gets `input` as its first message, and sends ViewTexts. */
+  /** The program that collects the views. It gets `input` as its first message, and sends each view as JSON. */
   readonly program: string;
   readonly input: object;
   readonly log: Log;
@@ -38,7 +37,7 @@ export class Feed implements Service {
   readonly #limits: FeedLimits;
   readonly #asked = new WakeUp();
   #askedAt: Milliseconds = 0;
-  #newest: { readonly texts: ViewTexts; readonly at: Milliseconds } | undefined;
+  #newest: { readonly text: string; readonly at: Milliseconds } | undefined;
 
   constructor(options: FeedOptions) {
     this.#options = options;
@@ -46,10 +45,10 @@ export class Feed implements Service {
   }
 
   /** Never waits. @returns undefined until there is a first view */
-  read(): { readonly texts: ViewTexts; readonly age: Milliseconds } | undefined {
+  read(): { readonly text: string; readonly age: Milliseconds } | undefined {
     this.#askedAt = monotonic();
     this.#asked.now();
-    return this.#newest && { texts: this.#newest.texts, age: this.#askedAt - this.#newest.at };
+    return this.#newest && { text: this.#newest.text, age: this.#askedAt - this.#newest.at };
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -100,7 +99,7 @@ export class Feed implements Service {
     child.on('exit', (status, killedBy) =>
       onEnd(`the collector has ended with ${killedBy ?? `status ${status}`}`),
     );
-    child.on('message', (texts) => (this.#newest = { texts: texts as ViewTexts, at: monotonic() }));
+    child.on('message', (text) => (this.#newest = { text: text as string, at: monotonic() }));
     // The input contains passwords, so it must not be on the command line.
     child.send(input);
     return child;

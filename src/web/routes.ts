@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { quote } from '../domain/address.js';
 import { plain, type Page, type Reply } from '../telemetry/http-server.js';
 import { packageFile } from '../util/package-root.js';
-import { hostOf, isKnownHost, isLocal } from './access.js';
+import { hostOf, isKnownHost } from './access.js';
 import type { Feed } from './feed.js';
 
 export interface WebPageOptions {
@@ -10,8 +10,6 @@ export interface WebPageOptions {
   readonly build: string;
   /** The names of this host, besides `localhost`. */
   readonly hosts: readonly string[];
-  /** Whether viewers on other hosts see the text of statements. */
-  readonly showsQueries: boolean;
 }
 
 const FILES = [
@@ -35,10 +33,9 @@ const READ_TIMEOUT = 10_000;
 
 /** The paths of the web page. */
 export function webPages(options: WebPageOptions): readonly (readonly [path: string, page: Page])[] {
-  const { feed, build, hosts, showsQueries } = options;
-  const state: Page = (_, caller) => {
-    const { texts, age = 0 } = feed.read() ?? {};
-    const view = showsQueries || isLocal(caller) ? texts?.withQueries : texts?.withoutQueries;
+  const { feed, build, hosts } = options;
+  const state: Page = () => {
+    const { text: view, age = 0 } = feed.read() ?? {};
     // The view is JSON already, so one more viewer costs next to nothing.
     const body = `{"build":${JSON.stringify(build)},"age":${Math.round(age)}${view === undefined ? '' : `,"view":${view}`}}`;
     return { status: 200, type: 'application/json', body };

@@ -1,5 +1,5 @@
 import { httpServer } from '../../src/telemetry/http-server.js';
-import { viewTexts } from '../../src/web/conceal.js';
+import { viewText } from '../../src/web/conceal.js';
 import { webPages, type WebPageOptions } from '../../src/web/routes.js';
 import type { View } from '../../src/web/view.js';
 import { FakeLog } from '../fakes/log.js';
@@ -18,10 +18,10 @@ export async function servePage(
   const feed: WebPageOptions['feed'] = {
     read() {
       const newest = view();
-      return newest && { texts: viewTexts(newest), age: Date.now() - newest.now };
+      return newest && { text: viewText(newest), age: Date.now() - newest.now };
     },
   };
-  const pages = new Map(webPages({ feed, build: 'one', hosts: [], showsQueries: false, ...options }));
+  const pages = new Map(webPages({ feed, build: 'one', hosts: [], ...options }));
   const server = httpServer({ address: 'test', host: '127.0.0.1', port: 0, pages, log: new FakeLog() });
   const stopping = new AbortController();
   const running = server.run(stopping.signal);

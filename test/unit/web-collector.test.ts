@@ -3,7 +3,7 @@ import { afterEach, describe, it } from 'node:test';
 import { newOperation } from '../../src/domain/operation.js';
 import { WaitTrack } from '../../src/web/collecting/wait-track.js';
 import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
-import { viewTexts } from '../../src/web/conceal.js';
+import { viewText } from '../../src/web/conceal.js';
 import type { View } from '../../src/web/view.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
@@ -56,7 +56,7 @@ describe('the data of the web page', () => {
     const paused = await phase('migrate');
     assert.deepEqual([paused.proxies?.waiting, paused.waits.at(-1)?.clients], [8, 8]);
     // Whoever knows both could send requests in the name of the switchover.
-    assert.doesNotMatch(viewTexts(paused).withQueries, new RegExp(`${id}|987654`));
+    assert.doesNotMatch(viewText(paused), new RegExp(`${id}|987654`));
     cluster.promote('pg02');
     await phase('release');
     cluster.ask('release');
@@ -121,7 +121,7 @@ describe('the data of the web page', () => {
     cluster.coordination.set({ ...cluster.coordination.value, operations });
     const view = await verdict('Running: config set archive_command');
     assert.deepEqual(view.operations[0]?.steps, ['trying the change on pg02']);
-    assert.doesNotMatch(viewTexts(view).withQueries, /hunter2/);
+    assert.doesNotMatch(viewText(view), /hunter2/);
   });
 
   it('stays small with a thousand proxies, and begins with those in trouble', async () => {
@@ -131,7 +131,7 @@ describe('the data of the web page', () => {
     const view = await verdict('600 problems');
     const { total, counts, items } = view.proxies ?? assert.fail();
     assert.deepEqual([total, counts.failing, counts.serving, items[0]?.id], [1_000, 600, 400, 'app400']);
-    assert.ok(viewTexts(view).withQueries.length < 20_000);
+    assert.ok(viewText(view).length < 20_000);
   });
 });
 

@@ -12,7 +12,7 @@ export const needsRealTime = 'the tests talk to a child process';
 /** Sends its process id once, and then stays silent. */
 const PROGRAM = `process.on('message', ({ marker }) => {
   require('node:fs').writeFileSync(marker, '');
-  process.send({ withQueries: String(process.pid) });
+  process.send(String(process.pid));
 });`;
 
 describe('the process behind the web page', () => {
@@ -36,7 +36,7 @@ describe('the process behind the web page', () => {
       return running;
     };
   }
-  const pid = (): string | undefined => feed.read()?.texts.withQueries;
+  const pid = (): string | undefined => feed.read()?.text;
   async function started(not?: string): Promise<string> {
     await eventually(() => pid() !== undefined && pid() !== not);
     return pid() ?? assert.fail();

@@ -4,8 +4,7 @@ import { get, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http';
 import { text as textOf } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
-import { isLocal } from '../../src/web/access.js';
-import { viewTexts } from '../../src/web/conceal.js';
+import { viewText } from '../../src/web/conceal.js';
 import type { Answer, View } from '../../src/web/view.js';
 import { reportOf } from '../fakes/history.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
@@ -22,18 +21,18 @@ const blocker = describeTransaction({
 
 describe('the paths of the web page', () => {
   const cluster = new WatchedCluster();
-  let server: PageServer, open: PageServer;
+  let server: PageServer;
   before(async () => {
     const steps = [{ name: 'pause', ms: 5, error: blocker }];
     cluster.reports = [reportOf('run', { outcome: 'rolled-back', message: `on pg01, ${blocker}`, steps })];
     cluster.start();
     await eventually(() => cluster.view !== undefined);
     server = await servePage(() => cluster.view, { hosts: ['DB.example.com', ''] });
-    open = await servePage(() => cluster.view, { showsQueries: true });
   });
-  after(() => Promise.all([server.stop(), open.stop(), cluster.stop()]));
+  after(() => Promise.all([server.stop(), cluster.stop()]));
 
-  async function ask(path: string, headers: OutgoingHttpHeaders = {}, { port } = server) {
+  async function ask(path: string, headers: OutgoingHttpHeaders = {}) {
+    const { port } = server;
     const request = get({ host: '127.0.0.1', port, path, headers, agent: false });
     const [response] = (await once(request, 'response')) as [IncomingMessage];
     return { status: response.statusCode, headers: response.headers, body: await textOf(response) };
@@ -78,32 +77,16 @@ describe('the paths of the web page', () => {
     assert.match(problems.join(), /is not a host name: write it without/);
   });
 
-  it('show statements only on loopback, unless the site allows more', async () => {
-    assert.match((await ask('/page/state')).body, /4111/);
-    for (const headers of [
-      { host: 'db.example.com' },
-      { 'x-forwarded-for': '10.0.0.5' },
-      { forwarded: 'for=x' },
-    ]) {
-      const { body } = await ask('/page/state', headers);
-      assert.doesNotMatch(body, /4111|cards/);
-      assert.match((JSON.parse(body) as Answer).view?.events[0]?.text ?? '', /pid 7 .* statement is hidden/);
-    }
-    assert.match((await ask('/page/state', { host: '10.0.0.11' }, open)).body, /4111/);
-    const from = (address: string): boolean => isLocal({ address, headers: { host: 'localhost' } });
-    assert.deepEqual(['::1', '::ffff:127.0.0.1', '10.0.0.5', '::1:5', ''].map(from), [
-      true,
-      true,
-      false,
-      false,
-      false,
-    ]);
+  it('show no statement, not even on loopback', async () => {
+    const { body } = await ask('/page/state');
+    assert.doesNotMatch(body, /4111|cards/);
+    assert.match((JSON.parse(body) as Answer).view?.events[0]?.text ?? '', /pid 7 .* statement is hidden/);
   });
 
   it('hide statements in the reports of the first release, and passwords in any text', () => {
-    const shown = (host: string, kind: 'withQueries' | 'withoutQueries' = 'withQueries'): string =>
-      (JSON.parse(viewTexts({ ...(cluster.view ?? assert.fail()), host })[kind]) as View).host;
-    assert.doesNotMatch(shown(blocker.replace('has had', 'has'), 'withoutQueries'), /4111/);
+    const shown = (host: string): string =>
+      (JSON.parse(viewText({ ...(cluster.view ?? assert.fail()), host })) as View).host;
+    assert.doesNotMatch(shown(blocker.replace('has had', 'has')), /4111/);
     for (const text of [
       'invalid value "host=a password=hunter2 port=1"',
       "primary_conninfo = 'password=''my hunter2'' port=1'",

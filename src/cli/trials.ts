@@ -1,7 +1,7 @@
 import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { ConfigOf } from '../config/options.js';
-import type { Failure, MemberTrials, ProxyTrials, Trial } from '../domain/rehearsal.js';
+import type { ClientWay, Failure, MemberTrials, ProxyTrials, Trial } from '../domain/rehearsal.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { countProxies, proxyFailures } from '../etcd/stores/proxy-registry.js';
@@ -10,6 +10,7 @@ import { lostFiles } from '../pgbouncer/client-ways.js';
 import type { PgBouncer } from '../pgbouncer/console.js';
 import { withConnection } from '../postgres/client/connection.js';
 import type { PostgresTls } from '../postgres/client/login.js';
+import { closedLogins } from '../postgres/rehearsal/closed-logins.js';
 import { Knocker } from '../postgres/rehearsal/knock.js';
 import { LocalTrials } from '../postgres/rehearsal/local.js';
 import { tryReplication } from '../postgres/rehearsal/replication.js';
@@ -47,6 +48,27 @@ export function proxyTrials(
         return trialOf(error);
       },
     );
+  /** These pools work only as long as their connections last. A failure of this login is reported by `login`. */
+  const doomed = async (
+    primary: string,
+    ways: readonly ClientWay[],
+    signal: AbortSignal,
+  ): Promise<readonly Failure[]> => {
+    const clients = ways.flatMap(
+      ({ client, isServed, hasClients }) => ((isServed === true || hasClients === true) && client) || [],
+    );
+    if (user === '' || clients.length === 0) return [];
+    const closed = await withConnection(
+      { ...role, socketDir: primary, timeout: 0 },
+      LOGIN_LIMIT,
+      signal,
+      (connection) => closedLogins(connection, clients),
+    ).catch(() => []);
+    return closed.map(({ user: name, database: of, why }) => ({
+      ...{ part: 'pool', member: '' },
+      ...{ about: `${name} to the database ${of}`, why },
+    }));
+  };
   return {
     async ways(primary, signal) {
       const asked = bouncers.map((one) => one.ways(primary, user === '' ? undefined : port, signal));
@@ -57,7 +79,8 @@ export function proxyTrials(
     },
     knock: (address, way, signal) => knocker.knock(address, way, signal),
     login: user === '' ? undefined : login,
-    async own(primary, [way], signal) {
+    async own(primary, ways, signal) {
+      const [way] = ways;
       const file = config['pgbouncer-config-file'];
       const unwritable = await whyNotWritable(dirname(await realpath(file).catch(() => file)));
       const lost = way === undefined ? [] : await lostFiles(way.tls);
@@ -65,6 +88,7 @@ export function proxyTrials(
       return [
         ...(unwritable === undefined ? [] : [route(file, unwritable)]),
         ...lost.map((path) => route(path, `PgBouncer needs ${path}, which is missing`)),
+        ...(await doomed(primary, ways, signal)),
         ...(await tryOtherEtcd(etcd, primary, signal)),
       ];
     },

@@ -91,9 +91,10 @@ export interface ConfigError {
   /**
    * - `reload`: PostgreSQL ignores every reload, and would not start.
    * - `start`: PostgreSQL would not start.
+   * - `serving`: PostgreSQL would start, but other hosts could not connect.
    * - `none`: PostgreSQL ignores the line or the file, and works.
    */
-  readonly prevents: 'reload' | 'start' | 'none';
+  readonly prevents: 'reload' | 'start' | 'serving' | 'none';
 }
 
 export interface Disk {

@@ -171,11 +171,23 @@ export const THEN = '. Then it would ';
 export type SwitchoverJob =
   /** Only the checks. Findings about the subjects in `except` do not count. */
   | { readonly kind: 'trial'; readonly except: readonly string[] }
+  /** Only the rehearsal of this standby. */
+  | { readonly kind: 'rehearsal'; readonly of: string }
   /**
    * The result of this attempt, which an earlier planner may have begun. Only `move` begins it otherwise.
    * The id of the switchover starts with `attempt`, if there is one.
    */
   | { readonly kind: 'move' | 'result'; readonly to: string; readonly attempt?: string };
+
+const REHEARSED = 'rehearsed:';
+
+export const rehearsedFlag = (member: string): string => `${REHEARSED}${member}`;
+
+/** The flags of an operation after this job. Only the last rehearsal counts. */
+export function flagsAfter(job: SwitchoverJob, flags: readonly string[]): readonly string[] {
+  if (job.kind !== 'rehearsal') return ['tried', ...flags];
+  return [rehearsedFlag(job.of), ...flags.filter((flag) => !flag.startsWith(REHEARSED))];
+}
 
 /** Begins the `failure` of a switchover that had already asked for the move. */
 export const AFTER_MOVE = 'the switchover has failed after the move had begun: ';

@@ -11,6 +11,7 @@ import type { Milliseconds } from './time.js';
 /**
  * - `clients`: a proxy logs in to a member, by the way that its clients would take.
  * - `route`: a proxy writes and loads the configuration of its PgBouncer.
+ * - `pool`: PostgreSQL would admit the role of a pool again.
  * - `database`: a member logs in to one of its own databases.
  * - `library`: a member has the libraries that the functions of a database need.
  * - `replication`: a member opens a replication connection to another one.
@@ -21,6 +22,7 @@ import type { Milliseconds } from './time.js';
 export const rehearsalParts = [
   'clients',
   'route',
+  'pool',
   'database',
   'library',
   'replication',
@@ -85,6 +87,7 @@ export interface ClientWay {
   readonly client?: { readonly user: string; readonly database: string } | undefined;
   /** Whether PgBouncer has a connection to the primary for this client now. */
   readonly isServed?: boolean;
+  readonly hasClients?: boolean;
 }
 
 /** What a proxy can try. The methods throw only if the signal is aborted, except for `ways` and `proxies`. */
@@ -166,3 +169,6 @@ export function isHostOf(
       (host === member.address || host.split('.')[0] === member.name),
   );
 }
+
+/** The `about` of a failure of the part `promotion` whose `why` lists edits that PostgreSQL has not loaded. */
+export const UNLOADED = 'unloaded edits';

@@ -28,7 +28,7 @@ const server = object({
       file: text,
       line: integer,
       message: text,
-      prevents: oneOf(['reload', 'start', 'none'], 'start'),
+      prevents: oneOf(['reload', 'start', 'serving', 'none'], 'start'),
     }),
   ),
   pending_restart: many(object({ name: text, overridden: flag })),

@@ -64,6 +64,8 @@ type Move =
   | { readonly kind: 'switchover'; readonly to: string; readonly hasMoved: boolean }
   /** Runs only the checks of a switchover. Sets `failure`, and the flag `tried`. */
   | { readonly kind: 'trial'; readonly except: readonly string[] }
+  /** Rehearses the promotion of a standby. Sets `failure`, and the standby's `rehearsedFlag`. */
+  | { readonly kind: 'rehearsal'; readonly of: string }
   | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
 
 /**

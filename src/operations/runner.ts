@@ -5,7 +5,7 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
-import { isDryRun, MOVED_BACK, running, unfinished } from '../domain/operation.js';
+import { flagsAfter, isDryRun, MOVED_BACK, running, unfinished } from '../domain/operation.js';
 import type { Journal, Leadership, Operation, OperationStore, SwitchoverJob } from '../domain/operation.js';
 import { EMPTY_SPEC, type Spec } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -175,9 +175,10 @@ export class OperationRunner implements Service {
         const failure = await unlessAborted(switchover(job, operation.flags), signal);
         return { ...operation, failure: failure || MOVED_BACK, steps: [...operation.steps, ''] };
       }
-      case 'trial': {
+      case 'trial':
+      case 'rehearsal': {
         const failure = await unlessAborted(switchover(next, operation.flags), signal);
-        return { ...operation, failure, flags: ['tried', ...operation.flags] };
+        return { ...operation, failure, flags: flagsAfter(next, operation.flags) };
       }
       case 'end': {
         const { result, message } = next;

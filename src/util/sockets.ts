@@ -10,6 +10,16 @@ const CONNECT_LIMIT: Milliseconds = 2_000;
 
 const GOODBYE_LIMIT: Milliseconds = 1_000;
 
+const OWN_RULE = 'a firewall or routing rule of the connecting host forbids it';
+const NO_ROUTE = 'there is no route to that host, or a firewall rejects the connection';
+
+const REASONS: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'the connection is refused',
+  ENOTFOUND: 'the name is unknown',
+  ...{ EINVAL: OWN_RULE, EACCES: OWN_RULE, EPERM: OWN_RULE },
+  ...{ EHOSTUNREACH: NO_ROUTE, ENETUNREACH: NO_ROUTE },
+};
+
 /**
  * Opens a TCP connection. The other host's kernel accepts it even if its programs are slow.
  * @throws PgcmError `unavailable`, with the reason in plain words
@@ -26,7 +36,7 @@ export async function openSocket(host: string, port: number, signal: AbortSignal
     socket.destroy();
     signal.throwIfAborted();
     const { code, message } = error as NodeJS.ErrnoException;
-    const why = code === 'ECONNREFUSED' ? 'the connection is refused' : (code ?? message);
+    const why = code === undefined ? message : (REASONS[code] ?? code);
     throw new PgcmError('unavailable', `${host}, port ${port}: ${why}`);
   } finally {
     dropTimer();

@@ -131,6 +131,20 @@ export function mistakesFor(roles: Roles): readonly Mistake[] {
       /password/,
       edited(other, '/etc/pgcm/standby.pgpass', 'chmod 644 $file'),
     ],
+    [
+      'the database is closed while its pool has connections',
+      /ALLOW_CONNECTIONS false/,
+      {
+        make: [
+          [
+            'app1',
+            "psql -Xq 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass' -c 'SELECT 1'",
+          ],
+          [primary, psql('ALTER DATABASE app ALLOW_CONNECTIONS false')],
+        ],
+        undo: [primary, sync].map((host) => [host, psql('ALTER DATABASE app ALLOW_CONNECTIONS true')]),
+      },
+    ],
     ["a standby's pg_hba.conf rejects the application", /refuse/, rule(sync, 'host app app all reject')],
     [
       "a standby's pg_hba.conf wants another kind of password",
@@ -201,6 +215,19 @@ export function mistakesFor(roles: Roles): readonly Mistake[] {
       'a standby loads a missing library at each login',
       /absent/,
       setting(sync, 'session_preload_libraries = absent'),
+    ],
+    [
+      "a standby's TLS is turned off, but not reloaded",
+      /ssl was edited/,
+      {
+        ...setting(sync, 'ssl = off'),
+        make: edited(sync, '/etc/pgcm/postgresql.conf', 'echo "ssl = off" >>$file').make,
+      },
+    ],
+    [
+      'a standby would listen only on its own host after a restart',
+      /listen_addresses would be/,
+      setting(sync, "listen_addresses = 'localhost'"),
     ],
     ["a standby's TLS is turned off", /TLS|SSL/, setting(sync, 'ssl = off')],
     [

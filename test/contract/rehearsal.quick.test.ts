@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
-import { chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, renameSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ClientWay, Extent } from '../../src/domain/rehearsal.js';
 import { checkServer } from '../../src/postgres/checkup/server-checkup.js';
+import { withConnection } from '../../src/postgres/client/connection.js';
+import { closedLogins } from '../../src/postgres/rehearsal/closed-logins.js';
 import { Knocker } from '../../src/postgres/rehearsal/knock.js';
 import { LocalTrials } from '../../src/postgres/rehearsal/local.js';
 import { tryReplication } from '../../src/postgres/rehearsal/replication.js';
@@ -112,6 +114,25 @@ describe('what a standby tries on itself', () => {
     assert.equal(await found(), '');
   });
 
+  it('finds edits that a promotion would load, unless they only tune', async () => {
+    const rules = join(standby.options.dataDirectory, 'pg_hba.conf');
+    await standby.ask(`ALTER SYSTEM SET default_transaction_read_only = false`);
+    await standby.ask(`ALTER SYSTEM SET row_security = off`);
+    await reload(standby);
+    await standby.ask(`ALTER SYSTEM SET session_preload_libraries = absent`);
+    await standby.ask(`ALTER SYSTEM RESET row_security`);
+    await standby.ask(`ALTER SYSTEM SET work_mem = '9MB'`);
+    utimesSync(rules, new Date(), new Date());
+    await eventually(async () => (await found()).includes('pg_hba.conf'), { every: 500, limit: 15_000 });
+    assert.equal(
+      await found(),
+      `promotion unloaded edits: row_security, session_preload_libraries, ${rules}`,
+    );
+    await standby.ask(`ALTER SYSTEM RESET session_preload_libraries`);
+    await reload(standby);
+    assert.equal(await found(), '');
+  });
+
   it('finds a tablespace whose disk is not mounted', async () => {
     const [disk, away] = [join(primary.folder, 'disk'), join(primary.folder, 'away')];
     mkdirSync(disk);
@@ -204,6 +225,30 @@ describe('the way of the clients', () => {
       assert.match(await knock('prefer'), /^refused pg_hba.conf rejects connection/),
     ));
 
+  it('finds what PostgreSQL checks only after the password', async () => {
+    await primary.ask('CREATE DATABASE closed');
+    await primary.ask('CREATE ROLE "a clerk" LOGIN');
+    const clients = [{ user: 'a clerk', database: 'closed' }];
+    const why = async (): Promise<string> =>
+      (await withConnection(primary.options.local, 5_000, never, (one) => closedLogins(one, clients)))
+        .map((one) => one.why)
+        .join();
+    assert.equal(await why(), '');
+    // Each of these takes precedence over the one before it.
+    for (const [sql, expected] of [
+      ['REVOKE CONNECT ON DATABASE closed FROM PUBLIC', /privilege CONNECT/],
+      ['ALTER DATABASE closed CONNECTION LIMIT 0', /database has CONNECTION LIMIT 0/],
+      ['ALTER ROLE "a clerk" CONNECTION LIMIT 0', /role has CONNECTION LIMIT 0/],
+      [`ALTER ROLE "a clerk" VALID UNTIL '2020-01-01'`, /expired/],
+      ['ALTER ROLE "a clerk" NOLOGIN', /NOLOGIN/],
+      ['ALTER DATABASE closed ALLOW_CONNECTIONS false', /ALLOW_CONNECTIONS/],
+      ['ALTER ROLE "a clerk" RENAME TO other', /role does not exist/],
+    ] as const) {
+      await primary.ask(sql);
+      assert.match(await why(), expected);
+    }
+  });
+
   it('comes from the running PgBouncer, with the names that PostgreSQL would see', async () => {
     const { port } = primary.upstream;
     const server = await startPgBouncer({
@@ -215,7 +260,9 @@ describe('the way of the clients', () => {
         await primary.ask('CREATE ROLE owner LOGIN');
         for (const database of ['alias', 'the shop']) await (await server.connect(database)).end();
       });
-      const ways = await server.bouncer.ways('127.0.0.1', 1, never);
+      const waysNow = () => server.bouncer.ways('127.0.0.1', 1, never);
+      await eventually(async () => (await waysNow()).every(({ hasClients }) => hasClients === undefined));
+      const ways = await waysNow();
       const tls = { mode: 'prefer', ca: certificates.ca, cert: '', key: '' };
       assert.deepEqual(ways, [
         { port, tls, client: { user: 'owner', database: 'postgres' }, isServed: true },
@@ -226,6 +273,14 @@ describe('the way of the clients', () => {
       await server.stop();
     }
   });
+});
+
+it('the checkup finds a listen_addresses that would shut out the other hosts after a restart', async () => {
+  const errors = async () => (await checkServer(standby.options.local, true, never)).server.configErrors;
+  await standby.ask(`ALTER SYSTEM SET listen_addresses = 'localhost, ::1'`);
+  assert.match(JSON.stringify(await errors()), /would be 'localhost, ::1'","prevents":"serving"/);
+  await standby.ask(`ALTER SYSTEM SET listen_addresses = 'localhost, 10.0.0.2'`);
+  assert.deepEqual(await errors(), []);
 });
 
 describe('settings that the data rules out', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import type { MemberReport } from '../../src/domain/coordination.js';
 import {
   AFTER_MOVE,
+  flagsAfter,
   MOVED_BACK,
   NO_REPORT,
   newOperation,
@@ -38,6 +39,8 @@ export class SimulatedCluster {
   failures: string[] = [];
   /** What the checks of a switchover refuse. */
   refusals: { readonly subject: string; readonly text: string }[] = [];
+  /** What the rehearsal finds about a member that was restarted. */
+  spoilt = '';
   /** These members wait for a restart because of an earlier change, or an update. */
   readonly unrelated = new Map<string, Partial<Answer>>();
   rival: Operation | undefined;
@@ -81,9 +84,12 @@ export class SimulatedCluster {
       if (next.kind === 'switchover' && next.hasMoved)
         this.#operation = { ...this.#operation, failure: NO_REPORT };
       else if (next.kind === 'switchover') this.#switchOver(next.to);
-      if (next.kind === 'trial') {
-        const failure = this.refusals.find(({ subject }) => !next.except.includes(subject))?.text ?? '';
-        this.#operation = { ...this.#operation, failure, flags: ['tried', ...this.#operation.flags] };
+      if (next.kind === 'trial' || next.kind === 'rehearsal') {
+        const failure =
+          next.kind === 'trial'
+            ? (this.refusals.find(({ subject }) => !next.except.includes(subject))?.text ?? '')
+            : this.spoilt;
+        this.#operation = { ...this.#operation, failure, flags: flagsAfter(next, this.#operation.flags) };
       }
       for (const member of this.#members) this.#act(member);
       this.hosts = this.hosts.map((host) => this.#restartServices(host));

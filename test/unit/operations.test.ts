@@ -159,6 +159,16 @@ describe('an operation does only what was asked, and says what has happened', ()
     assert.match(message, /c does not answer.*pgcm failover --force/);
   });
 
+  it('restarts no other member after one that comes back unable to take over', () => {
+    const spoilt = 'c: a cannot open a new replication connection';
+    const cluster = Object.assign(new SimulatedCluster(), { spoilt });
+    const { result, message } = cluster.run({ kind: 'restart' });
+    assert.deepEqual([result, cluster.actions], ['stopped', ['restart c']]);
+    assert.match(message, /^c runs again, but could not take over: c: a cannot .* pgcm restart c$/);
+    const forced = Object.assign(new SimulatedCluster(), { spoilt });
+    assert.equal(forced.run({ kind: 'restart', flags: ['force'] }).result, 'done');
+  });
+
   it('still restarts a standby whose problem the restart may cure', () => {
     const cluster = Object.assign(new SimulatedCluster(), { refusals: [{ subject: 'b', text: 'unfit' }] });
     assert.equal(cluster.run({ kind: 'restart' }).result, 'done');

@@ -185,6 +185,14 @@ describe('the rehearsal in the status', () => {
     );
   });
 
+  it('a pool that lives on its old connections is a problem', async () => {
+    stored([{ part: 'pool', member: '', about: 'app to the database shop', why: 'the role has NOLOGIN' }]);
+    assert.match(
+      String(await found()),
+      /^forbids: proxy app01: the login of app .* because the role has NOLOGIN/,
+    );
+  });
+
   it('a library is a problem only if the primary has it', async () => {
     const lacks = (member: string): Failure => ({
       part: 'library',

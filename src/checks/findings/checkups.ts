@@ -83,6 +83,7 @@ function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<
 const consequences = {
   reload: 'PostgreSQL ignores every reload, and would not start again',
   start: 'PostgreSQL would not start again',
+  serving: 'After its next start, other hosts could not connect to PostgreSQL',
   none: 'PostgreSQL ignores this file',
 } as const;
 

@@ -1,4 +1,4 @@
-import { isSameFailure, type Failure } from '../../domain/rehearsal.js';
+import { isSameFailure, UNLOADED, type Failure } from '../../domain/rehearsal.js';
 import { isPromotable } from '../../domain/spec.js';
 import type { Finding } from '../../domain/switchover.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
@@ -83,6 +83,9 @@ export function describeFailures(failures: readonly Witnessed[]): readonly Descr
   });
 }
 
+/** PostgreSQL tells a client only that the password is wrong. */
+const EXPIRY = "whether the role has expired (VALID UNTIL). This member's PostgreSQL log has the reason";
+
 function wordsFor(
   { part, about, why }: Failure,
   by: string,
@@ -100,14 +103,23 @@ function wordsFor(
               : `this member refuses the login of ${about} from ${by}: ${why}`,
         wayOut:
           about === ''
-            ? "check the firewalls between the hosts, and this member's listen_addresses and certificate"
-            : "check this member's pg_hba.conf and log, and the password and CA on the host of the proxy",
+            ? "check the firewalls between the hosts, and this member's listen_addresses, ssl and certificate"
+            : why.includes('password authentication failed')
+              ? `check the password on the host of the proxy, and ${EXPIRY}`
+              : "check this member's pg_hba.conf and log, and the password and CA on the host of the proxy",
       };
     case 'route':
       return {
         kind: 'cannot-follow',
         text: `its clients could not follow a new primary: ${why}`,
         wayOut: 'remove the cause on that host',
+      };
+    case 'pool':
+      return {
+        kind: 'cannot-follow',
+        text: `the login of ${about} fails, because ${why}. Only connections that PgBouncer has already opened still work`,
+        wayOut:
+          'allow that login again; if it is closed on purpose, end its sessions on the primary with pg_terminate_backend',
       };
     case 'database':
       return {
@@ -126,7 +138,9 @@ function wordsFor(
       return {
         kind: 'replication-shut-out',
         text: `${by} cannot open a new replication connection to this member: ${why}`,
-        wayOut: `check the firewalls, this member's pg_hba.conf and certificate, and the password on ${by}`,
+        wayOut: why.includes('password')
+          ? `check the password file on ${by}, and ${EXPIRY}`
+          : "check the firewalls, and this member's pg_hba.conf and certificate",
       };
     case 'etcd':
       return {
@@ -142,6 +156,13 @@ function wordsFor(
         wayOut: 'check the firewalls between the two hosts',
       };
     default:
+      if (about === UNLOADED) {
+        return {
+          kind: 'promotion-fails',
+          text: `${why} was edited on this member, but not reloaded. A promotion would bring that into effect untried`,
+          wayOut: 'check the edit, and run there: SELECT pg_reload_conf()',
+        };
+      }
       return {
         kind: 'promotion-fails',
         text: `this member would not work as the primary: ${why}`,
@@ -150,10 +171,18 @@ function wordsFor(
   }
 }
 
+/** The kinds that members find about a member. Unlike those of proxies, a dry run gets them afresh. */
+export const memberKinds: ReadonlySet<string> = new Set([
+  'database-shut',
+  'library-missing',
+  'replication-shut-out',
+  'promotion-fails',
+]);
+
 /** The kinds that a new rehearsal may confirm or clear. */
 export const rehearsalKinds: ReadonlySet<string> = new Set([
-  ...['clients-shut-out', 'cannot-follow', 'database-shut', 'library-missing', 'replication-shut-out'],
-  ...['etcd-unreached', 'etcd-link', 'promotion-fails'],
+  ...memberKinds,
+  ...['clients-shut-out', 'cannot-follow', 'etcd-unreached', 'etcd-link'],
 ]);
 
 /** For `pgcm status`. */
@@ -215,7 +244,7 @@ export function rehearsalFindings(facts: Facts, target: string | undefined): rea
     drawbacks.some(
       (other) => other.by === one.by && other.member === one.member && isSameFailure(one, other),
     );
-  const blocking = [...drawbacks, ...all.filter(({ part }) => part === 'route')];
+  const blocking = [...drawbacks, ...all.filter(({ part }) => part === 'route' || part === 'pool')];
   const others = all.filter((one) => one.member !== '' && !isDrawback(one));
   return [
     ...describeFailures(blocking).map(({ kind, subject, text, wayOut }) =>

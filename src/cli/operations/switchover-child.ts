@@ -4,8 +4,10 @@ import { argv, env, execPath } from 'node:process';
 import type { Readable } from 'node:stream';
 import { setTimeout } from 'node:timers/promises';
 import { describeFinding } from '../../checks/findings/finding.js';
+import { memberKinds } from '../../checks/findings/rehearsal.js';
 import { declaration, variableName } from '../../config/options.js';
 import { NO_REPORT, type SwitchoverJob } from '../../domain/operation.js';
+import type { Finding } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { switchoverReport } from '../../etcd/stores/history-store.js';
 import { ATTEMPT_VARIABLE, failureOf } from '../../switchover/attempt-of-operation.js';
@@ -26,7 +28,9 @@ const TRIAL_INTERVAL: Milliseconds = 3_000;
  * @returns why it has failed, or ''
  */
 export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]): Promise<string> {
-  if (job.kind === 'trial') return whyRefused(job.except, flags);
+  if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), flags);
+  if (job.kind === 'rehearsal')
+    return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), flags);
   const args = ['--json', `--to=${job.to}`, '--dry-run=false'];
   const { status, output } = await outputOf(
     spawnFailover(args, flags, job.attempt && `${job.kind} ${job.attempt}`),
@@ -40,14 +44,20 @@ export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]
   }
 }
 
-async function whyRefused(except: readonly string[], flags: readonly string[]): Promise<string> {
+async function whyRefused(
+  to: string,
+  counts: (finding: Finding) => boolean,
+  flags: readonly string[],
+): Promise<string> {
   const end = monotonic() + TRIAL_PATIENCE;
   for (;;) {
-    const { status, output } = await outputOf(spawnFailover(['--json', '--to=', '--dry-run=true'], flags));
+    const { status, output } = await outputOf(
+      spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], flags),
+    );
     // If the checks cannot even run, the switchover itself reports that.
     if (status !== exitStatus.refused) return '';
     const { refusals } = switchoverPlan.parse(output, 'the output of pgcm failover');
-    const lasting = refusals.filter(({ subject }) => !except.includes(subject));
+    const lasting = refusals.filter(counts);
     if (lasting.length === 0 || monotonic() >= end) return lasting.map(describeFinding).join('; ');
     await setTimeout(TRIAL_INTERVAL, undefined, { ref: false });
   }

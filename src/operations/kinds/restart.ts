@@ -1,5 +1,5 @@
-import { THEN } from '../../domain/operation.js';
-import { memberIn, withWorking } from '../../domain/spec.js';
+import { rehearsedFlag, THEN } from '../../domain/operation.js';
+import { isPromotable, memberIn, withWorking } from '../../domain/spec.js';
 import { describeChanges } from '../../domain/spec-changes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
@@ -167,8 +167,23 @@ function waitFor(world: World, member: string, what: string): Next {
 }
 
 function untilBack(world: World, member: string): Next {
-  if (streams(world, member) || member === world.primary) return done(world, member);
+  if (member === world.primary) return done(world, member);
+  if (streams(world, member)) return untilRehearsed(world, member) ?? done(world, member);
   return failedStart(world, member) ?? waitFor(world, member, 'streams again');
+}
+
+/** What has spoilt one member in its restart would spoil the next one too, and then no failover is possible. */
+function untilRehearsed(world: World, member: string): Next | undefined {
+  const { spec, operation } = world;
+  if (operation.todo.every((name) => name === member)) return undefined;
+  if (has(world, 'force') || !isPromotable(spec, member)) return undefined;
+  if (!has(world, rehearsedFlag(member))) return { kind: 'rehearsal', of: member };
+  if (operation.failure === '') return undefined;
+  return end(
+    'stopped',
+    `${member} runs again, but could not take over: ${operation.failure}. pgcm restarts no other member. ` +
+      `If the cure needs a restart, run: pgcm restart ${member}`,
+  );
 }
 
 /** Goes back to the last working settings if the member does not start. */

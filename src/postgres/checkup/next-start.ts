@@ -15,6 +15,7 @@ const NAMES = [
   ...['wal_level', 'max_connections', 'superuser_reserved_connections'],
   ...['reserved_connections', 'shared_preload_libraries', 'dynamic_library_path', 'unix_socket_directories'],
   ...['ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file', 'hba_file', 'max_replication_slots'],
+  'listen_addresses',
 ];
 
 /** The value that a setting will have after a restart, and the line that sets it. */
@@ -46,6 +47,19 @@ export function contradictions(next: NextSettings, isChild: boolean): readonly C
     errors.push(at(next('max_connections'), message));
   }
   return errors;
+}
+
+/** Finds a listen_addresses that would leave only this host, while PostgreSQL now serves others too. */
+export async function closedAddresses(
+  next: NextSettings,
+  connection: Connection,
+): Promise<readonly ConfigError[]> {
+  const isLocal = (list: string): boolean =>
+    itemsOf(list).every((one) => /^(localhost|127\..*|::1)$/i.test(one));
+  const [row] = await connection.query('SHOW listen_addresses');
+  const { file, line, value } = next('listen_addresses');
+  if (!isLocal(value) || isLocal(textOf(row?.['listen_addresses']))) return [];
+  return [{ file, line, message: `listen_addresses would be '${value}'`, prevents: 'serving' }];
 }
 
 /** A standby starts with the primary's max_prepared_transactions, so only the slots can be in the way. */

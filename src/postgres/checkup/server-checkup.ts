@@ -11,7 +11,7 @@ import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
-import { contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
+import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../server/program-copy.js';
@@ -97,7 +97,11 @@ async function startErrors(
   // After a syntax error, `values` can lack the rest of the file.
   if (errors.length > 0) return [];
   const next = await nextSettings(connection, values);
-  const known = [...contradictions(next, data !== undefined), ...(await slotConflicts(next, connection))];
+  const known = [
+    ...contradictions(next, data !== undefined),
+    ...(await slotConflicts(next, connection)),
+    ...(await closedAddresses(next, connection)),
+  ];
   if (data === undefined) return known;
   const [row] = await connection.query(`SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'`);
   const libraries = await nextLibraries(textOf(row?.['setting']));

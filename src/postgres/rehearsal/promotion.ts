@@ -1,15 +1,18 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { Failure } from '../../domain/rehearsal.js';
+import { UNLOADED, type Failure } from '../../domain/rehearsal.js';
 import { whyNotWritable } from '../../util/can-write.js';
 import { exec } from '../../util/exec.js';
 import { textOf, type Session } from '../client/connection.js';
 import type { ServerOptions } from '../server/options.js';
+import { unloadedEdits } from './unloaded.js';
 
 const NEEDS = `
   SELECT current_setting('max_replication_slots')::int AS slots,
          (SELECT count(*)::int FROM pg_replication_slots WHERE slot_type = 'logical') AS logical,
          current_setting('recovery_end_command') AS command`;
+
+const MOST_EDITS = 5;
 
 const TABLESPACES = 'SELECT oid::text, spcname::text AS name FROM pg_tablespace WHERE oid >= 16384';
 
@@ -45,6 +48,8 @@ export async function tryPromotion(
   if (Number(slots) < needed)
     note('slots', `max_replication_slots is ${Number(slots)}, but it would need ${needed} slots`);
   note('recovery_end_command', await whyNotRunnable(options, textOf(command), signal));
+  const edits = await unloadedEdits(dataDirectory, session);
+  if (edits.length > 0) note(UNLOADED, edits.slice(0, MOST_EDITS).join(', '));
   return failures;
 }
 

@@ -32,7 +32,8 @@ export async function tryReplication(
       limits,
     );
     if (status === 0) return { kind: 'passed' };
-    const why = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
+    const lines = stderr.replace(/psql: error: |connection to server at .*? failed: |FATAL: +/g, '').trim();
+    const why = lines.replace(/\s*\n\s*/g, '; ');
     return { kind: BUSY.test(why) ? 'busy' : 'failed', why };
   } catch (error) {
     signal.throwIfAborted();

@@ -137,6 +137,8 @@ export interface RestartFacts {
   readonly lowered: readonly string[];
   /** Whether a restart would bring in updated code, or protect PostgreSQL from updates. */
   readonly isOldProgram: boolean;
+  /** An error in the configuration files that PostgreSQL would not survive a restart with. */
+  readonly obstacle?: string | undefined;
 }
 
 export interface Checked {

@@ -179,6 +179,19 @@ describe('operations on a native cluster', () => {
     assert.deepEqual(await everywhere('huge_pages'), ['try', 'try', 'try']);
   });
 
+  it('a restart refuses a member with a known error, and stops after one that could not take over', async () => {
+    const before = [primary.postmaster, sync.postmaster];
+    await third.ask(`ALTER SYSTEM SET shared_preload_libraries = absent`);
+    assert.match(await pgcm(3, 'restart'), /would not work after a restart: .*"absent" is missing/);
+    await third.ask('ALTER SYSTEM RESET shared_preload_libraries');
+    await third.ask(`ALTER SYSTEM SET recovery_end_command = '/opt/none'`);
+    assert.match(await pgcm(5, 'restart'), /runs again, but could not take over: .*recovery_end_command/);
+    assert.deepEqual([primary.postmaster, sync.postmaster], before);
+    await third.ask('ALTER SYSTEM RESET recovery_end_command');
+    await pgcm(0, 'restart', third.name);
+    await cluster.isComplete();
+  });
+
   it('a stored setting that keeps all members from starting can be taken back', async () => {
     await pgcm(0, 'config', 'set', 'work_mem=5MB');
     // As if another version of PostgreSQL had accepted it.

@@ -284,6 +284,17 @@ it('the checkup finds a listen_addresses that would shut out the other hosts aft
 });
 
 describe('settings that the data rules out', () => {
+  it('taking a setting out is refused if the value that remains is too low', async () => {
+    const configurator = new PostgresConfigurator(primary.options);
+    primary.configure('max_replication_slots = 0');
+    await configurator.apply({ revision: 1, settings: { max_replication_slots: '16' }, hba: [] }, never);
+    await assert.rejects(
+      configurator.check({ revision: 2, settings: {}, hba: [] }, [], never),
+      /max_replication_slots = 0 is too low/,
+    );
+    await configurator.apply({ revision: 2, settings: {}, hba: [] }, never);
+  });
+
   it('a change is refused, and the checkup finds a file that has it', async () => {
     await primary.ask(`SELECT pg_create_physical_replication_slot('other')`);
     const wanted = { revision: 1, settings: { max_replication_slots: '1' }, hba: [] };

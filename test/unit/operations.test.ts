@@ -159,6 +159,17 @@ describe('an operation does only what was asked, and says what has happened', ()
     assert.match(message, /c does not answer.*pgcm failover --force/);
   });
 
+  it('does not stop a member whose files have an error', () => {
+    for (const flags of [[], ['dry-run']]) {
+      const cluster = new SimulatedCluster();
+      cluster.unrelated.set('b', { obstacle: 'line 3: "nope" is missing' });
+      const { result, message } = cluster.run({ kind: 'restart', flags });
+      assert.deepEqual([result, cluster.actions], ['refused', []]);
+      assert.match(message, /^b would not work after a restart: line 3: "nope" is missing/);
+      assert.equal(cluster.run({ kind: 'restart', members: ['c'] }).result, 'done');
+    }
+  });
+
   it('restarts no other member after one that comes back unable to take over', () => {
     const spoilt = 'c: a cannot open a new replication connection';
     const cluster = Object.assign(new SimulatedCluster(), { spoilt });

@@ -134,9 +134,14 @@ export const memberReport = new StoredRecord<MemberReport>(
             5,
             'What is valid in a proposal but probably a mistake, or what a restore loses. Otherwise omitted.',
           ).optional(),
+          obstacle: text(
+            400,
+            'An error in the configuration files that rules out a restart. Otherwise omitted.',
+          ).optional(),
           upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
         }),
         'warnings',
+        'obstacle',
         'upgrade',
       )
         .optional()

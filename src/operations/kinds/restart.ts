@@ -41,6 +41,8 @@ export const restart: Planner = {
     const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
     if (todo.length + hostsToRestart(world).length === 0)
       return end('done', `no member needs a restart${leftOut(down)}`);
+    const unsafe = refuseObstacles(world, todo);
+    if (unsafe !== undefined) return unsafe;
     if (todo.includes(primary) && isAlone(world) && !has(world, 'force')) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
       return end('refused', `no standby can take over from ${primary}. ${advice}`);
@@ -127,6 +129,16 @@ function complete(world: World): string {
   const down = scope(world).filter((name) => name !== primary && !streams(world, name));
   const but = down.length === 0 ? '' : `. But ${named(down)} does not stream from it`;
   return `the restart is complete, and ${primary} is the primary${but}`;
+}
+
+/** A change with --restart goes on, because it takes its own settings back if a member does not start. */
+function refuseObstacles(world: World, todo: readonly string[]): Next | undefined {
+  if (has(world, 'force') || has(world, 'restart')) return undefined;
+  const found = todo.flatMap((name) => {
+    const obstacle = answerOf(world, name)?.obstacle;
+    return obstacle === undefined ? [] : `${name} would not work after a restart: ${obstacle}`;
+  });
+  return found.length === 0 ? undefined : end('refused', `${found.join('. ')}. Correct that, or add --force`);
 }
 
 const isAlone = (world: World): boolean => successors(world).length === 0;

@@ -18,6 +18,13 @@ export async function holdingsOf(session: Session): Promise<Holdings> {
   return { prepared: Number(prepared), slots: Number(slots), logicalSlots: Number(logical) };
 }
 
+/** The settings that `conflictsWithData` asks for. */
+export const DATA_SETTINGS: readonly string[] = [
+  'max_prepared_transactions',
+  'max_replication_slots',
+  'wal_level',
+];
+
 /** @param valueOf returns the value at the next start, or undefined for a setting that is not in question */
 export function conflictsWithData(
   { prepared, slots, logicalSlots }: Holdings,

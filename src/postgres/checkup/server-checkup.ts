@@ -89,6 +89,22 @@ export function checkServer(
   });
 }
 
+/** The errors that rule out a restart of a PostgreSQL that pgcm runs. None if the role may not read the files. */
+export async function errorsAtStart(connection: Connection): Promise<readonly ConfigError[]> {
+  try {
+    const [state = {}] = await connection.query(STATE);
+    const files = await readFileSettings(connection);
+    return [
+      ...files.errors,
+      ...(await startErrors(connection, files, textOf(state['data']))),
+      ...(await hbaErrors(connection, textOf(state['hba']))),
+    ];
+  } catch (error) {
+    if (sqlState(error) === INSUFFICIENT_PRIVILEGE) return [];
+    throw error;
+  }
+}
+
 async function startErrors(
   connection: Connection,
   { values, errors }: FileSettings,

@@ -49,12 +49,15 @@ export async function run(
  * Lets PostgreSQL go through its start with these settings, up to the point at which it would allocate memory. That
  * finds wrong names and values, conflicts, and missing libraries and certificates. PostgreSQL 14 only reads the files.
  * @throws PgcmError `refused`
+ * @returns the values that the settings in `shown` would then have
  */
 export async function checkSettings(
   options: ServerOptions,
   settings: Values,
   signal: AbortSignal,
-): Promise<void> {
+  shown: readonly string[] = [],
+): Promise<Values> {
+  const values: Record<string, string> = {};
   const [main, data] = [mainFileOf(options), options.dataDirectory];
   const candidate = main + CANDIDATE;
   const hasSize = Number(await readFile(join(data, 'PG_VERSION'), 'utf8')) >= 15;
@@ -64,8 +67,10 @@ export async function checkSettings(
     await writeFile(candidate, file.toBytes(text), { mode: 0o600, flag: 'wx' });
     await imitate(data, folder);
     const place = ['-c', `config_file=${candidate}`, '-c', `data_directory=${folder}`];
-    const asked = hasSize ? 'shared_memory_size' : 'max_connections';
-    return run(options, ['postgres', '-C', asked, '-D', folder, ...place], signal);
+    const ask = (name: string): ReturnType<typeof run> =>
+      run(options, ['postgres', '-C', name, '-D', folder, ...place], signal);
+    for (const name of shown) values[name] = (await ask(name)).stdout.trim();
+    return ask(hasSize ? 'shared_memory_size' : 'max_connections');
   });
   if (result.status !== 0) throw new PgcmError('refused', complaintIn(result.stderr, candidate, main));
   const [needed, installed] = [Number(result.stdout), Math.floor(totalmem() / 2 ** 20)];
@@ -73,6 +78,7 @@ export async function checkSettings(
     const why = `PostgreSQL would need ${needed} MB of shared memory, but the host has ${installed} MB`;
     throw new PgcmError('refused', why);
   }
+  return values;
 }
 
 /** PostgreSQL refuses to look at a data directory that is in use. This folder has all that it reads before its start. */

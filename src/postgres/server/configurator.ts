@@ -3,6 +3,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { changedNames } from '../../domain/spec-changes.js';
 import type { Checked, Configuration, Configurator, RestartFacts, Values } from '../../domain/spec.js';
 import { editable } from '../../util/editable-text.js';
+import { errorsAtStart } from '../checkup/server-checkup.js';
 import { textOf, withConnection, type Row } from '../client/connection.js';
 import { withOwnArchive } from './backup-archive.js';
 import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
@@ -25,7 +26,7 @@ import {
 import { configuredValue } from './start-settings.js';
 import { isOutdated } from './program-copy.js';
 import { programState } from './program-watch.js';
-import { conflictsWithData, holdingsOf } from '../checkup/data-needs.js';
+import { conflictsWithData, DATA_SETTINGS, holdingsOf } from '../checkup/data-needs.js';
 
 /** The role of `pgcm proxy` in a cluster from `pgcm init`. */
 const PROXY_ROLE = 'pgcm_proxy';
@@ -80,7 +81,9 @@ export class PostgresConfigurator implements Configurator {
         `a value from ALTER SYSTEM would override the change. First run there: ${reset}`,
       );
     }
-    await checkSettings(options, wanted.settings, signal);
+    // A setting that is taken out gets its value from the other files.
+    const ofData = changed.filter((name) => DATA_SETTINGS.includes(name));
+    await this.#checkData(await checkSettings(options, wanted.settings, signal, ofData), signal);
     const rules = await this.#checkRules(wanted.hba, addresses, signal);
     const { stdout } = await run(options, ['postgres', '--describe-config'], signal);
     const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
@@ -90,7 +93,6 @@ export class PostgresConfigurator implements Configurator {
     const values = Object.fromEntries(
       Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
     );
-    await this.#checkData(values, signal);
     return {
       pending: changed.filter((name) =>
         atStart.some(([one, context]) => one === name && context === 'postmaster'),
@@ -193,7 +195,25 @@ export class PostgresConfigurator implements Configurator {
       else if (wanted < Number(row['setting'])) lowered.push(name);
     }
     const { isOldProgram, exposure } = await programState(this.#options, isOutdated);
-    return { pending, lowered, isOldProgram: isOldProgram ?? exposure === 'exposed' };
+    const obstacle = await this.#obstacle(signal);
+    return {
+      pending,
+      lowered,
+      isOldProgram: isOldProgram ?? exposure === 'exposed',
+      ...(obstacle && { obstacle }),
+    };
+  }
+
+  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+    const { local } = this.#options;
+    const errors = await withConnection(local, local.timeout, signal, (connection) =>
+      errorsAtStart(connection),
+    );
+    const [first] = errors;
+    return (
+      first &&
+      `${first.file || 'the configuration'}${first.line > 0 ? `, line ${first.line}` : ''}: ${first.message}`
+    );
   }
 
   #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {

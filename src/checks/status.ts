@@ -240,7 +240,7 @@ function gapsIn(facts: Facts): readonly Problem[] {
   ];
   return [
     ...advised(silentInEtcd(facts), 'run on the hosts of etcd: systemctl status pgcm-etcd etcd'),
-    ...advised(silent, 'run on that host: systemctl status pgcm-supervise'),
+    ...advised(silent, 'start that host, or run there: systemctl status pgcm-supervise'),
     ...advised(unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
     ...advised(unreadable, ''),
     ...advised(

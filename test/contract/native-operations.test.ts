@@ -156,7 +156,7 @@ describe('operations on a native cluster', () => {
     const before = postmasters();
     assert.match(
       await pgcm(0, 'restart', '--dry-run'),
-      new RegExp(`restart ${third.name}.*restart ${sync.name}.*away from`),
+      new RegExp(`restart ${third.name}.*restart ${sync.name}.*away from`, 's'),
     );
     assert.deepEqual(postmasters(), before);
     const { timeline } = (await cluster.record()) ?? assert.fail();

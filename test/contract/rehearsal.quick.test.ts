@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { chmodSync, mkdirSync, readFileSync, renameSync, utimesSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, renameSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ClientWay, Extent } from '../../src/domain/rehearsal.js';
@@ -112,6 +112,18 @@ describe('what a standby tries on itself', () => {
     await standby.ask(`ALTER SYSTEM SET recovery_end_command = 'true'`);
     await reload(standby);
     assert.equal(await found(), '');
+  });
+
+  it('finds a file or folder of PostgreSQL that it may not use', async () => {
+    for (const name of ['postgresql.auto.conf', 'pg_twophase']) {
+      const path = join(standby.options.dataDirectory, name);
+      const { mode } = statSync(path);
+      chmodSync(path, 0);
+      assert.match(
+        await found().finally(() => chmodSync(path, mode)),
+        new RegExp(`may not read or write ${path}`),
+      );
+    }
   });
 
   it('finds edits that a promotion would load, unless they only tune', async () => {

@@ -1,4 +1,4 @@
-import { readdir } from 'node:fs/promises';
+import { access, constants, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UNLOADED, type Failure } from '../../domain/rehearsal.js';
 import { whyNotWritable } from '../../util/can-write.js';
@@ -33,6 +33,7 @@ export async function tryPromotion(
   };
   note('data', await whyNotWritable(dataDirectory));
   note('wal', await whyNotWritable(join(dataDirectory, 'pg_wal')));
+  note('files', await whyLocked(dataDirectory));
   note('state', await whyNotWritable(stateDirectory));
   for (const { oid, name } of await session.query(TABLESPACES)) {
     const folder = join(dataDirectory, 'pg_tblspc', textOf(oid));
@@ -51,6 +52,22 @@ export async function tryPromotion(
   const edits = await unloadedEdits(dataDirectory, session);
   if (edits.length > 0) note(UNLOADED, edits.slice(0, MOST_EDITS).join(', '));
   return failures;
+}
+
+/** PostgreSQL takes a postgresql.auto.conf that it may not read for a missing one, and says nothing. */
+async function whyLocked(data: string): Promise<string | undefined> {
+  const { R_OK, W_OK, X_OK } = constants;
+  for (const name of await readdir(data).catch((): readonly string[] => [])) {
+    const isFolder = /^(base|global|pg_(?!log$)[a-z_]+)$/.test(name);
+    if (!isFolder && name !== 'postgresql.auto.conf') continue;
+    const path = join(data, name);
+    const error = await access(path, isFolder ? R_OK | W_OK | X_OK : R_OK | W_OK).catch(
+      (thrown: unknown) => thrown,
+    );
+    if ((error as NodeJS.ErrnoException | undefined)?.code === 'EACCES')
+      return `PostgreSQL may not read or write ${path}. Check its owner and its mode`;
+  }
+  return undefined;
 }
 
 /** PostgreSQL ends its promotion with a crash if the shell cannot run this command. */

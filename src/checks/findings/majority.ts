@@ -48,5 +48,10 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
 
 function silentVoter({ name, hosts }: Voter, consequence: string): Finding {
   const text = `this member of etcd (${hosts.join(', ')}) does not answer, or has lost the others${consequence}`;
-  return forbids('etcd-member-down', name, text, 'start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd');
+  return forbids(
+    'etcd-member-down',
+    name,
+    text,
+    'start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd',
+  );
 }

@@ -35,7 +35,8 @@ export async function releasedPackage(commit: string): Promise<string> {
 async function unpack(commit: string, folder: string): Promise<void> {
   const archive = join(folder, 'source.tar');
   // The tests run as root, and the checkout may belong to somebody else.
-  const args = ['-c', `safe.directory=${repository}`, 'archive', '--output', archive, commit];
+  const safe = ['-c', `safe.directory=${repository}`];
+  const args = [...safe, 'archive', '--output', archive, commit];
   await run('git', args, { cwd: repository, timeout: 60_000 }).catch((cause: unknown) => {
     throw new Error(
       `cannot read commit ${commit} from the git history of ${repository}. This test needs a clone with the whole history. ` +
@@ -44,4 +45,17 @@ async function unpack(commit: string, folder: string): Promise<void> {
     );
   });
   await run('tar', ['--extract', '--file', archive], { cwd: folder, timeout: 60_000 });
+  rmSync(archive);
+  // Without a commit, the package's version would have today's date, and apt would take an upgrade for a downgrade.
+  const { stdout: date } = await run('git', [...safe, 'log', '-1', '--format=%cI', commit], {
+    cwd: repository,
+  });
+  const options = { cwd: folder, env: { ...process.env, GIT_COMMITTER_DATE: date.trim() }, timeout: 60_000 };
+  const author = ['-c', 'user.name=pgcm', '-c', 'user.email=pgcm@localhost', '-c', 'commit.gpgSign=false'];
+  for (const step of [
+    ['init'],
+    ['add', '--all'],
+    [...author, 'commit', '--quiet', '--no-verify', '-m', commit],
+  ])
+    await run('git', step, options);
 }

@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import { httpPlace } from '../config/network-kinds.js';
 import type { ConfigOf } from '../config/options.js';
+import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Page } from '../telemetry/http-server.js';
 import { packageFile } from '../util/package-root.js';
@@ -15,6 +16,8 @@ export interface WebPage {
 
 /** The web page of `pgcm supervise`. web-collector.ts collects its data. */
 export function webPage(config: ConfigOf<'supervise'>, build: string, log: Log): WebPage {
+  if (config['web-page-queries'])
+    log.warn(events.configWarning, {}, 'web-page-queries has no effect, because pgcm stores no statements');
   if (!config['web-page']) return { pages: [], services: [] };
   const feed = new Feed({ program: packageFile('dist', 'pgcm', 'web-collector.js'), input: config, log });
   const listensOn = httpPlace(config['http-address'], 'supervise')?.host ?? '';

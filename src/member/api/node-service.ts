@@ -26,13 +26,14 @@ import type { ClusterWatch } from '../observing/cluster-watch.js';
 import { checkHealth, inspectNode, MAX_VIEW_AGE, type NodeParts } from './inspect.js';
 import { UNNAMED } from './janitor.js';
 import type { MandateGate } from './mandate-gate.js';
-import { prepareTarget, type TargetParts } from './prepare-target.js';
+import { Preference, prepareTarget } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
 import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
 import type { BundlePart } from '../../domain/upgrade.js';
 import type { MemberRehearsal } from '../../domain/rehearsal.js';
 
-export interface SuperviseParts extends NodeParts, Pick<TargetParts, 'prefer'> {
+export interface SuperviseParts extends NodeParts {
+  readonly prefer?: (member: string | undefined) => void;
   readonly cluster: Pick<ClusterWatch, 'recent' | 'addressOf' | 'known'>;
   readonly gate: MandateGate;
   readonly promotion: PromotionWatch;
@@ -63,11 +64,13 @@ export interface PromotionWatch {
  */
 export class SuperviseNode implements NodeService {
   readonly #parts: SuperviseParts;
+  readonly #preference: Preference;
   readonly #problems = new LogOnce();
   readonly #questions = new SharedQuestions();
 
   constructor(parts: SuperviseParts) {
     this.#parts = parts;
+    this.#preference = new Preference(parts.prefer);
   }
 
   /**
@@ -211,10 +214,11 @@ export class SuperviseNode implements NodeService {
   async prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState> {
     const { gate, manager } = this.#parts;
     await gate.pass(mandate, signal);
+    const stillWanted = (on: AbortSignal): Promise<void> => gate.pass(mandate, on);
     const [state] = await Promise.all([
-      prepareTarget(this.#parts, order, signal),
+      prepareTarget({ ...this.#parts, preference: this.#preference }, order, stillWanted, signal),
       // Readers return to the target if the switchover ends without a move, or if its command dies.
-      manager.builtIn?.drain?.(order.member, order.timeout, (on) => gate.pass(mandate, on), signal),
+      manager.builtIn?.drain?.(order.member, order.timeout, stillWanted, signal),
     ]);
     return state;
   }

@@ -10,9 +10,40 @@ import { findTarget } from './move-target.js';
 export interface TargetParts {
   readonly manager: Pick<ClusterManager, 'look' | 'builtIn'>;
   readonly postgres: Pick<Postgres, 'senders'>;
-  /** Names the standby that should become synchronous in place of another one. Undefined ends the preference. */
-  readonly prefer?: (member: string | undefined) => void;
+  readonly preference: Preference;
 }
+
+const LOCK_INTERVAL: Milliseconds = 1_000;
+
+/** Keeps the target synchronous until its switchover ends. Otherwise a standby with a better rank would replace it. */
+export class Preference {
+  readonly #prefer: (member: string | undefined) => void;
+  #current: object | undefined;
+
+  /** @param prefer names the standby that should be synchronous in place of another one. Undefined ends that. */
+  constructor(prefer: (member: string | undefined) => void = () => undefined) {
+    this.#prefer = prefer;
+  }
+
+  /** @param stillWanted throws once the switchover has lost its lock */
+  begin(member: string, stillWanted: StillWanted): void {
+    const own = (this.#current = {});
+    const check = (): void => {
+      if (this.#current !== own) return;
+      stillWanted(new AbortController().signal).then(later, () => this.#current === own && this.end());
+    };
+    const later = (): void => void setTimeout(check, LOCK_INTERVAL).unref();
+    this.#prefer(member);
+    later();
+  }
+
+  end(): void {
+    this.#current = undefined;
+    this.#prefer(undefined);
+  }
+}
+
+type StillWanted = (signal: AbortSignal) => Promise<void>;
 
 const POLL_INTERVAL: Milliseconds = 50;
 
@@ -20,6 +51,7 @@ const POLL_INTERVAL: Milliseconds = 50;
 export async function prepareTarget(
   parts: TargetParts,
   { member, timeout }: TargetOrder,
+  stillWanted: StillWanted,
   signal: AbortSignal,
 ): Promise<TargetState> {
   const handover = parts.manager.builtIn?.handover;
@@ -32,15 +64,14 @@ export async function prepareTarget(
   const end = monotonic() + timeout;
   // The replay comes first, so that a standby that is far behind does not replace a good one.
   if (!(await handover.untilReplayed(member, timeout, signal))) return 'replaying';
-  parts.prefer?.(member);
+  parts.preference.begin(member, stillWanted);
+  let isReady = false;
   try {
     const polling = { what: `making ${member} synchronous`, every: POLL_INTERVAL, limit: end - monotonic() };
-    return (await until(() => isSynchronous(parts, member, signal), polling, signal))
-      ? 'ready'
-      : 'not-synchronous';
+    isReady = await until(() => isSynchronous(parts, member, signal), polling, signal);
+    return isReady ? 'ready' : 'not-synchronous';
   } finally {
-    // A standby that is synchronous stays so without the preference.
-    parts.prefer?.(undefined);
+    if (!isReady) parts.preference.end();
   }
 }
 

@@ -29,6 +29,7 @@ import { caChange, certificateNames } from '../../src/etcd/stores/certificate-st
 import { hostReport } from '../../src/etcd/stores/host-reports.js';
 import { sortOrderRecord } from '../../src/etcd/stores/sort-order-store.js';
 import { turnRecord } from '../../src/etcd/stores/turn-store.js';
+import { lostCommits, recoveryNotice, signedNotice } from '../../src/etcd/stores/recovery-records.js';
 
 export interface RecordEntry {
   readonly title: string;
@@ -126,6 +127,25 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'A host writes this key before it reboots or restarts etcd, and deletes it when it works again. The key has a lease of 10 minutes.',
     record: turnRecord,
+  },
+  {
+    title: 'The signed notice of a recovery',
+    where: '/pgcm/cluster/recovery/notice',
+    about:
+      '`pgcm recover` writes this key. `pgcm supervise` and `pgcm proxy` keep its value in the file `recovery.json` of their state directories.',
+    record: signedNotice,
+  },
+  {
+    title: 'The notice of a recovery',
+    where: '/pgcm/cluster/recovery/notice, in the field notice',
+    about: 'It tells each host which etcd to use, and whether it was declared lost.',
+    record: recoveryNotice,
+  },
+  {
+    title: 'A lost host that has returned',
+    where: '/pgcm/cluster/recovery/returned/HOST_ID',
+    about: '`pgcm supervise` on that host writes this key, with a lease.',
+    record: lostCommits,
   },
   {
     title: 'The sort order',
@@ -298,7 +318,7 @@ at which you ran \`pgcm maintenance on\`.
 
 The keys below \`/pgcm/cluster/changes/\` are written whenever maintenance mode or a request to move the primary changes.
 Their revisions keep a delayed write from undoing a later one. The field \`withdrawn\` names the last switchover that has
-withdrawn its request, so that it cannot make another.
+withdrawn its request, so that it cannot make another. The key \`access\` there is written when etcd gets a member or a user.
 
 ## Format versions
 

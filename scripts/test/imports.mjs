@@ -37,6 +37,7 @@ const layers = {
   proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
   web: ['domain', 'util', 'checks', 'switchover/report.js', 'telemetry/http-server.js'],
   vip: ['domain', 'util', 'config', 'etcd', 'setup'],
+  recovery: ['domain', 'util', 'config', 'etcd', 'setup', 'postgres', 'backup'],
   upkeep: ['domain', 'util', 'etcd', 'setup'],
   setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server', 'cluster/registry.js'],
 };

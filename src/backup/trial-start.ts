@@ -4,6 +4,7 @@ import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { DataControlFile } from '../postgres/server/control-file.js';
 import { outerFoldersOf } from '../postgres/server/disk/layout.js';
+import type { Sandbox } from '../postgres/server/disk/sandbox.js';
 import { removeUnfitHistories } from '../postgres/server/histories.js';
 import type { ServerOptions } from '../postgres/server/options.js';
 import type { Settings } from '../postgres/server/settings.js';
@@ -38,27 +39,14 @@ export async function trialStart(
       'refused',
       `PostgreSQL does not work with the data in ${data} and the configuration of ${member.member}: ${why}. No member was stopped. Correct that, and run the command again`,
     );
-  const [controlFile, controlCopy, keyCopy] = [
-    join(data, 'global', 'pg_control'),
-    join(folder, 'pg_control'),
-    join(folder, 'key'),
-  ];
+  const [controlFile, controlCopy] = [join(data, 'global', 'pg_control'), join(folder, 'pg_control')];
   // Kept data may have fetched the history of the restore, as a standby. Every start removes that.
   await removeUnfitHistories(data, control);
   await copyFile(controlFile, controlCopy);
   // With a copy of the control file, the data stays that of a stopped primary. A replay after a crash needs the real one.
   const redirects = new Map(control.state === 'shut down' ? [[controlFile, controlCopy]] : []);
   try {
-    const overrides = {
-      ...(await startSettings(options, control, signal)),
-      ...BESIDE_MEMBER,
-      ...(await ownKey(options, keyCopy, signal)),
-      ...(Number(await readFile(join(data, 'PG_VERSION'), 'utf8')) < 15 && {
-        stats_temp_directory: 'pg_stat_tmp',
-      }),
-    };
-    const writable = [...(await outerFoldersOf(data)).values()];
-    await server.launch(startArguments(options), overrides, { writable, redirects, kept: data });
+    await launchAsStandby(options, server, control, { redirects }, signal);
     await runWithDeadline(`starting PostgreSQL in ${data}`, LIMIT, signal, async (on) => {
       if (!(await server.untilReady(on))) throw refusal(await server.failure());
       await server.query('SELECT', on).catch((error: unknown) => {
@@ -68,8 +56,32 @@ export async function trialStart(
     });
   } finally {
     await killRestored(data);
-    await removeFile(keyCopy);
+    await removeFile(keyCopyIn(folder));
   }
+}
+
+const keyCopyIn = (folder: string): string => join(folder, 'key');
+
+/** Starts the data of `options` in the sandbox, with its own configuration, but cut off from other members and the archive. */
+export async function launchAsStandby(
+  options: ServerOptions,
+  server: SeparateServer,
+  control: DataControlFile,
+  { redirects = new Map(), settings }: Pick<Sandbox, 'redirects'> & { readonly settings?: Settings },
+  signal: AbortSignal,
+): Promise<void> {
+  const { data, folder } = server;
+  const overrides = {
+    ...(await startSettings(options, control, signal)),
+    ...BESIDE_MEMBER,
+    ...(await ownKey(options, keyCopyIn(folder), signal)),
+    ...(Number(await readFile(join(data, 'PG_VERSION'), 'utf8')) < 15 && {
+      stats_temp_directory: 'pg_stat_tmp',
+    }),
+    ...settings,
+  };
+  const writable = [...(await outerFoldersOf(data)).values()];
+  await server.launch(startArguments(options), overrides, { writable, redirects, kept: data });
 }
 
 /** PostgreSQL accepts a key of root, such as Debian's. But in the sandbox, root's files seem to belong to nobody. */

@@ -13,6 +13,7 @@ import { monotonic } from '../util/clock.js';
 import { sleep } from '../util/deadline.js';
 import { membersOf, type MemberStatus } from './members.js';
 import {
+  isNative,
   labelOf,
   movesOf,
   observe,
@@ -20,6 +21,7 @@ import {
   silentInEtcd,
   reportOf,
   silentNodes,
+  topologyOf,
   valueOf,
   type Facts,
   type Sources,
@@ -230,6 +232,11 @@ const advised = (texts: readonly string[], wayOut: string): readonly Problem[] =
 function gapsIn(facts: Facts): readonly Problem[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
+  // The survivor's pgcm may be down too, and then nobody names the cluster manager.
+  const ifLost =
+    isNative(facts) || topologyOf(facts) === undefined
+      ? '. If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run'
+      : '';
   // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
   // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
@@ -239,7 +246,7 @@ function gapsIn(facts: Facts): readonly Problem[] {
     ...(entitlement?.kind === 'bad' ? [entitlement.why] : []),
   ];
   return [
-    ...advised(silentInEtcd(facts), 'run on the hosts of etcd: systemctl status pgcm-etcd etcd'),
+    ...advised(silentInEtcd(facts), `run on the hosts of etcd: systemctl status pgcm-etcd etcd${ifLost}`),
     ...advised(silent, 'start that host, or run there: systemctl status pgcm-supervise'),
     ...advised(unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
     ...advised(unreadable, ''),

@@ -1,6 +1,7 @@
 import { clusterConfigHelp } from '../cluster/registry.js';
 import type { CommandName, OptionName } from '../config/options.js';
 import { daemon, interrupted, usual, type CommandText } from './command-text.js';
+import { recoveryTexts } from './recovery/help.js';
 import { operationStatuses, operationTexts } from './operations/help.js';
 
 export type Topic = CommandName | 'show-config' | 'version';
@@ -240,6 +241,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: operationStatuses,
   },
   ...operationTexts,
+  ...recoveryTexts,
   adopt: {
     summary: 'replace a lost record of the members that may be promoted',
     about: [
@@ -345,6 +347,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   rebuild: 'MEMBER',
   certificates: '[list | names NAME... | replace-ca]',
   'hand-over-port': 'FILE',
+  'recover-data': 'ACTION',
   backup: 'ACTION [REPOSITORY]',
   maintenance: '[MEMBER]',
   operations: '[ID]',

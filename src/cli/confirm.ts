@@ -10,24 +10,39 @@ export async function requestConfirmed(
   wish: Wish,
   loss: string,
 ): Promise<number> {
-  const { config, flags, stderr, signal } = context;
+  const { config, flags, stderr } = context;
   (config.json ? stderr : context.stdout).write(`${loss}\n`);
   // In a configuration file, this option would confirm every future loss.
   if (config['dry-run'] || (config.yes && flags?.has('yes') === true)) return request(context, opened, wish);
   const status = await request({ ...context, config: { ...config, 'dry-run': true } }, opened, wish, 'Plan');
   if (status !== 0) return status;
+  await requireYes(context);
+  return request(context, opened, wish);
+}
+
+type Dialogue = Pick<Context, 'stderr' | 'signal'>;
+
+/** @throws PgcmError `refused` */
+export async function requireYes(context: Dialogue): Promise<void> {
+  if ((await prompt('Type "yes" to go on: ', '--yes', context)) !== 'yes')
+    throw new PgcmError('refused', 'nothing is changed');
+}
+
+/**
+ * @param flag what gives the answer without a terminal
+ * @throws PgcmError `refused` without a terminal
+ */
+export async function prompt(question: string, flag: string, { stderr, signal }: Dialogue): Promise<string> {
   if (!stdin.isTTY)
     throw new PgcmError(
       'refused',
-      'nothing is changed, because there is no terminal to confirm in. Add --yes',
+      `nothing is changed, because there is no terminal to confirm in. Add ${flag}`,
     );
   const terminal = createInterface({ input: stdin, terminal: false, signal });
-  stderr.write('Type "yes" to go on: ');
+  stderr.write(question);
   // Unlike `question`, this also ends at Ctrl-D.
   const typed = await terminal[Symbol.asyncIterator]()
     .next()
     .finally(() => terminal.close());
-  if (typed.done === true || typed.value.trim() !== 'yes')
-    throw new PgcmError('refused', 'nothing is changed');
-  return request(context, opened, wish);
+  return typed.done === true ? '' : typed.value.trim();
 }

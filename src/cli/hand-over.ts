@@ -2,6 +2,7 @@ import type { Coordination } from '../domain/coordination.js';
 import { describeError } from '../domain/errors.js';
 import { isPromotable } from '../domain/spec.js';
 import type { Milliseconds } from '../domain/time.js';
+import { installedLoss } from '../recovery/installed.js';
 import { places } from '../setup/places.js';
 import { System } from '../setup/system.js';
 import { takeTurn } from '../upkeep/turns.js';
@@ -43,6 +44,8 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   if (config['cluster-manager'] !== 'native')
     return say('the cluster manager decides what happens to the primary');
   const name = memberName(config);
+  // A new host may have its name.
+  if ((await installedLoss(log)) !== undefined) return say('the cluster was recovered without this host');
   const etcd = await openEtcd(config, log);
   // The reboot goes on in any case.
   if (await takesTurns(new System(signal)))

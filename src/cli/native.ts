@@ -54,6 +54,7 @@ import { EtcdHostReports } from '../etcd/stores/host-reports.js';
 import { EtcdSortOrderStore } from '../etcd/stores/sort-order-store.js';
 import { PostgresCollations } from '../postgres/server/collations.js';
 import { places } from '../setup/places.js';
+import type { MemberRecovery } from './recovery/member.js';
 import { memberTrials } from './trials.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
@@ -77,6 +78,7 @@ interface NativeAdapters {
   readonly identity: ClientIdentity;
   readonly tls: PostgresTls | undefined;
   readonly vitals: Vitals;
+  readonly recovery?: Pick<MemberRecovery, 'clearance' | 'keeper'> | undefined;
   readonly log: Log;
 }
 
@@ -84,7 +86,7 @@ interface NativeAdapters {
 export async function nativeOptions(
   config: NativeConfig,
   etcd: Etcd,
-  { identity, tls, vitals, log }: NativeAdapters,
+  { identity, tls, vitals, recovery, log }: NativeAdapters,
 ): Promise<LocalParts> {
   await requireKnownFormat(config['agent-state-dir']);
   const self = await thisMember(config);
@@ -102,7 +104,7 @@ export async function nativeOptions(
     return api;
   };
   const server = new PostgresServer(options, log);
-  const coordination = coordinationStore(etcd, config, log);
+  const coordination = coordinationStore(etcd, config, log, (kvs) => recovery?.keeper?.see(kvs));
   const recall = seenRecord(stateDirectory, config['postgres-timeout']);
   const record = entitlementStore(etcd, config, log);
   const backupStore = backupStoreOf(etcd);
@@ -149,8 +151,9 @@ export async function nativeOptions(
     registration: memberRegistration(etcd, self.name, await buildId(), log),
     memory: {
       read: recall,
-      write: (seen) => storeSeenRecord(stateDirectory, seen),
+      write: (seen) => storeSeenRecord(stateDirectory, seen).finally(() => recovery?.keeper?.wake()),
     },
+    clearance: recovery?.clearance,
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
@@ -239,7 +242,7 @@ export function memberName(
   );
 }
 
-async function thisMember(config: NativeConfig): Promise<ListedMember> {
+export async function thisMember(config: NativeConfig): Promise<ListedMember> {
   const name = memberName(config);
   const listed = config['cluster-members'].find((entry) => entry.startsWith(`${name}=`));
   const address = memberAddress(config['member-address'] || (listed?.slice(name.length + 1) ?? ''));

@@ -6,7 +6,7 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { createEtcd, type Etcd, type EtcdOptions } from '../etcd/client/client.js';
 import type { ReadOptions } from '../etcd/client/watch.js';
-import { EtcdCoordinationStore } from '../etcd/stores/coordination-store.js';
+import { EtcdCoordinationStore, type CoordinationStoreOptions } from '../etcd/stores/coordination-store.js';
 import { EtcdEntitlementStore } from '../etcd/stores/entitlement-store.js';
 import { EtcdPauseRequests } from '../etcd/stores/pause-requests.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
@@ -15,7 +15,7 @@ import { EtcdTopologyStore } from '../etcd/stores/topology-store.js';
 import type { ClientIdentity } from '../grpc/client.js';
 import { PgBouncer } from '../pgbouncer/console.js';
 import type { PostgresTls } from '../postgres/client/login.js';
-import { ports } from '../setup/places.js';
+import { places, ports } from '../setup/places.js';
 import { Certificates, type Pem } from '../util/certificates.js';
 import { readPemFile } from '../util/pem.js';
 import { runServices, type Service } from '../util/service-group.js';
@@ -24,6 +24,8 @@ import { repositoryKeys } from '../setup/repository-keys.js';
 import type { Sources } from '../checks/observe.js';
 import { EtcdCertificateStore } from '../etcd/stores/certificate-store.js';
 import { EtcdHostReports } from '../etcd/stores/host-reports.js';
+import { followingRecoveries, installedNotices } from '../recovery/installed.js';
+import type { Notices } from '../recovery/notices.js';
 import { authorityEnd } from '../util/chains.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
@@ -56,14 +58,22 @@ export function etcdOptions(
  * Creates the etcd client.
  * @param tls the TLS certificates. By default, this function reads the files named by the options `etcd-tls-*`, but
  * only once. So a daemon passes its own object, which reloads the files when they change.
+ * @param known a daemon passes its own object here too, which stores what it learns
  */
 export async function openEtcd(
   config: Parameters<typeof etcdOptions>[0],
   log: Log,
   tls?: Pem,
+  known?: Notices,
 ): Promise<Etcd> {
-  return createEtcd(etcdOptions(config, tls ?? (await certificates('etcd', config, log))), log);
+  const given = etcdOptions(config, tls ?? (await certificates('etcd', config, log)));
+  if (!isOwnEtcd(config)) return createEtcd(given, log);
+  return followingRecoveries(given, known ?? (await installedNotices(log)), log);
 }
+
+/** Whether `pgcm init` has created this etcd. */
+export const isOwnEtcd = (config: Pick<Config, 'etcd-tls-cert'>): boolean =>
+  config['etcd-tls-cert'] === places.cert;
 
 export function routeStore(
   etcd: Etcd,
@@ -111,8 +121,9 @@ export function coordinationStore(
   etcd: Etcd,
   config: Partial<Pick<Config, 'etcd-postgres-master-key'>> & FollowConfig,
   log: Log,
+  onKeys?: CoordinationStoreOptions['onKeys'],
 ): EtcdCoordinationStore {
-  const options = { masterKey: config['etcd-postgres-master-key'], ...followOptions(config) };
+  const options = { masterKey: config['etcd-postgres-master-key'], onKeys, ...followOptions(config) };
   return new EtcdCoordinationStore(etcd, options, log);
 }
 

@@ -32,6 +32,7 @@ import type { Command } from './context.js';
 import {
   bouncersOf,
   certificates,
+  isOwnEtcd,
   openEtcd,
   postgresTls,
   routeStore,
@@ -42,6 +43,9 @@ import { consoleUsersOf } from './proxy-console-users.js';
 import { endpointsOf } from './proxy-endpoints.js';
 import { proxyHttp } from './proxy-http.js';
 import { copyRules } from './proxy-rules.js';
+import { installedNotices } from '../recovery/installed.js';
+import { places } from '../setup/places.js';
+import { proxyLookout } from './recovery/proxy.js';
 import { version } from './version.js';
 import { proxyTrials } from './trials.js';
 
@@ -52,7 +56,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers }, signal);
   await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
-  const etcd = await openEtcd(config, log, etcdTls);
+  const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
+  const etcd = await openEtcd(config, log, etcdTls, notices);
   const host = hostname();
   const id = config['proxy-id'] || host;
   const followed = {
@@ -128,8 +133,9 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   });
   try {
     const choosing = choosingEtcdMember(etcd, daemon);
+    const lookout = notices && (await proxyLookout(etcd, notices, daemon.topology, etcdTls));
     return await runDaemon(
-      [...daemon.services, abilities, choosing, socket, http, watchdog, etcdTls],
+      [...daemon.services, abilities, choosing, lookout, socket, http, watchdog, etcdTls],
       log,
       signal,
     );

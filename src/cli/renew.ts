@@ -1,4 +1,6 @@
 import { EtcdVipStore } from '../etcd/stores/vip-store.js';
+import { installedNotices } from '../recovery/installed.js';
+import { standDownIfLost } from '../recovery/stand-down.js';
 import type { Host } from '../setup/host.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
 import { places } from '../setup/places.js';
@@ -18,10 +20,13 @@ export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout
   // In the configuration file or the environment, `force` is meant for pgcm failover, and the timer would see it too.
   const isForced = config.force && flags?.has('force') === true;
   await replaceExpired({ system, host, say, signal });
-  const etcd = await openEtcd(config, log);
+  const notices = await installedNotices(log);
+  const etcd = await openEtcd(config, log, undefined, notices);
   try {
     const isExternalEtcd = externalEtcdSettings(config) !== undefined;
     const given = { system, etcd, isExternalEtcd, host, log, say, signal };
+    // Such a host keeps its keys, for pgcm salvage and pgcm rejoin.
+    if (await standDownIfLost(given, notices)) return 0;
     if (await system.exists(places.witness)) return await renew({ ...given, isForced }).then(() => 0);
     // Neither part may keep the other from running.
     const outcomes = [

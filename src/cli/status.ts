@@ -3,6 +3,7 @@ import { PgcmError } from '../domain/errors.js';
 import { silentLog } from '../domain/log.js';
 import type { Command } from './context.js';
 import { apiIdentity, openEtcd } from './parts.js';
+import { lostHostText } from '../recovery/installed.js';
 import { clusterLines } from './status/cluster-table.js';
 import { clusterList, exitStatusOf, listClusters } from './status/clusters.js';
 import { eventLines } from './status/events.js';
@@ -25,6 +26,8 @@ export const run: Command<'status'> = async ({ config, log: fullLog, signal, std
   }
   // Log lines would tear the live screen, which shows the same problems.
   const log = watch ? silentLog : fullLog;
+  const lost = config.all ? undefined : await lostHostText(log);
+  if (lost !== undefined) throw new PgcmError('refused', lost);
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
   const reader = new StatusReader(config, etcd, identity, log);

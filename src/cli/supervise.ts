@@ -1,8 +1,8 @@
 import { createManager } from '../cluster/registry.js';
 import { allowedBy } from '../config/network-kinds.js';
 import type { Address } from '../domain/address.js';
-import type { RemoteMembers } from '../domain/cluster.js';
-import type { MemberReport } from '../domain/coordination.js';
+import type { ClusterManager, RemoteMembers } from '../domain/cluster.js';
+import type { Coordination, MemberReport } from '../domain/coordination.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Etcd } from '../etcd/client/client.js';
@@ -34,12 +34,15 @@ import {
   certificates,
   coordinationStore,
   entitlementStore,
+  isOwnEtcd,
   openEtcd,
   postgresTls,
   routeStore,
   runDaemon,
   topologyStore,
 } from './parts.js';
+import { memberNotices, memberRecovery, type MemberRecovery } from './recovery/member.js';
+import { ownLoss } from '../recovery/installed.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './supervise-http.js';
 import { buildId, version } from './version.js';
 import { webPage } from './web-page.js';
@@ -53,15 +56,23 @@ export const run: Command<'supervise'> = async (given) => {
   const apiTls = await certificates('api', config, log);
   const etcdTls = await certificates('etcd', config, log);
   const toPostgres = await postgresTls(config);
-  const etcd = await openEtcd(config, log, etcdTls);
+  const notices = config['cluster-manager'] === 'native' ? await memberNotices(config, log) : undefined;
+  const etcd = await openEtcd(config, log, etcdTls, notices);
+  const lost = notices && (await ownLoss(notices, config['agent-state-dir']));
+  if (lost !== undefined) {
+    const { runLostHost } = await import('./recovery/lost-host.js');
+    return runLostHost(context, etcd, lost).finally(() => etcd.close());
+  }
   const identity = { tls: apiTls, token: config['api-token'] || undefined };
+  const coordination = (): Coordination | undefined => manager.builtIn?.coordination?.();
+  const recovery = notices && (await memberRecovery(config, { etcd, notices, identity, coordination, log }));
   const vitals = new Vitals();
   let hosts: KnownHosts | undefined;
-  const manager = await createManager(config['cluster-manager'], {
+  const manager: ClusterManager = await createManager(config['cluster-manager'], {
     config,
     log,
     parts: async () => {
-      const parts = await nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, log });
+      const parts = await nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log });
       hosts = parts.removals;
       return parts;
     },
@@ -77,11 +88,12 @@ export const run: Command<'supervise'> = async (given) => {
     retryInterval: config['host-key-update-retry-interval'],
     etcdTimeout: config['etcd-timeout'],
   };
-  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, hosts };
+  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, hosts, recovery };
   try {
     const { remote } = common.manager;
     return await (remote === undefined ? besidePostgres(opened) : forRemoteMembers(opened, remote));
   } finally {
+    await recovery?.stopIfLost();
     etcd.close();
   }
 };
@@ -97,6 +109,8 @@ interface Opened {
   readonly etcdTls: Certificates | undefined;
   /** Undefined unless pgcm runs PostgreSQL. */
   readonly hosts: KnownHosts | undefined;
+  /** Only in a native cluster. */
+  readonly recovery: MemberRecovery | undefined;
 }
 
 const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
@@ -153,7 +167,9 @@ async function besidePostgres(opened: Opened): Promise<number> {
     log,
   });
   try {
-    return await serve(opened, { node: daemon.node, services: [...daemon.services, registration] }, http);
+    const { answer, services = [] } = opened.recovery ?? {};
+    const node = Object.assign(daemon.node, answer && { recovery: answer });
+    return await serve(opened, { node, services: [...daemon.services, ...services, registration] }, http);
   } finally {
     proxy.close();
     postgres.close();
@@ -220,7 +236,7 @@ async function serve(
 
 function apiAccess({ context: { config }, apiTls: tls, etcd, hosts }: Opened): ApiAccess {
   // pgcm can only revoke the certificates that it has issued.
-  const isExternalEtcd = config['etcd-tls-cert'] !== places.cert;
+  const isExternalEtcd = !isOwnEtcd(config);
   const isRevoked =
     hosts && config['api-tls-ca'] === places.ca
       ? revocationCheck({ etcd, isExternalEtcd }, hosts)

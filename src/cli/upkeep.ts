@@ -1,5 +1,7 @@
 import { describeError, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
+import { installedNotices } from '../recovery/installed.js';
+import { standDownIfLost } from '../recovery/stand-down.js';
 import { isAppIdentity, reportName } from '../setup/app-names.js';
 import { commonNameOf } from '../setup/certificates.js';
 import { externalEtcdSettings } from '../setup/external-etcd.js';
@@ -32,7 +34,8 @@ export const run: Command<'upkeep'> = async ({ config, env, log, signal, stdout 
   for (let pause = RETRY.min; !isStopped();) {
     const cert = await system.read(places.cert);
     if (cert === undefined) break;
-    const etcd = await openEtcd(config, log);
+    const notices = await installedNotices(log);
+    const etcd = await openEtcd(config, log, undefined, notices);
     try {
       const identity = commonNameOf(cert);
       const kind = isAppIdentity(identity)
@@ -53,7 +56,8 @@ export const run: Command<'upkeep'> = async ({ config, env, log, signal, stdout 
         say,
         signal,
       };
-      if ((await wasRemoved(host, system)) || (await new Upkeep(host).run(ready)) === 'done') break;
+      if ((await standDownIfLost(host, notices)) || (await wasRemoved(host, system))) break;
+      if ((await new Upkeep(host).run(ready)) === 'done') break;
       pause = RETRY.min;
     } catch (error) {
       if (!(error instanceof PgcmError)) throw error;

@@ -13,13 +13,14 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     topics: ['failover', 'config', 'restart', 'upgrade', 'reload', 'member', 'maintenance', 'cancel', 'vip'],
   },
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
+  { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
     task: 'Add, update and remove hosts',
     topics: ['init', 'token', 'join', 'update-setup', 'certificates', 'leave', 'remove'],
   },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
-    task: 'Run by systemd',
+    task: 'Run by systemd or by pgcm',
     topics: [
       'supervise',
       'proxy',
@@ -28,6 +29,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
       'join-service',
       'hand-over',
       'hand-over-port',
+      'recover-data',
       'stop-postgres',
     ],
   },
@@ -110,6 +112,17 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },
   cleanup: { examples: ['pgcm cleanup', 'pgcm cleanup --forget-proxy app1'], options: ['forget-proxy'] },
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },
+  recover: {
+    examples: ['pgcm recover --dry-run', 'pgcm recover --lost pg01,pg02'],
+    options: ['lost', 'dry-run', 'force'],
+  },
+  salvage: { examples: ['pgcm salvage'], options: [] },
+  rejoin: {
+    examples: ['pgcm rejoin', 'pgcm rejoin --member-name pg04'],
+    options: ['member-name', 'yes', 'dry-run'],
+  },
+  'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run'] },
+  'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
     options: [

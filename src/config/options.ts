@@ -53,6 +53,11 @@ export const commandNames = [
   'operations',
   'cancel',
   'adopt',
+  'recover',
+  'salvage',
+  'rejoin',
+  'repair-etcd',
+  'recover-data',
   'status',
   'history',
   'report',
@@ -135,7 +140,8 @@ function passwordFile<const C extends CommandName>(
 }
 
 const daemons = ['supervise', 'proxy'] as const;
-const native = ['supervise', 'create', 'restore'] as const;
+const recovering = ['recover', 'recover-data', 'salvage', 'rejoin'] as const;
+const native = ['supervise', 'create', 'restore', ...recovering] as const;
 /** The commands that request an operation, and those that also only look at operations. */
 const requesting = [
   'config',
@@ -153,7 +159,7 @@ const operating = [...requesting, 'operations', 'cancel'] as const;
 const moving = ['failover', 'config', 'restart', 'maintenance', 'upgrade'] as const;
 /** The commands that read the status of the cluster. */
 const looking = ['status', 'report'] as const;
-const api = ['supervise', 'failover', 'cleanup', ...looking] as const;
+const api = ['supervise', 'failover', 'cleanup', 'recover', 'salvage', ...looking] as const;
 
 /** All options of all commands, in the order of help texts and documentation. */
 export const options = {
@@ -590,7 +596,7 @@ export const options = {
   'cluster-manager': option({
     kind: choice(...managerNames),
     default: 'pacemaker',
-    commands: ['supervise', 'adopt', 'failover', 'cleanup', ...looking, ...operating, 'hand-over'],
+    commands: ['supervise', 'adopt', 'recover', 'failover', 'cleanup', ...looking, ...operating, 'hand-over'],
     explain:
       'The program that decides which member is the primary. With "pacemaker", pgcm supervise runs on ' +
       'each Postgres node. With "patroni", pgcm supervise can run on any host, and uses the REST API of ' +
@@ -618,7 +624,19 @@ export const options = {
   'member-name': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: [...native, 'adopt', 'init', 'join', 'token', 'leave', 'renew', 'upkeep', 'vip', 'hand-over'],
+    commands: [
+      ...native,
+      'adopt',
+      'init',
+      'join',
+      'token',
+      'leave',
+      'renew',
+      'upkeep',
+      'vip',
+      'hand-over',
+      'repair-etcd',
+    ],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +
       "with pgcm's own agent. In such a cluster, the name must match the node name in Pacemaker. Defaults " +
@@ -627,7 +645,7 @@ export const options = {
   'member-address': option({
     kind: text({ empty: 'allowed' }, 'ADDRESS'),
     default: '',
-    commands: [...native, 'init', 'join', 'token', 'renew', 'upkeep', 'vip'],
+    commands: [...native, 'init', 'join', 'token', 'renew', 'upkeep', 'vip', 'repair-etcd'],
     explain:
       'Only with cluster-manager = "native": the IP address at which clients and other members reach this ' +
       'host. Needed if this host has several IPv4 addresses.',
@@ -839,7 +857,7 @@ export const options = {
   'sync-mode': option({
     kind: choice('async', 'strict'),
     default: 'async',
-    commands: ['supervise', 'cluster-config'],
+    commands: ['supervise', 'recover', 'cluster-config'],
     explain:
       'Only if pgcm runs PostgreSQL: what happens when no standby is available to confirm commits. With ' +
       '"async", pgcm records in etcd that no standby may be promoted, and then the primary continues ' +
@@ -882,6 +900,14 @@ export const options = {
       'entitlement record, in which only this node may be promoted. For pgcm remove: the name of the lost ' +
       'host that you want to remove from the cluster. Pass the name as a positional argument, for ' +
       'example: pgcm adopt pg01, or pgcm remove pg03.',
+  }),
+  lost: option({
+    kind: list(text({ empty: 'refused' }, 'NAME'), { empty: 'allowed' }),
+    default: [],
+    commands: ['recover'],
+    explain:
+      'Confirms the recovery without a prompt. Name every host that does not answer, or give "none" if all ' +
+      'answer. It counts only as a flag.',
   }),
   'cluster-tool': option({
     kind: choice('crm', 'pcs'),
@@ -1203,16 +1229,28 @@ export const options = {
   'dry-run': option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'adopt', 'init', 'join', 'leave', 'update-setup', 'certificates', ...requesting],
+    commands: [
+      'failover',
+      'adopt',
+      'init',
+      'join',
+      'leave',
+      'update-setup',
+      'certificates',
+      'recover',
+      'rejoin',
+      'repair-etcd',
+      ...requesting,
+    ],
     explain:
-      'Prints what the command would do, but changes nothing. pgcm failover and pgcm adopt also run their ' +
+      'Prints what the command would do, but changes nothing. pgcm failover, adopt and recover also run their ' +
       'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
       'clients would wait.',
   }),
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'renew', 'init', 'create', ...requesting],
+    commands: ['failover', 'renew', 'init', 'create', 'recover', ...requesting],
     explain:
       'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
       'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
@@ -1381,7 +1419,7 @@ export const options = {
   yes: option({
     kind: boolean(),
     default: false,
-    commands: ['restore', 'upgrade'],
+    commands: ['restore', 'upgrade', 'rejoin'],
     explain: 'Does not ask for confirmation. It counts only as a flag.',
   }),
   'from-backup': option({

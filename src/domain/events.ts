@@ -128,6 +128,9 @@ export const events = {
   nativeEtcdLeader: 'native.etcd_leader',
   nativeError: 'native.failed',
 
+  recoveryLost: 'recovery.lost',
+  recoveryError: 'recovery.error',
+
   stepStart: 'step.start',
   stepEnd: 'step.end',
   undoStart: 'undo.start',

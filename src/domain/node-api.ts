@@ -91,6 +91,8 @@ export interface NodeService {
   unloggedTables(signal: AbortSignal): Promise<UnloggedTables>;
   /** Returns the newest version of the entitlement record that this node has ever seen. */
   recordSeen(signal: AbortSignal): Promise<SeenRecord | undefined>;
+  /** Takes the caller's signed notice of a recovery, and returns this node's. An empty text means none. */
+  recovery?(notice: string): Promise<string>;
   /** Returns undefined if the file does not exist yet. Only a native cluster has this call. */
   upgradeFile?(part: BundlePart): Promise<Buffer | undefined>;
   /** Returns the results of a rehearsal that began within `maxAge`. Only where pgcm runs PostgreSQL. */
@@ -151,6 +153,7 @@ export interface NodeApi {
   inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
   unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;
   recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
+  recovery?(notice: string, timeout: Milliseconds, signal: AbortSignal): Promise<string>;
   upgradeFile?(part: BundlePart, timeout: Milliseconds, signal: AbortSignal): Promise<Buffer | undefined>;
   readonly rehearse?: (
     maxAge: Milliseconds,

@@ -53,6 +53,11 @@ export class EtcdAdmin {
     }));
   }
 
+  async clusterId(signal: AbortSignal): Promise<string> {
+    const call = { ...cluster('memberList'), what: 'ask for the ID of the cluster' };
+    return (await this.#etcd.call<{ header: { cluster_id: string } }>(call, signal)).header.cluster_id;
+  }
+
   async voters(signal: AbortSignal): Promise<number> {
     return (await this.members(signal)).filter(({ isLearner }) => !isLearner).length;
   }

@@ -43,6 +43,9 @@ export type CallerCredentials = Pick<
   'metadata' | 'getPeer' | 'getAuthContext'
 >;
 
+/** The answers to these calls keep a host that was declared lost from electing a primary. */
+const FOR_REMOVED_HOSTS: readonly string[] = ['recovery', 'record_seen'];
+
 export function setToken(metadata: grpc.Metadata, token: string): void {
   metadata.set('authorization', `Bearer ${token}`);
 }
@@ -53,7 +56,11 @@ export function setToken(metadata: grpc.Metadata, token: string): void {
  * @throws PgcmError `forbidden` if neither `operators` nor `readers` contains a name from the certificate, or if
  * the certificate is revoked
  */
-export async function callerOf(call: CallerCredentials, { token, tls }: ApiAccess): Promise<Caller> {
+export async function callerOf(
+  call: CallerCredentials,
+  { token, tls }: ApiAccess,
+  rpc = '',
+): Promise<Caller> {
   const host = hostOf(call.getPeer());
   if (token !== undefined) checkToken(call.metadata, token, host);
   if (tls === undefined) return { name: token === undefined ? 'anybody' : 'token', may: 'everything' };
@@ -66,7 +73,10 @@ export async function callerOf(call: CallerCredentials, { token, tls }: ApiAcces
     );
   }
   const name = [certificate.subject.CN].flat()[0] ?? certificate.subjectaltname ?? certificate.fingerprint256;
-  if ((await tls.isRevoked?.(name, new X509Certificate(certificate.raw))) === true) {
+  if (
+    !FOR_REMOVED_HOSTS.includes(rpc) &&
+    (await tls.isRevoked?.(name, new X509Certificate(certificate.raw))) === true
+  ) {
     throw new PgcmError(
       'forbidden',
       `${hostname()} refuses the certificate of ${host}, because its host was removed from the cluster. To join again, run there: pgcm leave, and then pgcm join`,

@@ -20,6 +20,7 @@ import {
   prepareTargetResponse,
   probeResponse,
   recordSeenResponse,
+  recoveryMessage,
   rejoinResponse,
   terminateResponse,
   upgradeFileResponse,
@@ -121,6 +122,7 @@ type Observer =
   | 'unloggedTables'
   | 'rehearse'
   | 'recordSeen'
+  | 'recovery'
   | 'upgradeFile'
   | 'probe';
 
@@ -150,6 +152,9 @@ function observers(call: Call): Pick<NodeApi, Observer> {
     async recordSeen(timeout, signal) {
       const seen = await call('record_seen', {}, recordSeenResponse, timeout, signal);
       return seen.system === '' ? undefined : seen;
+    },
+    async recovery(notice, timeout, signal) {
+      return (await call('recovery', { notice }, recoveryMessage, timeout, signal)).notice;
     },
     async upgradeFile(part, timeout, signal) {
       const { exists, data } = await call('upgrade_file', part, upgradeFileResponse, timeout, signal);

@@ -21,6 +21,7 @@ import {
   pauseRequest,
   prepareTargetRequest,
   probeRequest,
+  recoveryMessage,
   rejoinRequest,
   resumeRequest,
   terminateRequest,
@@ -53,7 +54,7 @@ type Call = grpc.ServerUnaryCall<unknown, object>;
 export interface CallHost {
   readonly log: Log;
   /** @throws PgcmError if the caller is not allowed to use the API */
-  readonly admit: (call: Call) => Promise<Caller>;
+  readonly admit: (call: Call, rpc: string) => Promise<Caller>;
   /** Called when an authenticated call begins. @returns a function to run when the call finishes */
   readonly begin: (call: Call) => () => void;
 }
@@ -119,6 +120,9 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       const seen = await serviceWith(node, 'recordSeen', call).recordSeen(signal);
       return { system: seen?.system ?? '', timeline: seen?.timeline ?? 0, counter: seen?.counter ?? 0 };
     }),
+    recovery: unary('recovery', recoveryMessage, async ({ notice }, _signal, call) => ({
+      notice: await serviceWith(node, 'recovery', call).recovery?.(notice),
+    })),
     upgrade_file: unary('upgrade_file', upgradeFileRequest, async (part, _signal, call, caller) => {
       // The catalogs have the hashes of all passwords.
       requireOperator(caller, 'upgrade_file');
@@ -283,7 +287,7 @@ function handler<S extends z.ZodType>(
     const answer = async (): Promise<object> => {
       let end = (): void => undefined;
       try {
-        const caller = await admit(call);
+        const caller = await admit(call, rpc);
         end = begin(call);
         return await handle(request(schema, call.request, rpc), gone.signal, call, caller);
       } catch (error) {

@@ -103,6 +103,8 @@ export const recordSeenResponse = z.object({
   counter: int64.pipe(z.number().min(0)),
 });
 
+export const recoveryMessage = z.object({ notice: z.string() });
+
 export const probeResponse = z.object({
   in_recovery: z.boolean(),
   timeline: z.number().int().min(0),

@@ -60,7 +60,7 @@ export function apiServer(node: Partial<NodeService>, options: ApiServerOptions)
         failoverService(),
         handlers(node, {
           log,
-          admit: (call) => callerOf(call, access),
+          admit: (call, rpc) => callerOf(call, access, rpc),
           begin: (call) => connections.begin(call.getPeer()),
         }),
       );

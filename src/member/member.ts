@@ -93,6 +93,8 @@ export interface MemberOptions {
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
   readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
   readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
+  /** Resolves when this member may act: the cluster may have been recovered without it while it was down. */
+  readonly clearance?: ((signal: AbortSignal) => Promise<void>) | undefined;
   /** Present only if an external cluster manager decides when PostgreSQL runs and which member is promoted. */
   readonly director?: Director | undefined;
   readonly log: Log;
@@ -359,6 +361,8 @@ export class Member {
   }
 
   async #run(services: readonly Service[], signal: AbortSignal): Promise<void> {
+    await this.#options.clearance?.(signal);
+    if (signal.aborted) return;
     await this.#retryUntilDone(
       async (on) => this.shared.recall(on, await this.#lastKnown.recall(on)),
       signal,

@@ -90,6 +90,7 @@ export interface ProxyDaemon {
   readonly hold: HoldWatch;
   readonly outputs: readonly Latest<OutputState>[];
   readonly rehearsal: Latest<ProxyRehearsal> | undefined;
+  readonly topology: TopologyFeed['latest'];
 }
 
 /** How long clients wait for a new primary when hold-timeout is `auto` and the cluster's failover time is unknown. */
@@ -286,5 +287,6 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     hold,
     outputs: outputs.map(({ state }) => state),
     rehearsal: rehearsal?.state,
+    topology: topologies.latest,
   };
 }

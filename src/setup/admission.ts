@@ -3,6 +3,7 @@ import { PgcmError } from '../domain/errors.js';
 import type { Admission, HostRecords } from '../domain/hosts.js';
 import { EtcdAdmin } from '../etcd/admin.js';
 import { EtcdProxyRegistry } from '../etcd/stores/proxy-registry.js';
+import { announceAccessChange } from '../etcd/stores/recovery-records.js';
 import { appIdentity, isNamed, nameIn } from './app-names.js';
 import { APP_ROLE, reading } from './etcd.js';
 import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } from './roster.js';
@@ -26,6 +27,16 @@ export async function admitHost(
   // The user in etcd is the only record. There may be thousands of application hosts, and every member reads the others.
   await check(await store.read(signal));
   await new EtcdAdmin(access.etcd).addUser(appIdentity(host.name, host.key), APP_ROLE, signal);
+  await announceAccessChange(access.etcd, signal);
+}
+
+/** Makes the checks of `admitHost`, and changes nothing. */
+export async function requireAdmissible(
+  access: EtcdAccess,
+  host: Admission,
+  signal: AbortSignal,
+): Promise<void> {
+  await requireWelcome(access, await hostStore(access).read(signal), host, false, signal);
 }
 
 async function requireWelcome(

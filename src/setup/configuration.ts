@@ -98,22 +98,33 @@ export interface EtcdStart {
   readonly members: readonly string[];
   /** `new` creates an etcd cluster. `existing` joins one, and fails if the other etcd members are unreachable. */
   readonly state: 'new' | 'existing';
+  /** Gives a new cluster another ID than an earlier one with the same member. */
+  readonly token?: string;
+  /** If true, only this host can connect. */
+  readonly isPrivate?: boolean;
 }
 
 export const peerUrl = (address: string): string => `https://${address}:${ports.etcdMembers}`;
 export const clientUrl = (address: string): string => `https://${address}:${ports.etcdClients}`;
 
 /** The environment of pgcm-etcd.service. */
-export function etcdSettings({ host: { name, address }, members, state }: EtcdStart): string {
+export function etcdSettings({
+  host: { name, address },
+  members,
+  state,
+  token,
+  isPrivate,
+}: EtcdStart): string {
   const settings = {
     NAME: name,
     DATA_DIR: places.etcdData,
-    LISTEN_CLIENT_URLS: `https://0.0.0.0:${ports.etcdClients}`,
+    LISTEN_CLIENT_URLS: clientUrl(isPrivate === true ? '127.0.0.1' : '0.0.0.0'),
     ADVERTISE_CLIENT_URLS: clientUrl(address),
     LISTEN_PEER_URLS: `https://0.0.0.0:${ports.etcdMembers}`,
     INITIAL_ADVERTISE_PEER_URLS: peerUrl(address),
     INITIAL_CLUSTER: members.join(','),
     INITIAL_CLUSTER_STATE: state,
+    ...(token !== undefined && { INITIAL_CLUSTER_TOKEN: token }),
     CERT_FILE: places.cert,
     KEY_FILE: places.key,
     TRUSTED_CA_FILE: places.ca,

@@ -4,8 +4,9 @@ import type { Milliseconds } from '../domain/time.js';
 import { EtcdAdmin, type EtcdMember } from '../etcd/admin.js';
 import type { Etcd } from '../etcd/client/client.js';
 import { Lease } from '../etcd/client/lease.js';
+import { announceAccessChange } from '../etcd/stores/recovery-records.js';
 import { etcdSettings, peerUrl } from './configuration.js';
-import { LOG_ADVICE, UNIT, withEtcd } from './etcd.js';
+import { killEtcd, LOG_ADVICE, UNIT, withEtcd } from './etcd.js';
 import type { Host } from './host.js';
 import type { InitOptions } from './init-options.js';
 import { places, ports } from './places.js';
@@ -16,7 +17,7 @@ import { worldReadable, type System } from './system.js';
  * The target number of etcd members. With three members, etcd keeps working if one is lost. More members would only
  * slow down writes.
  */
-const TARGET_MEMBERS = 3;
+export const TARGET_MEMBERS = 3;
 
 const ANSWER_TIMEOUT: Milliseconds = 5_000;
 
@@ -41,7 +42,7 @@ async function withJoinLock<T>(
     await etcd.repeatableTxn(take, signal);
     return (await etcd.get(key, signal)).kv?.lease === lease.id;
   };
-  const advice = `To see which host is joining: etcdctl get ${key}`;
+  const advice = 'Look for a pgcm join that hangs on another host, and end it';
   try {
     await insist('waiting for another host to finish joining', 600_000, isOwn, advice, signal);
     return await work();
@@ -81,12 +82,13 @@ export function joinEtcd(etcd: Etcd, given: InitOptions): Promise<boolean> {
     const members = await takeSeat(admin, given);
     if (!members.some((member) => isOf(host, member))) return false;
     await startMember(admin, members, given);
-    if (members.length < TARGET_MEMBERS) return true;
     const votes = async (): Promise<boolean> => {
       await letLearnerVote(await admin.members(signal), given);
       return true;
     };
-    await insist(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOG_ADVICE, signal);
+    if (members.length >= TARGET_MEMBERS)
+      await insist(`waiting until etcd on ${host.name} has all data`, 120_000, votes, LOG_ADVICE, signal);
+    await announceAccessChange(etcd, signal);
     return true;
   });
 }
@@ -135,8 +137,8 @@ function refuseRival(members: readonly EtcdMember[], host: Host): void {
 }
 
 /** After an earlier attempt, this host may have the data of a member that etcd has removed. etcd cannot start with it. */
-async function setOldMemberAside(system: System): Promise<void> {
-  await system.run('systemctl', ['disable', '--now', '--quiet', UNIT]);
+export async function setOldMemberAside(system: System): Promise<void> {
+  await killEtcd(system);
   const data = `${places.etcdData}/member`;
   if (!(await system.succeeds('test', ['-e', data]))) return;
   await system.move(data, `${data}.before-join`);

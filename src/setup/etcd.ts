@@ -58,6 +58,15 @@ export async function stopDebiansEtcd(system: System): Promise<void> {
   await system.run('systemctl', ['disable', '--now', '--quiet', 'etcd']);
 }
 
+/** Turns off a member of etcd whose data is no longer needed. Without a majority, a regular stop hangs for 90 s. */
+export async function killEtcd(system: System): Promise<void> {
+  await system.run('systemctl', ['disable', '--quiet', UNIT]);
+  await system.run('systemctl', ['stop', '--no-block', UNIT]);
+  await system.succeeds('systemctl', ['kill', '--signal=KILL', UNIT]);
+  await system.run('systemctl', ['stop', UNIT]);
+  await system.succeeds('systemctl', ['reset-failed', UNIT]);
+}
+
 /** Creates a single-member etcd cluster, or reuses the one from an earlier run of `pgcm init`. */
 export async function startFirstMember(
   etcd: Etcd,

@@ -9,7 +9,7 @@ import { isNamed, reportName } from './app-names.js';
 import { forgetUsers } from './bouncer.js';
 import { readSecrets } from './cluster-secrets.js';
 import { endGuard } from './debian/guard.js';
-import { reading } from './etcd.js';
+import { killEtcd, reading } from './etcd.js';
 import { handOverEtcd, withOtherMembers } from './leave-etcd.js';
 import { deleteState, stopBouncers, stopSupervise, turnOff } from './leave-host.js';
 import { untilReadersLeft } from './leave-readers.js';
@@ -66,7 +66,7 @@ export async function wasRemoved(
   return id !== undefined && isRemovedHost(await hostStore(given).read(given.signal), id);
 }
 
-async function isNameInUse(given: LeaveOptions): Promise<boolean> {
+export async function isNameInUse(given: LeaveOptions): Promise<boolean> {
   const { name, signal } = given;
   const records = await hostStore(given).read(signal);
   const { databaseHosts, apps } = await readRoster(given, records, signal);
@@ -86,7 +86,7 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
       const secrets = await readSecrets(system);
       if (secrets !== undefined) await endGuard(system, secrets);
       if ((await system.read(places.bouncerTemplate)) !== undefined) await forgetUsers(system);
-      await system.removeFolders(['/etc/pgcm', places.tokens]);
+      await system.removeFolders(['/etc/pgcm', places.tokens, places.proxyState]);
     },
   };
   const stop = stopBouncers(system);
@@ -135,7 +135,8 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
 
 export async function leaveEtcd(given: LeaveOptions, system: System): Promise<void> {
   const { etcd, isExternalEtcd, signal } = given;
-  if (await wasRemoved(given, system)) {
+  const isRemoved = await wasRemoved(given, system);
+  if (isRemoved) {
     // Even a removed host has keys to delete, because its proxy has registered again.
     if (!(await isNameInUse(given))) await forget(given);
   } else if (isExternalEtcd) {
@@ -147,7 +148,7 @@ export async function leaveEtcd(given: LeaveOptions, system: System): Promise<vo
     await withOtherMembers(given, system, (other) => forget({ ...given, etcd: other }));
   }
   if (isExternalEtcd) return;
-  await turnOff(system, 'pgcm-etcd');
+  await (isRemoved ? killEtcd(system) : turnOff(system, 'pgcm-etcd'));
   // The old etcd data would prevent this host from joining the cluster again.
   await system.removeFolders([`${places.etcdData}/member`]);
 }

@@ -44,7 +44,11 @@ export const places = {
   hostId: '/var/lib/pgcm/host',
   /** This file exists while the last host gives its database back. */
   handingBack: `${folder}/handing-back`,
+  /** These files exist while `pgcm recover` or `pgcm rejoin` is unfinished. */
+  recovering: `${folder}/recovering.json`,
+  rejoining: `${folder}/rejoining`,
   state: '/var/lib/pgcm',
+  proxyState: '/var/lib/pgcm-proxy',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
   bouncer: '/etc/pgbouncer',

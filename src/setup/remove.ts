@@ -31,7 +31,7 @@ export async function removeHost(given: LeaveOptions): Promise<Removed> {
   }
   await requireOtherPrimary(
     given,
-    `It cannot be removed until another member has been promoted. Start ${name}, or see "All members that may be promoted are lost" in docs/troubleshooting.md`,
+    `It cannot be removed until another member has been promoted. Start ${name}. If it is lost for good, run on another member: pgcm recover --dry-run`,
   );
   const databaseHosts = [
     ...roster.databaseHosts,

@@ -99,6 +99,15 @@ export class Writers {
     });
   }
 
+  /** Stops the clients without a check, and drops their tables. */
+  async abandon(): Promise<void> {
+    for (const [name, output] of this.outputs) {
+      await this.hosts.run(name, 'kill $(cat /run/writers.pid)');
+      await output;
+      await sql(this.hosts, name, `drop table ${tableOf(name)}`);
+    }
+  }
+
   /**
    * Stops the clients. Fails if an acknowledged row is missing.
    * @param errors whether the clients may have seen errors

@@ -24,13 +24,13 @@ const newestPostgresql = '18';
  * others test pgcm's own logic, which is the same on every release.
  */
 const dependsOnVersion = oneOf(
-  'etcd-(alarms|coordination|facts|formats|move-leader|restore|rights|tls)',
+  'etcd-(alarms|coordination|facts|formats|move-leader|replaced|restore|rights|tls)',
   '(join|leave)-etcd',
   'pgbouncer-(?!backport).*',
   'client-rules|login-probes|password-change|read-only|reuseport|session-uses|template-defaults',
   'postgres(-.*)?',
   'server-(archive-timelines|copy|create|encodings|promote|rewind|rights|run|settings|slots)',
-  'failover-slots|replication-manager|restore-safety|setup-existing|synchronous-names',
+  'failover-slots|recovery-wal|replication-manager|restore-safety|setup-existing|synchronous-names',
   'agent-promotion|haproxy|pacemaker-acl|patroni|units',
 );
 
@@ -64,7 +64,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     plain('acceptance'),
     ...others.flatMap(({ name }) => [
       repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
-      repeated(`acceptance on ${name}`, 'acceptance', oneOf('drivers|pacemaker-switchover|package'), {
+      repeated(`acceptance on ${name}`, 'acceptance', oneOf('drivers|pacemaker-switchover|package|recover'), {
         PGCM_RELEASE: name,
       }),
     ]),
@@ -73,7 +73,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     repeated(
       `PostgreSQL ${newestPostgresql}`,
       'contract',
-      oneOf('server-(create|promote|rewind|run)|failover-slots'),
+      oneOf('server-(create|promote|rewind|run)|failover-slots|recovery-wal'),
       { PGCM_POSTGRESQL: newestPostgresql },
     ),
   ];

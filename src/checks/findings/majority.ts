@@ -32,7 +32,7 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   const count = voters.length === 1 ? 'only one voting member' : `only ${voters.length} voting members`;
   const runsPostgres = (valueOf(facts.coordination)?.reports ?? []).length > 0;
   const wayOut = runsPostgres
-    ? 'if pgcm created this etcd, add a database host or a witness. To get the join command, run: pgcm token'
+    ? 'if pgcm created this etcd, add a database host or a witness. To get the join command, run: pgcm token. On a host that was left behind by a recovery, run: pgcm repair-etcd'
     : 'add members to etcd on other hosts';
   if (isFatal) return [forbids('etcd-majority', '', `etcd has ${count}. ${loss}`, wayOut)];
   if (voters.length >= ENOUGH_VOTERS || !runsPostgres) return [];
@@ -52,6 +52,6 @@ function silentVoter({ name, hosts }: Voter, consequence: string): Finding {
     'etcd-member-down',
     name,
     text,
-    'start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd',
+    'start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd. If it has lost its data or has a new address, run there: pgcm repair-etcd',
   );
 }

@@ -123,7 +123,9 @@ export function entitlementFindings(facts: Facts): readonly Finding[] {
       'nobody-entitled',
       '',
       text,
-      'start one of these members; if their disks are lost, see "All members that may be promoted are lost" in docs/troubleshooting.md',
+      isNative(facts)
+        ? 'start one of these members. If they are lost for good, run on another member: pgcm recover --dry-run'
+        : 'start one of these members; if their disks are lost, see "All members that may be promoted are lost" in docs/troubleshooting.md',
     ),
   ];
 }

@@ -107,12 +107,12 @@ export function alarmFindings({ alarms }: Facts): readonly Finding[] {
   return (valueOf(alarms) ?? []).map((alarm) => {
     const isFull = alarm === 'NOSPACE';
     const text = `etcd has raised the alarm ${alarm}${isFull ? ': it is out of space' : ''}, and refuses writes. So a failover would not work`;
-    const cure = isFull ? 'run etcdctl compact and etcdctl defrag' : 'replace the damaged member of etcd';
+    const where = isFull ? 'a database host' : 'each host of etcd';
     return forbids(
       'etcd-alarm',
       '',
       text,
-      `${cure}, and then: etcdctl alarm disarm; see "etcd is full" in docs/troubleshooting.md`,
+      `run on ${where}: pgcm repair-etcd. With your own etcd, see "etcd is full" in docs/troubleshooting.md`,
     );
   });
 }

@@ -79,7 +79,7 @@ export function progressLines(write: (text: string) => unknown): (step: string, 
 }
 
 /** PostgreSQL refuses to run as root. A folder that has files keeps its owner. */
-async function becomeOwner(folder: string | undefined, signal: AbortSignal): Promise<void> {
+export async function becomeOwner(folder: string | undefined, signal: AbortSignal): Promise<void> {
   const [uid = 0, gid = 0] = await Promise.all(
     ['-u', '-g'].map(async (flag) =>
       Number((await execOk('id', [flag, OWNER], { signal, timeout: 10_000 })).stdout),

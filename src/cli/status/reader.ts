@@ -10,6 +10,8 @@ import type { Etcd } from '../../etcd/client/client.js';
 import { EtcdHistoryStore } from '../../etcd/stores/history-store.js';
 import { EtcdJournal } from '../../etcd/stores/journal.js';
 import { EtcdLockView } from '../../etcd/stores/lock-view.js';
+import { adviceAfterReturn, describeLostCommits } from '../../domain/recovery.js';
+import { readReturned } from '../../etcd/stores/recovery-records.js';
 import { nodeApi, type ClientIdentity } from '../../grpc/client.js';
 import { monotonic } from '../../util/clock.js';
 import { statusNotices } from '../../vip/state.js';
@@ -61,15 +63,16 @@ export class StatusReader {
   async read(settle: Milliseconds, signal: AbortSignal): Promise<StatusReading> {
     // Later looks use the members of the previous one, so that a lost etcd costs one timeout instead of two.
     const listing = apiEndpoints(this.#config, this.#etcd, this.#log, signal, this.#endpoints);
-    const [endpoints, found, notices, entries] = await Promise.all([
+    const [endpoints, found, notices, returned, entries] = await Promise.all([
       listing,
       Promise.resolve(this.#endpoints ?? listing).then((known) => this.#status(known, settle, signal)),
       this.#vipNotices(signal),
+      this.#returned(signal),
       this.#journal(signal),
     ]);
     this.#endpoints = endpoints;
     this.#events = eventsOf(found.history, entries) ?? this.#events;
-    return { status: { ...found, notes: [...found.notes, ...notices] }, events: this.#events };
+    return { status: { ...found, notes: [...found.notes, ...notices, ...returned] }, events: this.#events };
   }
 
   close(): void {
@@ -117,6 +120,20 @@ export class StatusReader {
   async #journal(signal: AbortSignal): Promise<readonly JournalEntry[] | undefined> {
     const journal = new EtcdJournal(this.#etcd);
     return valueOf(await ask((on) => journal.entries(on), 'etcd', this.#config['etcd-timeout'], signal));
+  }
+
+  async #returned(signal: AbortSignal): Promise<readonly string[]> {
+    if (this.#config['cluster-manager'] !== 'native') return [];
+    const answer = await ask(
+      (on) => readReturned(this.#etcd, on),
+      'etcd',
+      this.#config['etcd-timeout'],
+      signal,
+    );
+    return (valueOf(answer) ?? []).map(
+      (found) =>
+        `A host that was declared lost has returned: ${describeLostCommits(found)}. ${adviceAfterReturn(found)}`,
+    );
   }
 
   #vipNotices(signal: AbortSignal): Promise<readonly string[]> {

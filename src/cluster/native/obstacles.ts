@@ -14,12 +14,12 @@ export function withoutEtcd(silent: readonly string[]): Obstacle {
         kind,
         text: 'etcd did not answer in time, although all its members are running. Perhaps they cannot elect a leader',
         wayOut:
-          'look for network problems between the etcd hosts, and run: etcdctl endpoint status --cluster',
+          'look for network problems between the etcd hosts, and run there: journalctl --unit pgcm-etcd --unit etcd',
       }
     : {
         kind,
         text: `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.join(', ')}`,
         wayOut:
-          'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd)',
+          'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd). If the hosts are lost for good, run on a surviving database host: pgcm recover --dry-run',
       };
 }

@@ -13,6 +13,7 @@ import { answers, moveLeader, requireLeader, standingOf, type Standing, type Lea
 import { Member, type Limits } from './member.js';
 import { hostOf, Members } from './members.js';
 import { ReadTogether } from './read-together.js';
+import { ClusterGate, type Replacements } from './replaced.js';
 import { SHORTEST_KEEP_ALIVE, type ServiceName } from './rpc.js';
 import { openWatch, type Change, type WatchStream } from './watch-stream.js';
 
@@ -28,6 +29,8 @@ export interface EtcdOptions {
   readonly keepAliveTimeout: Milliseconds;
   readonly tls?: EtcdTls | undefined;
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
+  /** Only for an etcd that `pgcm recover` can replace. */
+  readonly replacements?: Replacements | undefined;
 }
 
 export interface ReadResult {
@@ -44,6 +47,8 @@ export interface EtcdCall {
   readonly what: string;
   /** If true, the call is sent only to the etcd leader. The leader must be among the endpoints. */
   readonly byLeader?: boolean;
+  /** For a call that takes longer than usual. */
+  readonly timeout?: Milliseconds;
 }
 
 /** A lease's id is an int64. */
@@ -69,8 +74,9 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
       'this value is too short. pgcm uses 5s instead, because etcd disconnects clients whose keepalive pings are less than 5s apart',
     );
   }
+  const gate = options.replacements && new ClusterGate(options.replacements);
   const open = (urls: readonly string[]): readonly Member[] =>
-    parseEndpoints(urls, options.tls).map((endpoint) => new Member(endpoint, options));
+    parseEndpoints(urls, options.tls).map((endpoint) => new Member(endpoint, { ...options, gate }));
   const all = open(options.endpoints);
   // Try the local etcd member first, because it stays reachable during a network failure.
   const isLocal = (member: Member): boolean => isOwnAddress(hostOf(member));
@@ -309,11 +315,27 @@ export class Etcd {
    * Sends any request of etcd's API. Use it if this class has no method for the request. The request must be safe to
    * retry.
    */
-  call<T>({ service, method, request, what, byLeader = false }: EtcdCall, signal: AbortSignal): Promise<T> {
-    return this.#members.repeatable(what, signal, async (member, limits) => {
-      if (byLeader) await requireLeader(member, limits);
+  call<T>({ service, method, request, what, byLeader, timeout }: EtcdCall, signal: AbortSignal): Promise<T> {
+    const send = async (member: Member, limits: Limits): Promise<T> => {
+      if (byLeader === true) await requireLeader(member, limits);
       return member.within(limits).exec<T>(service, method, request);
-    });
+    };
+    return this.#members.repeatable(what, signal, send, timeout);
+  }
+
+  knows(url: string): boolean {
+    return this.#members.has(url);
+  }
+
+  /** Lets the option `replacements` learn what the etcd at this URL replaces. @returns whether it may be used */
+  meet(url: string, timeout: Milliseconds, signal: AbortSignal): Promise<boolean> {
+    return this.#members.askOne(url, (member) => member.meet({ signal, timeout })).then(() => true, () => false); // oxfmt-ignore
+  }
+
+  /** Call this when etcd has been replaced. The read finds the new cluster, and so ends the watches on the old one. */
+  moveTo(url: string, key: string): void {
+    this.#members.add([url]);
+    this.read({ key }, this.closed).catch(() => undefined);
   }
 
   /** The time of etcd's last answer to any call, including lease renewals. Undefined until the first answer. */

@@ -104,7 +104,7 @@ function explain(details: string): string {
       .replace(/^Channel closed before call started$/, 'pgcm stopped the attempt to connect')
       .replace(
         NO_SPACE,
-        '$& (etcd is full, and accepts no writes while its alarm NOSPACE is on. Free space with etcdctl compact and ' +
+        '$& (etcd is full, and accepts no writes while its alarm NOSPACE is on. Run: pgcm repair-etcd. With your own etcd, free space with etcdctl compact and ' +
           'etcdctl defrag, or raise its quota. Then run: etcdctl alarm disarm)',
       )
       // etcd-endpoints defaults to 127.0.0.1. If nothing listens there, the option was probably never set.

@@ -1,16 +1,18 @@
 import { setMaxListeners } from 'node:events';
 import * as grpc from '@grpc/grpc-js';
-import { AuthClient, type ICallable } from 'etcd3/lib/rpc.js';
+import { AuthClient, type ICallable, type IRangeResponse, type IResponseHeader } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { describeLimit, setBy, type Limit } from '../../util/limits.js';
 import type { Endpoint } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
+import type { ClusterGate } from './replaced.js';
 import { channelOptions, serviceClient, type KeepAlive, type ServiceName } from './rpc.js';
 
 export interface MemberOptions extends KeepAlive {
   /** The time limit for connecting, including TLS. */
   readonly dialTimeout: Milliseconds;
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
+  readonly gate?: ClusterGate | undefined;
 }
 
 /** A call ends when this signal is aborted or this timeout has passed, even if etcd does not answer. */
@@ -46,6 +48,8 @@ export class Member {
   readonly #closed = new AbortController();
   #channel: grpc.Channel | undefined;
   #token: Promise<string> | undefined;
+  /** The ID of the cluster that has last answered at this address. */
+  #cluster: string | undefined;
 
   constructor(endpoint: Endpoint, options: MemberOptions) {
     this.url = endpoint.url;
@@ -60,14 +64,63 @@ export class Member {
     return {
       callOptionsFactory: undefined,
       exec: <T>(service: ServiceName, method: string, payload: unknown) =>
-        this.#withToken(limits, (metadata) => this.#unary<T>(service, method, payload, metadata, limits)),
+        this.#throughGate(limits, () => this.#send<T>(service, method, payload, limits)),
       // Used for streams. Whoever opens a stream must close it when `limits.signal` or `this.closed` is aborted.
       withConnection: async (service, work) => {
+        if (this.#options.gate?.doubts(this.#cluster) === true) await this.meet(limits);
         const metadata = await this.#metadata(limits);
         return work({ resource: this, client: serviceClient(service, this.#open()), metadata });
       },
       markFailed: () => undefined,
     };
+  }
+
+  /**
+   * Finds out to which cluster this member belongs, and what that cluster replaces. This works without a quorum.
+   * @throws MemberFailure also if the cluster has been replaced
+   */
+  async meet(limits: Limits): Promise<void> {
+    const { gate } = this.#options;
+    if (gate === undefined) return;
+    const request = { key: Buffer.from(gate.key), serializable: true };
+    const { header, kvs } = await this.#send<IRangeResponse>('KV', 'range', request, limits).catch(
+      (error: unknown) => {
+        // A replaced cluster may not know this user, and its refusal must not count for the other members.
+        const { kind, message } = memberFailure(this.url, error);
+        throw new MemberFailure(kind === 'aborted' ? kind : 'not-sent', this.url, message);
+      },
+    );
+    this.#cluster = header.cluster_id;
+    await gate.meet({ cluster: header.cluster_id, value: kvs[0]?.value.toString() });
+    if (!gate.accepts(header.cluster_id))
+      throw new MemberFailure(
+        'not-sent',
+        this.url,
+        'this member belongs to the etcd that pgcm recover has replaced',
+      );
+  }
+
+  async #throughGate<T>(limits: Limits, call: () => Promise<T>): Promise<T> {
+    const { gate } = this.#options;
+    if (gate === undefined) return call();
+    if (gate.doubts(this.#cluster)) await this.meet(limits);
+    const answer = await call();
+    const cluster = (answer as { readonly header?: IResponseHeader | null }).header?.cluster_id;
+    if (cluster === undefined) return answer;
+    this.#cluster = cluster;
+    if (gate.accepts(cluster)) return answer;
+    await this.meet(limits).catch((error: unknown) => {
+      const { kind, message } = memberFailure(this.url, error);
+      // The request has been sent, but only a cluster that is still in use matters.
+      throw kind === 'not-sent' && !gate.doubts(cluster)
+        ? new MemberFailure('no-answer', this.url, message)
+        : error;
+    });
+    return answer;
+  }
+
+  #send<T>(service: ServiceName, method: string, payload: unknown, limits: Limits): Promise<T> {
+    return this.#withToken(limits, (metadata) => this.#unary<T>(service, method, payload, metadata, limits));
   }
 
   /** A signal that is aborted when close() is called. */

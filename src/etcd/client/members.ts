@@ -72,12 +72,28 @@ export class Members {
     try {
       const urls = await list(current, { signal, timeout: this.#timeout });
       if (!urls.includes(current.url)) return;
-      const added = urls.filter((url) => !this.#members.some((member) => member.url === url));
-      if (added.length > 0) this.#members = [...this.#members, ...this.#open(added)];
+      this.add(urls);
     } catch (error) {
       // If the list cannot be read, continue with the known members.
       if (!(error instanceof MemberFailure)) throw error;
     }
+  }
+
+  add(urls: readonly string[]): void {
+    const added = urls.filter((url) => !this.has(url));
+    if (added.length > 0) this.#members = [...this.#members, ...this.#open(added)];
+  }
+
+  has(url: string): boolean {
+    return this.#members.some((member) => member.url === url);
+  }
+
+  /** Asks whoever listens at this URL. It does not become a member. */
+  async askOne<T>(url: string, ask: (member: Member) => Promise<T>): Promise<T> {
+    const known = this.#members.find((member) => member.url === url);
+    const [member] = known === undefined ? this.#open([url]) : [known];
+    if (member === undefined) throw new PgcmError('internal', `etcd: ${url} cannot be opened`);
+    return ask(member).finally(() => member !== known && member.close());
   }
 
   /**

@@ -18,11 +18,11 @@ import type { Etcd } from '../client/client.js';
 import { isFull } from '../client/failure.js';
 import type { Compare, KeyValue, Operation } from '../client/kv.js';
 import { LeasedRegistration } from '../client/registration.js';
-import { follow, type ReadOptions } from '../client/watch.js';
+import { follow, type Followed, type ReadOptions } from '../client/watch.js';
 import { backupRequest, backupState, verifyState } from './backup-records.js';
 import { readMarker } from './change-marker.js';
 import { RecordReader } from './json-record.js';
-import { backupKeys, careKeys, keys, movesPrefix, operationKeys } from './keys.js';
+import { backupKeys, careKeys, keys, memberKeys, movesPrefix, operationKeys } from './keys.js';
 import { lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from './operation-records.js';
@@ -33,10 +33,9 @@ import { turnRecord } from './turn-store.js';
 export { listedMember, memberReport, moveRequest, serialiseReport };
 
 const folder = {
-  members: `${keys.coordination}members/`,
+  ...memberKeys,
   reports: `${keys.coordination}reports/`,
   moves: movesPrefix,
-  maintenance: `${keys.coordination}maintenance`,
   movesMarker: `${keys.coordination}changes/moves`,
   maintenanceMarker: `${keys.coordination}changes/maintenance`,
 } as const;
@@ -47,6 +46,8 @@ const REPORT_TTL: Milliseconds = 10_000;
 export interface CoordinationStoreOptions extends ReadOptions {
   /** The option etcd-postgres-master-key. If it is given, a request to move the primary depends on the failover lock. */
   readonly masterKey?: string | undefined;
+  /** Gets the keys that `follow` has read. */
+  readonly onKeys?: ((kvs: readonly KeyValue[]) => void) | undefined;
 }
 
 export class EtcdCoordinationStore implements CoordinationStore {
@@ -69,7 +70,11 @@ export class EtcdCoordinationStore implements CoordinationStore {
   async follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void> {
     const reader = new Reader(this.#log);
     const options = { ...this.#options, range: { prefix: keys.coordination }, log: this.#log };
-    await follow(this.#etcd, options, ({ kvs }) => onCoordination(reader.read(kvs)), signal);
+    const onState = ({ kvs }: Followed): void => {
+      onCoordination(reader.read(kvs));
+      this.#options.onKeys?.(kvs);
+    };
+    await follow(this.#etcd, options, onState, signal);
   }
 
   async list(member: ListedMember, signal: AbortSignal): Promise<void> {
@@ -84,8 +89,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
         throw new PgcmError(
           'conflict',
           `the cluster already has a member named ${member.name}, at ${known.address}. Change member-name on ` +
-            'one of the two hosts. If this host replaces the old host, keep the name and delete the old entry instead: ' +
-            `etcdctl del ${key}`,
+            `one of the two hosts. If this host replaces the old host, keep the name, and run on another member: pgcm remove ${member.name}`,
         );
       }
       if (known !== undefined && listedMember.serialise(known) === listedMember.serialise(member)) return;

@@ -10,7 +10,7 @@ import type { KeyValue } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
 import { listedMember } from './coordination-store.js';
 import { choice, id, object, RecordReader, text } from './json-record.js';
-import { keys } from './keys.js';
+import { keys, memberKeys } from './keys.js';
 import { refuseNewer, StoredRecord } from './stored-record.js';
 
 const host = {
@@ -48,6 +48,10 @@ const REMOVED = `${PREFIX}removed/`;
 const admissionId = ({ kind, name }: Pick<Admission, 'kind' | 'name'>): string => `${kind}/${name}`;
 const removalId = ({ kind, name, identity }: Removal): string => `${kind}/${name}/${identity}`;
 
+export const admissionKey = (admitted: Pick<Admission, 'kind' | 'name'>): string =>
+  ADMITTED + admissionId(admitted);
+export const removalKey = (removed: Removal): string => REMOVED + removalId(removed);
+
 /** Stores which hosts have been admitted, and which have been removed. */
 export class EtcdHostStore implements HostStore {
   readonly #etcd: Etcd;
@@ -81,7 +85,7 @@ export class EtcdHostStore implements HostStore {
     check: (records: HostRecords) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
-    const put = ADMITTED + admissionId(admitted);
+    const put = admissionKey(admitted);
     for (;;) {
       const { kvs, revision } = await this.#etcd.getPrefix(PREFIX, signal);
       kvs.forEach(refuseNewer);
@@ -97,20 +101,20 @@ export class EtcdHostStore implements HostStore {
 
   /** Deletes an admission, so that another host can take the name. */
   async release(admitted: Pick<Admission, 'kind' | 'name'>, signal: AbortSignal): Promise<void> {
-    const { kv } = await this.#etcd.get(ADMITTED + admissionId(admitted), signal);
+    const { kv } = await this.#etcd.get(admissionKey(admitted), signal);
     refuseNewer(kv);
     await this.#delete(kv, signal);
   }
 
   /** Records a removal. An existing record is kept. */
   async remove(removed: Removal, signal: AbortSignal): Promise<void> {
-    const key = REMOVED + removalId(removed);
+    const key = removalKey(removed);
     const then = [{ put: key, value: removal.stored(removed) }];
     await this.#etcd.repeatableTxn({ compare: [{ key, modRevision: 0n }], then }, signal);
   }
 
   async unlist({ name, host }: ListedMember, signal: AbortSignal): Promise<void> {
-    const { kv } = await this.#etcd.get(`${keys.coordination}members/${name}`, signal);
+    const { kv } = await this.#etcd.get(memberKeys.members + name, signal);
     if (kv !== undefined && listedMember.parse(kv.value, kv.key).host === host)
       await this.#delete(kv, signal);
   }

@@ -34,6 +34,17 @@ export const careKeys = {
   authority: `${keys.coordination}certificates/authority`,
 } as const;
 
+export const recoveryKeys = {
+  notice: `${keys.coordination}recovery/notice`,
+  returned: `${keys.coordination}recovery/returned/`,
+  accessMarker: `${keys.coordination}changes/access`,
+} as const;
+
+export const memberKeys = {
+  members: `${keys.coordination}members/`,
+  maintenance: `${keys.coordination}maintenance`,
+} as const;
+
 export const backupKeys = {
   state: `${keys.coordination}backups/state`,
   verified: `${keys.coordination}backups/verified`,

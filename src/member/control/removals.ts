@@ -122,7 +122,8 @@ export class Removals implements Service {
 
   /** Call this when nothing else acts on PostgreSQL any more. */
   async stopIfRemoved(signal: AbortSignal): Promise<void> {
-    if (this.#isRemoved && !signal.aborted) await this.#options.server.stop('fast', signal);
+    // In a clean shutdown, a former primary would archive WAL that the cluster does not have.
+    if (this.#isRemoved && !signal.aborted) await this.#options.server.stop('immediate', signal);
   }
 
   async #enforce(signal: AbortSignal): Promise<void> {

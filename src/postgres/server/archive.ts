@@ -41,12 +41,14 @@ export type Fetch = (name: string, signal: AbortSignal) => Promise<Buffer | unde
 /**
  * Returns undefined if restore_command is not set, or is paused.
  * @param purpose names the temporary file, so that different tasks can fetch files at the same time
+ * @param onTrouble gets the last words of a command that has failed otherwise than for a missing file
  */
 export async function archiveReader(
   options: ServerOptions,
   purpose: string,
   signal: AbortSignal,
   timeout: Milliseconds = COMMAND_LIMIT,
+  onTrouble?: (why: string) => void,
 ): Promise<Fetch | undefined> {
   const own = async (): Promise<string | undefined> =>
     purpose === 'for-rewind'
@@ -60,7 +62,12 @@ export async function archiveReader(
     const how: ExecOptions = { signal: on, timeout, what: 'restore_command' };
     try {
       await removeFile(path);
-      const { status } = await exec('env', inShell(options, command, name, folder, file), how);
+      const { status, stdout, stderr } = await exec(
+        'env',
+        inShell(options, command, name, folder, file),
+        how,
+      );
+      if (status > 1) onTrouble?.((stderr.trim() || stdout.trim()).split('\n')[0] || `exit status ${status}`);
       return status === 0 ? await ifExists(readFile(path)) : undefined;
     } finally {
       await removeFile(path);

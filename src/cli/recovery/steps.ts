@@ -1,0 +1,152 @@
+import { PgcmError } from '../../domain/errors.js';
+import type { Revision } from '../../domain/route.js';
+import { EtcdJournal } from '../../etcd/stores/journal.js';
+import { keys, recoveryKeys } from '../../etcd/stores/keys.js';
+import { changesOf, replaceEtcd } from '../../recovery/new-etcd.js';
+import { noticeIn } from '../../recovery/notices.js';
+import { ownData } from '../../recovery/own-data.js';
+import { planFor, recordIn, recoveryPlan, type RecoveryPlan } from '../../recovery/plan.js';
+import { lostIn } from '../../recovery/verdict.js';
+import { clientUrl } from '../../setup/configuration.js';
+import { readAuthority } from '../../setup/identity.js';
+import { forget } from '../../setup/leave.js';
+import { places } from '../../setup/places.js';
+import { insist, type Step } from '../../setup/steps.js';
+import { parseStored, withFormat } from '../../setup/stored-file.js';
+import { removeDurably, syncFolder } from '../../postgres/server/files.js';
+import { dirname } from 'node:path';
+import { memberName } from '../native.js';
+import { coordinationStore, entitlementStore, isOwnEtcd, routeStore } from '../parts.js';
+import { thisHost } from '../setup.js';
+import { asDataOwner } from './commands.js';
+import type { Findings, Recovering } from './look.js';
+
+/** The steps of `pgcm recover`. */
+
+const SUPERVISE = 'pgcm-supervise';
+
+/** The plan of an earlier run that has passed the point of no return. */
+export async function storedPlan({ system, etcd, signal }: Recovering): Promise<RecoveryPlan | undefined> {
+  const text = await system.read(places.recovering);
+  const plan = text === undefined ? undefined : parseStored(recoveryPlan, text, places.recovering);
+  if (plan === undefined || plan.newEtcd !== undefined) return plan;
+  return (await etcd.get(recoveryKeys.notice, signal)).kv?.value.toString() === plan.notice
+    ? plan
+    : undefined;
+}
+
+/** Until this step has ended, the cluster can go on as before. */
+export function decidingStep(given: Recovering, found: Findings, onPlan: (plan: RecoveryPlan) => void): Step {
+  const { config, system } = given;
+  const { self, all, seen, situation, known, from, data } = found;
+  const hasArchive = data.archive === 'later';
+  const decide = async (): Promise<void> => {
+    const sealed = await asDataOwner(given, hasArchive ? 'seal-with-archive' : 'seal');
+    const plan = {
+      ...planFor({
+        ...{
+          self,
+          all,
+          seen,
+          lost: lostIn(situation),
+          data: ownData.parse(JSON.parse(sealed)),
+          now: new Date(),
+        },
+        replaced: typeof from === 'bigint' ? undefined : { ...from, url: clientUrl(self.address) },
+        authorityKey: (await readAuthority(system))?.key,
+      }),
+      isStrict: (known.spec?.syncMode ?? config['sync-mode']) === 'strict',
+    };
+    await system.write(places.recovering, JSON.stringify(withFormat(plan)), {
+      owner: 'root:root',
+      mode: 0o600,
+    });
+    await syncFolder(dirname(places.recovering));
+    if (typeof from === 'bigint') await commit(given, plan, from);
+    onPlan(plan);
+  };
+  return {
+    what: hasArchive ? 'fetch the later WAL from the archive' : `find the end of the WAL of ${self.name}`,
+    run: async () => {
+      await system.run('systemctl', ['stop', SUPERVISE]);
+      await decide().catch(async (error: unknown) => {
+        await system.succeeds('systemctl', ['start', '--no-block', SUPERVISE]);
+        throw error;
+      });
+    },
+  };
+}
+
+async function commit({ etcd, signal }: Recovering, plan: RecoveryPlan, revision: Revision): Promise<void> {
+  const compare = [{ key: keys.entitlement, modRevision: revision }];
+  if ((await etcd.txn({ compare, then: changesOf(plan) }, signal)).succeeded) return;
+  throw new PgcmError(
+    'conflict',
+    'another member has just changed the record of who may be promoted. See: pgcm status',
+  );
+}
+
+export function finishingSteps(
+  given: Recovering,
+  isNewEtcd: boolean,
+  planned: () => RecoveryPlan,
+): readonly Step[] {
+  const { config, system, etcd, notices, log, signal } = given;
+  const name = memberName(config);
+  const isPromoted = async (report: (progress: string) => void): Promise<boolean> => {
+    const reading = await entitlementStore(etcd, config, log).read(signal);
+    const { reports, members } = await coordinationStore(etcd, config, log).read(signal);
+    if (reading.kind !== 'record' || reading.record.timeline <= recordIn(planned()).highest) {
+      const own = reports.find((one) => one.name === name);
+      if (own?.problem !== undefined) report(own.problem);
+      return false;
+    }
+    const route = await routeStore(etcd, config, log).read(signal);
+    const address = members.find((one) => one.name === reading.record.primary)?.address;
+    return route.kind === 'route' && route.route.address === address;
+  };
+  return [
+    {
+      what: isNewEtcd
+        ? `start a new etcd on ${name}, with the settings of the cluster`
+        : 'remember the recovery on this host',
+      run: async () => {
+        const plan = planned();
+        await system.run('systemctl', ['stop', SUPERVISE]);
+        await asDataOwner(given, 'remember', JSON.stringify(plan));
+        await notices.learn(plan.notice);
+        if (plan.newEtcd !== undefined)
+          await replaceEtcd({ ...given, host: await thisHost(config) }, plan, plan.newEtcd);
+      },
+    },
+    {
+      what: `promote ${name}`,
+      run: async (report) => {
+        await system.run('systemctl', ['start', SUPERVISE]);
+        const advice = `See: pgcm status, and journalctl --unit ${SUPERVISE}`;
+        await insist(
+          `waiting until ${name} is the primary`,
+          3_600_000,
+          () => isPromoted(report),
+          advice,
+          signal,
+        );
+      },
+    },
+    {
+      what: 'remove the lost hosts, so that new ones can take their names',
+      run: async () => {
+        const plan = planned();
+        const { members } = await coordinationStore(etcd, config, log).read(signal);
+        // A new host may have joined since an earlier run.
+        for (const lost of plan.lost.filter((one) => !members.some((member) => member.name === one)))
+          await forget({ name: lost, etcd, isExternalEtcd: !isOwnEtcd(config), log, signal });
+        const { at, count } = noticeIn(plan.notice);
+        const text = `${name} has become the primary in a recovery${plan.lost.length > 0 ? `, without ${plan.lost.join(', ')}` : ''}`;
+        const entry = { id: `recovery-${count}`, at, kind: 'recover', by: `root@${name}`, text };
+        await new EtcdJournal(etcd).add({ ...entry, elapsed: undefined, outcome: undefined }, signal);
+        await removeDurably(places.recovering);
+      },
+    },
+  ];
+}

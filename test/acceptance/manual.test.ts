@@ -38,7 +38,11 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
   const asPostgres = (command: string): string => `cd / && runuser -u postgres -- ${command}`;
   const ask = async (host: ReadmeHost, query: string): Promise<string> =>
     (await hosts.run(host, asPostgres(`psql -XAtc "${query}"`))).stdout.trim();
-  const etcdctl = commandsOf(troubleshooting, 'Use etcdctl');
+  /** The manual needs etcdctl only for an etcd of the site. This one stands in for it. */
+  const etcdctl = [
+    'export ETCDCTL_ENDPOINTS=https://localhost:2379 ETCDCTL_CACERT=/etc/pgcm/tls/ca.crt',
+    'export ETCDCTL_CERT=/etc/pgcm/tls/host.crt ETCDCTL_KEY=/etc/pgcm/tls/host.key',
+  ];
 
   it('look at the cluster', async () => {
     assert.match(await run('pg02', commandsOf(operations, 'Check the cluster')), /All is well/);

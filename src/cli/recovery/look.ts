@@ -175,7 +175,7 @@ export function describeLoss({
 }: Findings): readonly string[] {
   const archive = {
     none: 'There is no WAL archive.',
-    nothing: 'The archive has no later WAL.',
+    nothing: `The archive has no WAL that continues that of ${name}.`,
     later: 'The archive has later WAL, which pgcm replays first.',
     failed: `pgcm goes on without the archive, which may have later WAL (${data.whyNoArchive}).`,
   };

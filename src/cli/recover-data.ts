@@ -1,7 +1,7 @@
 import { stdin } from 'node:process';
 import { text } from 'node:stream/consumers';
 import { PgcmError } from '../domain/errors.js';
-import { replaceDurably } from '../postgres/server/files.js';
+import { removeDurably, replaceDurably } from '../postgres/server/files.js';
 import { seenRecord, storeSeenRecord } from '../postgres/sync/seen-record.js';
 import { discardData, lookAtData, ownData, sealData, type OwnData } from '../recovery/own-data.js';
 import { recoveryFiles } from '../recovery/places.js';
@@ -22,6 +22,8 @@ export const run: Command<'recover-data'> = ({ config, words = [], log, signal, 
       const plan = recoveryPlan.parse(JSON.parse(await text(stdin)));
       const { system, counter, highest: timeline } = recordIn(plan);
       await replaceDurably(recoveryFiles(options.stateDirectory).notice, plan.notice, 0o644);
+      // Its start must not wait for the lost hosts.
+      await removeDurably(recoveryFiles(options.stateDirectory).members);
       const seen = await seenRecord(options.stateDirectory, options.local.timeout)(signal);
       if ((seen?.counter ?? 0) < counter)
         await storeSeenRecord(options.stateDirectory, { system, timeline, counter });

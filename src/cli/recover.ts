@@ -67,17 +67,18 @@ async function recover(context: CommandContext<'recover'>, given: Recovering): P
       decidingStep(given, found, (made) => (plan = made)),
       ...finishingSteps(given, !found.situation.hasMajority, planned),
     ];
-    if (config['dry-run']) {
+    if (config['dry-run'])
       say(
         `pgcm recover --lost ${lost.join() || NOBODY}${given.config.force ? ' --force' : ''} would make ${member} the primary:`,
       );
-      return showPlan(steps, stdout);
-    }
-    await confirm(context, lost);
+    else await confirm(context, lost);
   } else {
     say(`An earlier run has confirmed the loss of ${plan.lost.join(', ') || 'etcd'}, and did not finish.`);
     steps = finishingSteps(given, plan.newEtcd !== undefined, planned);
-    if (config['dry-run']) return showPlan(steps, stdout);
+  }
+  if (config['dry-run']) {
+    showPlan(steps, stdout);
+    return;
   }
   await runSteps(steps, stdout).catch(unfinished('recover'));
   stdout.write(`\n${(await nextSteps(given, member, planned())).join('\n')}\n`);

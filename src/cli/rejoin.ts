@@ -100,7 +100,10 @@ export const run: Command<'rejoin'> = async (context) => {
         },
       },
     ];
-    if (config['dry-run']) return showPlan(steps, stdout);
+    if (config['dry-run']) {
+      showPlan(steps, stdout);
+      return;
+    }
     const isConfirmed =
       lost === undefined || (found && isHarmless(found)) || (config.yes && flags?.has('yes'));
     if (isConfirmed !== true) await requireYes(context);

@@ -69,9 +69,11 @@ interface Said {
   readonly notice?: string | undefined;
 }
 
+const NO_PGCM: Said = { hasPgcm: false };
+
 async function askPgcm({ apiOf }: Askers, member: ListedMember, signal: AbortSignal): Promise<Said> {
   const port = Number(/\d+$/.exec(member.api)?.[0]);
-  if ((await tryPort(member.address, port, SILENCE, signal)) !== 'open') return { hasPgcm: false };
+  if ((await tryPort(member.address, port, SILENCE, signal)) !== 'open') return NO_PGCM;
   const api = apiOf(member.api);
   const nothing = (): undefined => undefined;
   const [inspection, seen, notice] = await Promise.all([
@@ -109,7 +111,7 @@ export async function survey(
     const member = members.find((one) => one.name === name);
     const seat = inEtcd.find((one) => one.name === name);
     const [said, found, answers] = await Promise.all([
-      member === undefined ? ({ hasPgcm: false } as Said) : askPgcm(askers, member, signal),
+      member === undefined ? NO_PGCM : askPgcm(askers, member, signal),
       member === undefined ? ({ kind: 'down' } as const) : askPostgres(options, member, signal),
       standings,
     ]);

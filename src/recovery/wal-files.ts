@@ -134,7 +134,9 @@ export class WalFiles {
     // Each attempt reads twice as far back, and includes the records that cross into a later segment.
     for (let back = this.size; ; back *= 2n) {
       const from = last + this.size - back > first ? last + this.size - back : first;
-      const onRecord = (record: WalRecord): void => void (matches(record) && (found = record));
+      const onRecord = (record: WalRecord): void => {
+        if (matches(record)) found = record;
+      };
       await this.read({ first: from, last, ...(manager && { manager }) }, onRecord, signal);
       if (found !== undefined || from === first) return found;
     }

@@ -1,3 +1,4 @@
+import { dirname } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Revision } from '../../domain/route.js';
 import { EtcdJournal } from '../../etcd/stores/journal.js';
@@ -14,7 +15,7 @@ import { places } from '../../setup/places.js';
 import { insist, type Step } from '../../setup/steps.js';
 import { parseStored, withFormat } from '../../setup/stored-file.js';
 import { removeDurably, syncFolder } from '../../postgres/server/files.js';
-import { dirname } from 'node:path';
+import { seenRecord } from '../../postgres/sync/seen-record.js';
 import { memberName } from '../native.js';
 import { coordinationStore, entitlementStore, isOwnEtcd, routeStore } from '../parts.js';
 import { thisHost } from '../setup.js';
@@ -25,14 +26,28 @@ import type { Findings, Recovering } from './look.js';
 
 const SUPERVISE = 'pgcm-supervise';
 
-/** The plan of an earlier run that has passed the point of no return. */
-export async function storedPlan({ system, etcd, signal }: Recovering): Promise<RecoveryPlan | undefined> {
+/** Whether this member has written the record since the plan. From then on, the plan must not replace anything. */
+async function hasMovedOn(
+  { config, stateDirectory, signal }: Recovering,
+  plan: RecoveryPlan,
+): Promise<boolean> {
+  const seen = await seenRecord(stateDirectory, config['postgres-timeout'])(signal);
+  return (seen?.counter ?? 0) > recordIn(plan).counter;
+}
+
+/**
+ * The plan of an earlier run that has passed the point of no return. Any other plan may be months old: the cluster may
+ * have healed, or lost further hosts.
+ */
+export async function storedPlan(given: Recovering): Promise<RecoveryPlan | undefined> {
+  const { system, etcd, notices, signal } = given;
   const text = await system.read(places.recovering);
-  const plan = text === undefined ? undefined : parseStored(recoveryPlan, text, places.recovering);
-  if (plan === undefined || plan.newEtcd !== undefined) return plan;
-  return (await etcd.get(recoveryKeys.notice, signal)).kv?.value.toString() === plan.notice
-    ? plan
-    : undefined;
+  if (text === undefined) return undefined;
+  const plan = parseStored(recoveryPlan, text, places.recovering);
+  if (plan.newEtcd !== undefined && !(await hasMovedOn(given, plan)))
+    return notices.signed === plan.notice ? plan : undefined;
+  const stored = await etcd.get(recoveryKeys.notice, signal).catch(() => undefined);
+  return stored?.kv?.value.toString() === plan.notice ? plan : undefined;
 }
 
 /** Until this step has ended, the cluster can go on as before. */
@@ -112,6 +127,7 @@ export function finishingSteps(
         : 'remember the recovery on this host',
       run: async () => {
         const plan = planned();
+        if (await hasMovedOn(given, plan)) return;
         await system.run('systemctl', ['stop', SUPERVISE]);
         await asDataOwner(given, 'remember', JSON.stringify(plan));
         await notices.learn(plan.notice);

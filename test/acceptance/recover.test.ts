@@ -100,7 +100,7 @@ describe('pgcm recover on installed hosts', () => {
     assert.equal(await direct(hosts, on(sync), 'select pg_is_in_recovery()'), 't');
     await recover(t, sync, lost);
     await writers.stopAndCheck('allowed');
-    assert.match(await hosts.check(on(sync), 'pgcm config show'), /work_mem = "7MB"/);
+    assert.match(await hosts.check(on(sync), 'pgcm config list'), /work_mem.*7MB/);
     assert.match(await hosts.check(on(sync), 'pgcm history'), /in a recovery, without pg0/);
     await hosts.check(on(sync), 'pgcm backup create', patient);
     await replaceAndSwitchOver(sync, lost);

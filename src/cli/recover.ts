@@ -137,7 +137,7 @@ async function nextSteps(
     isOwnEtcd(config) &&
       '  Add hosts until there are three. They may have the old names. For the join command, run: pgcm token',
     spec?.backup?.isOn === true &&
-      '  The lost hosts may have left a gap in the archive. Make a backup: pgcm backup create',
+      '  The lost hosts may have left a gap in the archive. Make a backup: pgcm backup now',
     lost.length > 0 && '  If a lost host returns, pgcm status says which of its commits the cluster lacks.',
   ];
   return lines.filter((line) => line !== false);

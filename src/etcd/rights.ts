@@ -28,6 +28,10 @@ export const etcdRights = {
   config: { readwrite: ['coordination'], read: ['journal'] },
   backup: { readwrite: ['coordination', 'repositories'], read: ['entitlement'] },
   adopt: { readwrite: ['entitlement', 'topology'], read: ['coordination'] },
+  recover: {
+    readwrite: ['entitlement', 'topology', 'coordination', 'journal', 'proxies', 'proxiesSeen', 'upkeep'],
+    read: ['route', 'history', 'repositories'],
+  },
   status: {
     read: [
       ...(['route', 'lock', 'topology', 'proxies', 'proxiesSeen', 'request', 'history'] as const),

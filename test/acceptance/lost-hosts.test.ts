@@ -69,7 +69,7 @@ describe('hosts that return after pgcm recover', () => {
     await untilWritten(hosts);
     const writers = await Writers.start(hosts, ['app1']);
     const oldFiles = `find /mnt/shared/backups -type f \\( -name '0000000[1-9]0*' -o -exec grep -qIE '\\b(${lost.join('|')})$' {} \\; \\) -printf '%p %T@\\n' | sort`;
-    await hosts.check(survivor, 'pgcm backup create', patient);
+    await hosts.check(survivor, 'pgcm backup now', patient);
     const repository = await hosts.check(survivor, oldFiles);
 
     await Promise.all(lost.map((name) => hosts.start(name)));

@@ -281,7 +281,7 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     'a full etcd',
     (facts) => ({ ...facts, alarms: { kind: 'answer', value: ['NOSPACE'] } }),
     'etcd-alarm',
-    /out of space.*etcdctl alarm disarm/,
+    /out of space.*pgcm repair-etcd/,
     'forbids',
     'forbids',
   ],

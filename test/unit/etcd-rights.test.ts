@@ -33,6 +33,10 @@ describe('the roles in etcd', () => {
       'join-service',
       'stop-postgres',
       'vip',
+      'recover-data',
+      'salvage',
+      'rejoin',
+      'repair-etcd',
     ];
     const likeConfig = [
       'member',

@@ -5,6 +5,7 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/route.js';
 import { sortDifference } from '../../domain/sort-order.js';
+import type { Milliseconds } from '../../domain/time.js';
 import { EtcdAdmin } from '../../etcd/admin.js';
 import type { Etcd } from '../../etcd/client/client.js';
 import { keys } from '../../etcd/stores/keys.js';
@@ -18,7 +19,7 @@ import type { Notices } from '../../recovery/notices.js';
 import { ownData, type OwnData } from '../../recovery/own-data.js';
 import { recoveryFiles } from '../../recovery/places.js';
 import { readKeys, type ClusterKeys } from '../../recovery/plan.js';
-import { askPostgres, SILENCE, survey } from '../../recovery/survey.js';
+import { askPostgres, survey } from '../../recovery/survey.js';
 import { describeRisk, lostIn, type Sighting, type Situation } from '../../recovery/verdict.js';
 import { runWithDeadline } from '../../util/deadline.js';
 import { serverOptions } from '../native.js';
@@ -51,9 +52,14 @@ export interface Findings extends Source {
   readonly sortsOtherwise: string | undefined;
 }
 
+/** Long enough to get past the dead members, and for an election. */
+const ELECTION_LIMIT: Milliseconds = 4_000;
+
 async function fromEtcd({ config, etcd, log, signal }: Recovering): Promise<Source | undefined> {
   try {
-    const { kv } = await runWithDeadline('etcd', 2 * SILENCE, signal, (on) => etcd.get(keys.entitlement, on));
+    const { kv } = await runWithDeadline('etcd', ELECTION_LIMIT, signal, (on) =>
+      etcd.get(keys.entitlement, on),
+    );
     return {
       all: await copyKeys(etcd, signal),
       inEtcd: isOwnEtcd(config)

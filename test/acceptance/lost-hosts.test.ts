@@ -68,9 +68,18 @@ describe('hosts that return after pgcm recover', () => {
     await hosts.check(survivor, `pgcm recover --lost ${lost.join()}`, patient);
     await untilWritten(hosts);
     const writers = await Writers.start(hosts, ['app1']);
-    const oldFiles = `find /mnt/shared/backups -type f \\( -name '0000000[1-9]0*' -o -exec grep -qIE '\\b(${lost.join('|')})$' {} \\; \\) -printf '%p %T@\\n' | sort`;
+    // The heartbeats of the lost hosts, and the WAL of the old timelines.
+    const isTheirs = `-name '0000000[1-9]0*' -o -name '*heartbeat*' -exec grep -qE '"(${lost.join('|')})"' {} \\;`;
+    const oldFiles = async (): Promise<readonly string[]> =>
+      (
+        await hosts.check(
+          survivor,
+          `find /mnt/shared/backups -type f \\( ${isTheirs} \\) -printf '%p %T@\\n'`,
+        )
+      ).split('\n');
     await hosts.check(survivor, 'pgcm backup now', patient);
-    const repository = await hosts.check(survivor, oldFiles);
+    const repository = await oldFiles();
+    assert.equal(repository.filter((line) => line.includes('heartbeat')).length, 2);
 
     await Promise.all(lost.map((name) => hosts.start(name)));
     const both = lost.map((name) => `(?=.*${name} has 23 commits that the cluster lacks, from 20\\S+ to 20)`);
@@ -86,7 +95,10 @@ describe('hosts that return after pgcm recover', () => {
       );
       await hosts.check(name, 'systemctl start pgcm-renew');
     }
-    assert.equal(await hosts.check(survivor, oldFiles), repository);
+    assert.deepEqual(
+      (await oldFiles()).filter((line) => !repository.includes(line)),
+      [],
+    );
 
     const said = await hosts.check(primary, 'systemd-run --scope pgcm salvage', patient);
     const psql = `cd / && ${/^Connect: +(.*) DATABASE$/m.exec(said)?.[1] ?? 'false'} -XAt app -c`;

@@ -1,8 +1,9 @@
 /** Helpers for the tests of `pgcm recover` on installed hosts. */
 import assert from 'node:assert/strict';
 import type { Hosts } from '../../playground/hosts/hosts.js';
+import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { patiently } from './installed-cluster.js';
+import { databaseHosts, patiently, primaryOf, targetOf, untilWell } from './installed-cluster.js';
 
 export const patient = { timeoutMs: 300_000 };
 
@@ -37,4 +38,36 @@ export async function untilWritten(hosts: Hosts): Promise<string> {
 /** A member copies etcd a moment after a change. */
 export async function untilCopied(hosts: Hosts, host: string, text: string): Promise<void> {
   await hosts.check(host, `until grep -qF '${text}' /var/lib/pgcm/etcd-copy.json; do sleep 0.2; done`);
+}
+
+/** One commit for each row of the table t. */
+export function insert(hosts: Hosts, host: ReadmeHost, round: string, count: number): Promise<string> {
+  const rows = Array.from({ length: count }, (_, n) => `insert into t values ('${round}', ${n});`);
+  return direct(hosts, host, rows.join('\n'));
+}
+
+export async function block(
+  hosts: Hosts,
+  host: ReadmeHost,
+  how: 'add' | 'del',
+  peers: readonly ReadmeHost[],
+  port = '',
+): Promise<void> {
+  for (const peer of peers)
+    await hosts.check(host, `ip rule ${how} to ${readmeHosts[peer]} ${port} blackhole`);
+}
+
+export async function rejoin(hosts: Hosts, names: readonly ReadmeHost[]): Promise<void> {
+  await Promise.all(names.map((name) => hosts.check(name, 'pgcm rejoin --yes', patient)));
+  // Its timer would tell the application host of the new members of etcd within 5 minutes.
+  await hosts.check('app1', 'systemctl start pgcm-renew');
+  assert.doesNotMatch(await untilWell(hosts, 'app1'), /declared lost/);
+}
+
+/** Waits until all is well. `survivor` is the asynchronous standby. */
+export async function roles(hosts: Hosts): Promise<Record<'primary' | 'sync' | 'survivor', ReadmeHost>> {
+  const [sync, primary] = [await targetOf(hosts, 'app1'), await primaryOf(hosts)];
+  const survivor = databaseHosts.find((name) => name !== sync && name !== primary) ?? assert.fail();
+  for (const name of databaseHosts) await untilCopied(hosts, survivor, `/members/${name}`);
+  return { primary, sync, survivor };
 }

@@ -1,0 +1,67 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { readmeHosts } from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import { patiently, sql, untilWell, Writers } from './installed-cluster.js';
+import { bootReadmeCluster } from './readme-disks.js';
+import { block, direct, insert, patient, rejoin, roles, untilStatus, untilWritten } from './recovery.js';
+
+describe('a loss that leaves etcd its majority', () => {
+  let hosts: Hosts;
+  before(async () => {
+    hosts = await bootReadmeCluster('t-lost-member');
+    await sql(hosts, 'app1', 'create table t (round text, n int)');
+  });
+  after(() => hosts.end());
+
+  it('pgcm recover forces a promotion, and the old primary keeps its commits', async () => {
+    const { primary, sync, survivor } = await roles(hosts);
+    for (const name of [sync, survivor])
+      await hosts.check(primary, `${patiently} pgcm member set ${name} priority=0 --force`, patient);
+    await eventually(async () => (await direct(hosts, primary, 'show synchronous_standby_names')) === '');
+    await block(hosts, survivor, 'add', [primary], 'ipproto tcp dport 5432');
+    await insert(hosts, primary, 'shared', 2);
+    await eventually(
+      async () => (await direct(hosts, sync, "select count(*) from t where round = 'shared'")) === '2',
+    );
+    await block(hosts, sync, 'add', [primary]);
+    await insert(hosts, primary, 'third', 5);
+    await hosts.kill(primary);
+    await block(hosts, sync, 'del', [primary]);
+    await block(hosts, survivor, 'del', [primary], 'ipproto tcp dport 5432');
+    await untilStatus(hosts, 'app1', /no running member can be promoted.* pgcm recover --dry-run/);
+    const behind = await hosts.run(survivor, `pgcm recover --lost ${primary}`, patient);
+    assert.match(behind.stderr, new RegExp(`${sync} has more WAL than ${survivor}`));
+    const said = await hosts.check(sync, `pgcm recover --lost ${primary}`, patient);
+    assert.match(said, new RegExp(`etcd has a majority[^]*Only ${primary} had every`));
+    assert.equal(await untilWritten(hosts), readmeHosts[sync]);
+    await hosts.start(primary);
+    await untilStatus(hosts, 'app1', new RegExp(`${primary} has 5 commits that the cluster lacks`));
+    for (const name of [sync, survivor])
+      await hosts.check(sync, `${patiently} pgcm member set ${name} priority=50`, patient);
+    await rejoin(hosts, [primary]);
+  });
+
+  it('pgcm repair-etcd replaces a member of etcd that has lost its data, or has a new address', async () => {
+    const { survivor: name } = await roles(hosts);
+    const writers = await Writers.start(hosts, ['app1']);
+    assert.match(await hosts.check(name, 'pgcm repair-etcd'), /nothing to repair/);
+    await hosts.check(
+      name,
+      'systemctl stop pgcm-etcd; rm -r /var/lib/pgcm-etcd/member; systemctl start pgcm-etcd',
+    );
+    await untilStatus(hosts, 'app1', new RegExp(`${name}: this member of etcd .* pgcm repair-etcd`));
+    assert.match(await hosts.check(name, 'pgcm repair-etcd', patient), /survives the loss of any one host/);
+    await untilWell(hosts, 'app1');
+
+    const device = `$(ip -o address show to ${readmeHosts[name]} | cut -d' ' -f2)`;
+    await hosts.check(name, `d=${device}; ip address flush dev $d; ip address add 10.0.0.77/24 dev $d`);
+    assert.match(
+      await hosts.check(name, 'pgcm repair-etcd', patient),
+      /10\.0\.0\.77[^]*survives the loss of any one host/,
+    );
+    assert.match(await untilWell(hosts, 'app1'), new RegExp(`^${name} +10.0.0.77 +standby`, 'm'));
+    await writers.stopAndCheck();
+  });
+});

@@ -92,6 +92,11 @@ export function isPromotable(spec: Spec | undefined, name: string): boolean {
   return priority > 0 && !maintenance && spec?.upgraded?.reserve !== name;
 }
 
+/** A copy at another site has priority 0. pgcm does not measure distances, so it keeps clients from waiting for any such member. */
+export function mayBeDistant(spec: Spec | undefined, name: string): boolean {
+  return memberIn(spec, name).priority === 0;
+}
+
 /**
  * Orders the standbys for the choice of the synchronous ones. The lowest rank comes first.
  * @param spared a member that is about to be stopped

@@ -41,6 +41,11 @@ export interface PauseRequest {
    * `duration`. Older versions make one attempt, and omit this field.
    */
   readonly attempt?: number | undefined;
+  /**
+   * If set, only the proxies with these ids pause. The others follow when the same attempt is written without this
+   * field. Older versions pause at once.
+   */
+  readonly only?: readonly string[] | undefined;
   /** Set in phase `pause` once the move is certain. The proxies then close the sessions of their session endpoints. */
   readonly closeSessions?: boolean | undefined;
   /** All members will stop, for a major upgrade. So readers wait too, and PgBouncer's own limits for a wait do not apply. */
@@ -48,6 +53,9 @@ export interface PauseRequest {
   /** Asks each proxy to rehearse now, and to report this id with the results. */
   readonly rehearsal?: string | undefined;
 }
+
+/** The most ids in `PauseRequest.only`. A request has a size limit. */
+export const MOST_PAUSED_FIRST = 16;
 
 /** A request with the attempt 0 asks only for a rehearsal, and is no pause request in any other respect. */
 export function pauseIn(request: PauseRequest | undefined): PauseRequest | undefined {

@@ -19,6 +19,8 @@ import type { Outage } from './outage.js';
 import type { VerifiedRoute } from './route-applier.js';
 
 export interface PauseRequestHandlerOptions {
+  /** The id of this proxy. Without it, the proxy also follows a request that is only for others. */
+  readonly id?: string;
   readonly requests: PauseRequests;
   readonly pauses: Pick<PauseManager, 'hold' | 'release' | 'status' | 'paused' | 'longestWait'>;
   readonly verified: Latest<VerifiedRoute | undefined>;
@@ -122,7 +124,9 @@ export class PauseRequestHandler implements Service {
 
   #onRequest(stored: PauseRequest | undefined): void {
     if (stored?.rehearsal !== this.rehearsal.value) this.rehearsal.set(stored?.rehearsal);
-    const request = pauseIn(stored);
+    const { id } = this.#options;
+    const isForOthers = id !== undefined && stored?.only?.includes(id) === false;
+    const request = isForOthers ? undefined : pauseIn(stored);
     const before = this.#reading.value;
     if (before !== undefined && isSame(before.request, request)) return;
     this.#reading.set({ request, at: monotonic() });

@@ -24,12 +24,14 @@ export class StillBusy extends PgcmError {
 /**
  * Waits until all registered proxies report that they have paused their clients. Also waits for proxies that register
  * in the meantime. With --force, does not wait for faulty proxies (listed in `plan.exempt`).
+ * @param only if given, waits only for the proxies with these ids
  * @returns the ids of the proxies that have paused their clients
  * @throws PgcmError as soon as a proxy fails to pause or disappears, or if a proxy does not report in time
  */
 export async function untilProxiesPaused(
   context: SwitchoverContext,
   signal: AbortSignal,
+  only?: readonly string[],
 ): Promise<ReadonlySet<string>> {
   const { exempt } = planOf(context);
   const expected = new Set(context.pausing?.proxies);
@@ -42,7 +44,7 @@ export async function untilProxiesPaused(
     if (context.pausing !== undefined) context.pausing = { ...context.pausing, proxies: new Set(expected) };
     counted.forEach((proxy) => requireNotFailed(proxy, context));
     for (const { id } of counted.filter((proxy) => hasPausedNow(proxy, context))) paused.add(id);
-    const left = [...expected].filter((id) => !paused.has(id));
+    const left = [...expected].filter((id) => !paused.has(id) && only?.includes(id) !== false);
     const here = new Set(counted.map(({ id }) => id));
     const gone = left.filter((id) => !here.has(id));
     if (gone.length === 0) return left;

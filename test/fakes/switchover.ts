@@ -134,6 +134,7 @@ export class FakeCluster {
           if (this.paused.delete(proxy.id)) this.deeds.push(`resume ${proxy.id} ${route?.address ?? ''}`);
           this.#tell(proxy, running);
         } else if (request.phase === 'pause' && proxy.pause.kind === 'running') {
+          if (request.only?.includes(proxy.id) === false) continue;
           const answer = { request: request.id, attempt: proxy.repeatsPauses ? request.attempt : undefined };
           if (this.transactionsBlock && this.transactions.length > 0) {
             const failure = { error: 'PAUSE timed out', busy: proxy.repeatsPauses };

@@ -51,6 +51,42 @@ describe('asking the other members for the newest record', () => {
     [ms, runs] = [300, true];
     assert.deepEqual(await asking.newestSeen(never), newer);
   });
+
+  describe('with a distant member of priority 0', () => {
+    const older = { ...newer, counter: 8 };
+    const four = ['pg01', 'pg02', 'pg03', 'pg04'].map((name) => ({
+      ...{ name, host: name, address, port: 5432, api: '' },
+    }));
+
+    /** pg04 answers after 400 ms, and only it has seen the newer record. */
+    const withDistant = (down?: string): Peers =>
+      new Peers({
+        ...{ member: 'pg01', members: () => four, isRunning: () => true, seen: () => older },
+        mayBeDistant: (name) => name === 'pg04',
+        ask: async ({ name }, signal) => {
+          if (name === down) throw new Error('connection refused');
+          await sleep(name === 'pg04' ? 400 : 10, signal);
+          return name === 'pg04' ? newer : older;
+        },
+      });
+
+    it('replaces a lost standby without waiting for it, and counts its answer from then on', async () => {
+      const asking = withDistant();
+      const began = performance.now();
+      assert.deepEqual(await asking.newestSeen(never, 'pg02'), older);
+      assert.ok(performance.now() - began < 100);
+      await sleep(500, never);
+      assert.deepEqual(await asking.newestSeen(never, 'pg02'), newer);
+    });
+
+    it('waits for it if no other member answers', async () => {
+      assert.deepEqual(await withDistant('pg03').newestSeen(never, 'pg02'), newer);
+    });
+
+    it('waits for it before a promotion', async () => {
+      assert.deepEqual(await withDistant().allSeen(never, 'pg02'), [older, older, newer]);
+    });
+  });
 });
 
 describe('a standby that cannot reach the primary asks through etcd whether the primary is alive', () => {

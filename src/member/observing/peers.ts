@@ -11,6 +11,8 @@ export interface PeersOptions {
   readonly members: () => readonly ListedMember[];
   /** Whether the member `name` has a status report in etcd. If not, its pgcm is down or cannot reach etcd. */
   readonly isRunning: (name: string) => boolean;
+  /** Whether this member may be at another site. See `newestSeen`. */
+  readonly mayBeDistant?: (name: string) => boolean;
   /**
    * Returns the newest version of the entitlement record that this member has seen. That record is kept in etcd and
    * lists the members that may be promoted.
@@ -49,7 +51,8 @@ export class Peers implements Service {
   readonly #options: PeersOptions;
   /** The members that did not answer when they were last asked. */
   readonly #silent = new Set<string>();
-  #answers: readonly (SeenRecord | undefined)[] = [];
+  /** The last answer of each member that is not silent. */
+  readonly #answers = new Map<string, SeenRecord | undefined>();
 
   constructor(options: PeersOptions) {
     this.#options = options;
@@ -67,25 +70,31 @@ export class Peers implements Service {
    * @param except a member to skip, because the caller knows that it will not answer
    */
   async allSeen(signal: AbortSignal, except?: string): Promise<readonly SeenRecord[]> {
-    const { member: self, members, isRunning, seen, ask } = this.#options;
-    const others = members().filter(({ name }) => name !== self && name !== except);
-    const answers = await Promise.all(
-      others.map(async (member) => {
-        const { name } = member;
-        const limit = this.#silent.has(name) && !isRunning(name) ? DOWN_MEMBER_TIMEOUT : ANSWER_TIMEOUT;
-        try {
-          const answer = await runWithDeadline(`asking ${name}`, limit, signal, (on) => ask(member, on));
-          this.#silent.delete(name);
-          return answer;
-        } catch {
-          this.#silent.add(name);
-          return undefined;
-        }
-      }),
-    );
+    const answers = await Promise.all(this.#others(except).map((member) => this.#ask(member, signal)));
     signal.throwIfAborted();
-    this.#answers = answers;
-    return [seen(), ...answers].filter((one) => one !== undefined);
+    return [this.#options.seen(), ...answers].filter((one) => one !== undefined);
+  }
+
+  #others(except?: string): readonly ListedMember[] {
+    const { member: self, members } = this.#options;
+    return members().filter(({ name }) => name !== self && name !== except);
+  }
+
+  /** Never rejects. */
+  async #ask(member: ListedMember, signal: AbortSignal): Promise<SeenRecord | undefined> {
+    const { isRunning, ask } = this.#options;
+    const { name } = member;
+    const limit = this.#silent.has(name) && !isRunning(name) ? DOWN_MEMBER_TIMEOUT : ANSWER_TIMEOUT;
+    try {
+      const answer = await runWithDeadline(`asking ${name}`, limit, signal, (on) => ask(member, on));
+      this.#silent.delete(name);
+      this.#answers.set(name, answer);
+      return answer;
+    } catch {
+      this.#silent.add(name);
+      this.#answers.delete(name);
+      return undefined;
+    }
   }
 
   /**
@@ -93,7 +102,12 @@ export class Peers implements Service {
    * primary of this record has just made a commit, and the switchover has just checked every member's record.
    */
   get lastSeen(): readonly SeenRecord[] {
-    return [this.#options.seen(), ...this.#answers].filter((one) => one !== undefined);
+    return this.#lastSeenBy(this.#others());
+  }
+
+  #lastSeenBy(members: readonly ListedMember[]): readonly SeenRecord[] {
+    const answers = members.map(({ name }) => this.#answers.get(name));
+    return [this.#options.seen(), ...answers].filter((one) => one !== undefined);
   }
 
   /** Whether this member answered when it was last asked. */
@@ -101,12 +115,20 @@ export class Peers implements Service {
     return !this.#silent.has(name);
   }
 
-  /** Returns the newest of the records from `allSeen()`. */
+  /**
+   * Asks like `allSeen()`, and returns the newest record. The primary does this before it changes its synchronous
+   * standbys, while commits may be waiting. So if a near member has named a record, a distant one counts with its last
+   * answer.
+   */
   async newestSeen(signal: AbortSignal, except?: string): Promise<SeenRecord | undefined> {
-    const all = await this.allSeen(signal, except);
-    return all.reduce<SeenRecord | undefined>(
-      (best, one) => (best === undefined || one.counter > best.counter ? one : best),
-      undefined,
-    );
+    const others = this.#others(except);
+    const asked = others.map((member) => ({ name: member.name, answer: this.#ask(member, signal) }));
+    const near = asked.filter(({ name }) => this.#options.mayBeDistant?.(name) !== true);
+    const answers = await Promise.all(near.map(({ answer }) => answer));
+    if (answers.every((one) => one === undefined)) await Promise.all(asked.map(({ answer }) => answer));
+    signal.throwIfAborted();
+    return [...answers.filter((one) => one !== undefined), ...this.#lastSeenBy(others)].reduce<
+      SeenRecord | undefined
+    >((best, one) => (best === undefined || one.counter > best.counter ? one : best), undefined);
   }
 }

@@ -2,7 +2,8 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi, PauseOrder } from '../../domain/node-api.js';
 import type { Route } from '../../domain/route.js';
-import type { PauseRequest } from '../../domain/switchover.js';
+import { mayBeDistant } from '../../domain/spec.js';
+import { MOST_PAUSED_FIRST, type PauseRequest } from '../../domain/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { topologyOf, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/clock.js';
@@ -10,6 +11,9 @@ import { manyListeners } from '../../util/deadline.js';
 import { StillBusy, untilProxiesPaused } from '../acknowledgements.js';
 import { attemptOf, planOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { retryRequest, mandateOf, secondsSince } from '../nodes.js';
+
+/** How long the first attempt waits for open transactions. A failed attempt then costs about as much as a switchover. */
+export const FIRST_ATTEMPT: Milliseconds = 300;
 
 /**
  * Reads the current route, and decides whether to pause each PgBouncer through its proxy or through the failover API.
@@ -54,10 +58,43 @@ async function publishedRoute(
 
 /**
  * Pauses all PgBouncers. After a failure, some of them may still be paused.
+ *
+ * Distant proxies go first. Otherwise all clients would wait for the round trip to them, and for their slow transactions.
  * @param timeout how long each PgBouncer may wait for open transactions
  * @throws StillBusy if that was not enough
  */
 export async function pauseAll(
+  context: SwitchoverContext,
+  pausing: Pausing,
+  timeout: Milliseconds,
+  signal: AbortSignal,
+): Promise<void> {
+  const only = distantProxies(context, pausing);
+  if (only.length === 0) return pauseTogether(context, pausing, timeout, signal);
+  context.log.info(
+    events.clientsPause,
+    { first: only },
+    'pausing the clients on members of priority 0 first',
+  );
+  await requestPause(context, { timeout, only }, signal);
+  await untilProxiesPaused(context, signal, only);
+  // The distant clients are waiting already, and pause-timeout also limits their wait.
+  const left = Math.floor(pausing.since + context.options.pauseTimeout - monotonic());
+  return pauseTogether(context, pausing, Math.min(timeout, Math.max(left, FIRST_ATTEMPT)), signal);
+}
+
+function distantProxies(context: SwitchoverContext, { proxies }: Pausing): readonly string[] {
+  const { facts } = context;
+  const { primary, target } = planOf(context);
+  const spec = facts && valueOf(facts.coordination)?.spec;
+  return (facts?.nodes ?? [])
+    .filter(({ name }) => name !== primary && name !== target && mayBeDistant(spec, name))
+    .flatMap(({ inspection }) => valueOf(inspection)?.proxy ?? [])
+    .filter((id) => proxies.has(id))
+    .slice(0, MOST_PAUSED_FIRST);
+}
+
+async function pauseTogether(
   context: SwitchoverContext,
   pausing: Pausing,
   timeout: Milliseconds,
@@ -109,7 +146,7 @@ async function pauseProxies(
 /** Writes the request for the current attempt to etcd. */
 export async function requestPause(
   context: SwitchoverContext,
-  parts: Pick<PauseRequest, 'timeout' | 'closeSessions'>,
+  parts: Pick<PauseRequest, 'timeout' | 'only' | 'closeSessions'>,
   signal: AbortSignal,
 ): Promise<void> {
   const { requests, holder, options, held } = context;

@@ -10,7 +10,7 @@ import { formatDuration } from '../../util/durations.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, openWatches, type Pausing, type SwitchoverContext } from '../context.js';
 import { all } from '../nodes.js';
-import { pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
+import { FIRST_ATTEMPT, pauseAll, pauseNode, prepare, requestPause } from '../pausing/attempt.js';
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
 import { closeSessions } from '../pausing/sessions.js';
@@ -18,9 +18,6 @@ import type { Step } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
-
-/** How long the first attempt waits for open transactions. A failed attempt then costs about as much as a switchover. */
-const FIRST_ATTEMPT: Milliseconds = 300;
 
 /**
  * Extra time on top of pause-timeout. A node gives up pausing its clients after pause-timeout, and then needs a moment

@@ -1,10 +1,12 @@
 """Forwards Ethernet frames between ports of the playground's switch, each after a fixed delay.
 
 Usage: delay-line.py MILLISECONDS PORT=MAC...
-Prints "ready" when it listens, and ends when its standard input is closed. It is written in Python because Node.js
-has no packet sockets.
+A port may be named several times, once for each MAC address behind it. Prints "ready" when it listens. After the
+byte "h" on its standard input, it holds all frames back until the next byte. It ends when that input is closed.
+It is written in Python because Node.js has no packet sockets.
 """
 import collections
+import os
 import select
 import socket
 import sys
@@ -27,22 +29,30 @@ def listen(name):
 
 def main(milliseconds, *pairs):
     delay = float(milliseconds) / 1000
-    by_mac = {bytes.fromhex(mac.replace(":", "")): listen(name) for name, mac in (pair.split("=") for pair in pairs)}
-    ports = list(by_mac.values())
+    pairs = [pair.split("=") for pair in pairs]
+    by_name = {name: listen(name) for name in dict(pairs)}
+    by_mac = {bytes.fromhex(mac.replace(":", "")): by_name[name] for name, mac in pairs}
+    ports = list(by_name.values())
     queue = collections.deque()
+    holds = False
     print("ready", flush=True)
     while True:
-        timeout = max(0, queue[0][0] - time.monotonic()) if queue else None
+        timeout = max(0, queue[0][0] - time.monotonic()) if queue and not holds else None
         for source in select.select([sys.stdin, *ports], [], [], timeout)[0]:
             if source is sys.stdin:
-                return
+                orders = os.read(sys.stdin.fileno(), 64)
+                if not orders:
+                    return
+                holds = orders.endswith(b"h")
+                continue
             frame = source.recv(1 << 17)
             mac, due = frame[HEADER : HEADER + 6], time.monotonic() + delay
             if mac in by_mac:
-                queue.append((due, by_mac[mac], frame))
+                if by_mac[mac] is not source:
+                    queue.append((due, by_mac[mac], frame))
             elif mac[0] & 1:  # broadcast or multicast
                 queue.extend((due, port, frame) for port in ports if port is not source)
-        while queue and queue[0][0] <= time.monotonic():
+        while not holds and queue and queue[0][0] <= time.monotonic():
             _, port, frame = queue.popleft()
             port.send(frame)
 

@@ -34,24 +34,52 @@ export async function withDelay<T>(
   };
   // The packages of the hosts include Python. This machine may have none.
   const root = `--root=/proc/${world}/root${join(playground.paths.world, 'layer')}`;
-  const source = readFileSync(join(repository, 'playground', 'delay-line.py'), 'utf8');
   const ports = hosts.map(({ name, address }) => `${name}=${macOf(address)}`);
-  const line = spawn('nsenter', [...enter, root, '--', 'python3', '-IBc', source, String(ms), ...ports], {
+  const line = await startDelayLine([...enter, root], ms, ports);
+  try {
+    await isolate('on');
+    return await work().finally(() => isolate('off'));
+  } finally {
+    await line.end();
+  }
+}
+
+export interface DelayLine {
+  /** While `work` runs, no frame arrives. None is lost, so TCP goes on at once afterwards. */
+  whileHeld<T>(work: () => Promise<T>): Promise<T>;
+  end(): Promise<void>;
+}
+
+/**
+ * Starts delay-line.py.
+ * @param enter the options of nsenter that lead to the network of the ports
+ * @param ports each as PORT=MAC
+ */
+export async function startDelayLine(
+  enter: readonly string[],
+  ms: number,
+  ports: readonly string[],
+): Promise<DelayLine> {
+  const source = readFileSync(join(repository, 'playground', 'delay-line.py'), 'utf8');
+  const line = spawn('nsenter', [...enter, '--', 'python3', '-IBc', source, String(ms), ...ports], {
     detached: true,
     stdio: ['pipe', 'pipe', 'inherit'],
     env: cleanEnvironment(),
   });
   const closed = once(line, 'close');
-  try {
-    const isReady = await Promise.race([
-      once(line.stdout, 'data').then(() => true),
-      closed.then(() => false),
-    ]);
-    if (!isReady) throw new PlaygroundError('cannot delay the network: delay-line.py did not start');
-    await isolate('on');
-    return await work().finally(() => isolate('off'));
-  } finally {
-    line.stdin.destroy();
-    await closed;
-  }
+  const isReady = await Promise.race([once(line.stdout, 'data').then(() => true), closed.then(() => false)]);
+  if (!isReady)
+    throw new PlaygroundError(
+      'cannot delay the network: delay-line.py did not start. It needs the package python3',
+    );
+  return {
+    whileHeld(work) {
+      line.stdin.write('h');
+      return work().finally(() => line.stdin.write('g'));
+    },
+    async end() {
+      line.stdin.destroy();
+      await closed;
+    },
+  };
 }

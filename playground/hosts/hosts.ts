@@ -39,7 +39,7 @@ export class Hosts {
   private constructor(
     readonly paths: PlaygroundPaths,
     /** The PID of the playground's init process, as seen from outside its PID namespace. */
-    private readonly world: number,
+    readonly world: number,
   ) {}
 
   /** Creates the network, without any host. */

@@ -23,8 +23,10 @@ export async function moveApart(
   const ports = await Promise.all(
     sites.flatMap((names, site) =>
       names.map(async (name) => {
-        const mac = await hosts.check(name, 'cat /sys/class/net/eth0/address');
-        return `line${site}=${mac.trim()}`;
+        const [card] = JSON.parse(await hosts.check(name, 'ip -json link show eth0')) as [
+          { address: string },
+        ];
+        return `line${site}=${card.address}`;
       }),
     ),
   );
@@ -37,14 +39,8 @@ export async function moveApart(
   );
   const line = await startDelayLine(enter, roundTripMs / 2, ports);
   const end = async (): Promise<void> => {
-    try {
-      await ip([
-        ...sites.flat().map((name) => `set dev ${name} master br0`),
-        ...sites.flatMap((_, site) => [`del line${site}`, `del site${site}`]),
-      ]);
-    } finally {
-      await line.end();
-    }
+    await ip(sites.flat().map((name) => `set dev ${name} master br0`)).finally(() => line.end());
+    await ip(sites.flatMap((_, site) => [`del line${site}`, `del site${site}`]));
   };
   await ip(sites.flatMap((names, site) => names.map((name) => `set dev ${name} master site${site}`)));
   return { ...line, end };

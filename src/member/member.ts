@@ -12,6 +12,7 @@ import type { Log } from '../domain/log.js';
 import type { ReplicationControl } from '../domain/replication.js';
 import type { OldPrimary, Server } from '../domain/server.js';
 import type { AdmissionProbes, LocalClients } from '../domain/serving.js';
+import { mayBeDistant } from '../domain/spec.js';
 import type { Registration } from '../domain/stores.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { LocalRoles, LoginProbes } from '../domain/local-role.js';
@@ -252,6 +253,7 @@ export class Member {
       member,
       members: () => shared.coordination?.members ?? [],
       isRunning: (name) => shared.report(name) !== undefined,
+      mayBeDistant: (name) => mayBeDistant(shared.coordination?.spec, name),
       seen: () => shared.seen,
       ask: options.ask,
     });

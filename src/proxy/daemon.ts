@@ -183,6 +183,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     parts.probeStandby &&
     new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
   const requests: PauseRequestHandler = new PauseRequestHandler({
+    id: parts.identity.id,
     requests: parts.requests,
     pauses,
     verified,

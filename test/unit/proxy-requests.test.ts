@@ -116,6 +116,22 @@ describe('a proxy during a switchover', () => {
     assert.deepEqual(await running, []);
   });
 
+  it('pauses for a request that names other proxies only when it is written for all', async () => {
+    await started();
+    requests.put(request({ attempt: 1, only: ['pg04'] }));
+    await stays(() => !daemon.pauses.paused && state()?.pause.kind === 'running', 200);
+    requests.put(request({ attempt: 1 }));
+    await acknowledged();
+  });
+
+  it('pauses for a request that names it, and stays paused when the others follow', async () => {
+    await started();
+    requests.put(request({ attempt: 1, only: ['app01'] }));
+    await acknowledged();
+    requests.put(request({ attempt: 1, timeout: 900 }));
+    await stays(() => daemon.pauses.paused && state()?.pause.kind === 'paused', 200);
+  });
+
   it('pauses again for a new attempt of the same switchover, but not for an earlier one', async () => {
     await started();
     bouncer.openTransactions = 1;

@@ -4,12 +4,12 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/route.js';
 import type { HeldLock, PauseRequests } from '../../domain/stores.js';
-import type { PauseRequest } from '../../domain/switchover.js';
+import { MOST_PAUSED_FIRST, type PauseRequest } from '../../domain/switchover.js';
 import type { Etcd } from '../client/client.js';
 import { GuardedKey, type GuardedOutcome } from '../client/guarded-key.js';
 import type { Compare } from '../client/kv.js';
 import { follow, type ReadOptions } from '../client/watch.js';
-import { choice, count, duration, flag, id, object, revision, sparse } from './json-record.js';
+import { choice, count, duration, flag, id, list, object, revision, sparse } from './json-record.js';
 import { refuseNewer, StoredRecord } from './stored-record.js';
 import { keys } from './keys.js';
 import { lockLostError } from './lock-key.js';
@@ -42,6 +42,12 @@ export const pauseRequest = new StoredRecord(
         'Counts the attempts of this switchover to pause the clients, from 1. A higher number begins a new pause. ' +
           'Older versions of pgcm make one attempt, and do not write this field.',
       ).optional(),
+      only: list(
+        id('a proxy-id'),
+        MOST_PAUSED_FIRST,
+        'If present, only these proxies pause. The others follow when the same attempt is written without this field. ' +
+          'Older versions of pgcm pause at once.',
+      ).optional(),
       close_sessions: flag(
         'True once all clients are paused. Each proxy then closes the sessions of its session endpoint.',
       ).optional(),
@@ -55,6 +61,7 @@ export const pauseRequest = new StoredRecord(
     'rehearsal',
     'isOutage',
     'attempt',
+    'only',
     'closeSessions',
   ).refine((request) => (request.phase === 'release') === (request.release !== undefined), {
     path: ['release'],

@@ -1,6 +1,6 @@
 import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';
-import { withTimeout } from '../src/util/deadline.js';
+import { withTimeout } from '../src/util/time/deadline.js';
 import { machineClock } from './clock.js';
 
 /** The result of one run of `pgcm failover`. `started` and `ended` come from machineClock(). */

@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { killProcesses, sendSignal } from '../src/postgres/server/processes.js';
-import { packageFile } from '../src/util/package-root.js';
+import { killProcesses, sendSignal } from '../src/adapters/postgres/process/processes.js';
+import { packageFile } from '../src/util/files/package-root.js';
 import { databaseHosts, MARK } from './names.js';
 
 const folder = process.argv[2] ?? '';

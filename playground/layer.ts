@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { spawn } from 'node:child_process';
 import { basename, join } from 'node:path';
-import { withTimeout } from '../src/util/deadline.js';
+import { withTimeout } from '../src/util/time/deadline.js';
 import { PlaygroundError } from './errors.js';
 import { killGroup, runChecked, toolEnvironment } from './exec.js';
 import { onLine } from './lines.js';

@@ -3,7 +3,7 @@ import { fchmodSync, fstatSync } from 'node:fs';
 import type { Output } from './cli/context.js';
 import { run } from './cli/run.js';
 import { terminalOf } from './cli/terminal/device.js';
-import { abortOnSignals } from './util/interrupt.js';
+import { abortOnSignals } from './util/tasks/interrupt.js';
 
 /**
  * Wraps stdout or stderr so that a write error does not crash pgcm. For example, a switchover must continue if the

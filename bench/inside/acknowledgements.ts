@@ -1,10 +1,10 @@
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import type { KeyValue } from '../../src/etcd/client/kv.js';
-import { follow } from '../../src/etcd/client/watch.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import type { KeyValue } from '../../src/adapters/etcd/client/kv.js';
+import { follow } from '../../src/adapters/etcd/client/watch.js';
 import type { Log } from '../../src/domain/log.js';
-import { proxyState } from '../../src/etcd/stores/proxy-registry.js';
-import { WakeUp } from '../../src/util/wake-up.js';
+import { proxyState } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { WakeUp } from '../../src/util/tasks/wake-up.js';
 import { machineClock } from '../clock.js';
 import type { Sighting } from '../route-figures.js';
 

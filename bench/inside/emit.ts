@@ -1,4 +1,4 @@
-import { withTimeout } from '../../src/util/deadline.js';
+import { withTimeout } from '../../src/util/time/deadline.js';
 const flushMs = 200;
 
 /**

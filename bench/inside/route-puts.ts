@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import type { EtcdRouteStore } from '../../src/etcd/stores/route-store.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import type { EtcdRouteStore } from '../../src/adapters/etcd/stores/cluster/route-store.js';
 import type { EtcdMember, EtcdServers } from '../../test/contract/etcd-server.js';
 import { machineClock } from '../clock.js';
 import type { EtcdRole } from '../records.js';

@@ -1,5 +1,5 @@
 import { ftruncateSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
-import type { Bouncer, BouncerDatabase } from '../../src/domain/bouncer.js';
+import type { Bouncer, BouncerDatabase } from '../../src/domain/routing/bouncer.js';
 
 /**
  * `config` is the config file that the proxy writes. `pause` is the file in which the simulated PgBouncer stores

@@ -3,7 +3,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
-import { version } from '../../src/cli/version.js';
+import { version } from '../../src/util/version.js';
 import { distinctFailures } from '../figures.js';
 import { rateWarnings } from '../under-load.js';
 import { withPlayground } from '../with-playground.js';

@@ -1,6 +1,6 @@
-import { etcdRights, type Place, type Rights } from '../../src/etcd/rights.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { lockPrefix } from '../../src/etcd/stores/lock-key.js';
+import { etcdRights, type Place, type Rights } from '../../src/adapters/etcd/rights.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { lockPrefix } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { replaceGenerated } from './markdown.js';
 
 /**

@@ -1,9 +1,9 @@
-import { proxyMetricsOf, type ProxyMetricsParts } from '../../src/cli/proxy-http.js';
+import { proxyMetricsOf, type ProxyMetricsParts } from '../../src/daemons/proxy/http.js';
 import {
   remoteMetricsOf,
   superviseMetricsOf,
   type SuperviseMetricsParts,
-} from '../../src/cli/supervise-http.js';
+} from '../../src/daemons/supervise/http.js';
 import type { Metric } from '../../src/domain/metrics.js';
 import { code, replaceGenerated, table } from './markdown.js';
 

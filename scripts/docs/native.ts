@@ -1,4 +1,4 @@
-import { decisions, type Decision, type View } from '../../src/member/control/decide.js';
+import { decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { replaceGenerated, table } from './markdown.js';
 
 /**

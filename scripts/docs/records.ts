@@ -3,33 +3,41 @@ import {
   backupState,
   repositoryRecord,
   verifyState,
-} from '../../src/etcd/stores/backup-records.js';
+} from '../../src/adapters/etcd/stores/operations/backup-records.js';
 import { z } from 'zod';
 import { clusterList } from '../../src/cli/status/clusters.js';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
-import { listedMember, memberReport, moveRequest } from '../../src/etcd/stores/coordination-store.js';
-import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
-import { switchoverReport } from '../../src/etcd/stores/history-store.js';
-import { admission, removal } from '../../src/etcd/stores/host-store.js';
-import { lockHolder } from '../../src/etcd/stores/lock-key.js';
-import { nodeState } from '../../src/etcd/stores/node-registration.js';
+import {
+  listedMember,
+  memberReport,
+  moveRequest,
+} from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import { admission, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
+import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
 import {
   clusterSpec,
   journalEntry,
   operationRecord,
   specVersion,
-} from '../../src/etcd/stores/operation-records.js';
-import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
-import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
-import { topology } from '../../src/etcd/stores/topology-store.js';
-import { vipReport, virtualAddress } from '../../src/etcd/stores/vip-store.js';
+} from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import { pauseRequest } from '../../src/adapters/etcd/stores/switchover/pause-requests.js';
+import { proxyState, seenProxy } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { topology } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
+import { vipReport, virtualAddress } from '../../src/adapters/etcd/stores/hosts/vip-store.js';
 import { code, escapeBars, table } from './markdown.js';
-import { caChange, certificateNames } from '../../src/etcd/stores/certificate-store.js';
-import { hostReport } from '../../src/etcd/stores/host-reports.js';
-import { sortOrderRecord } from '../../src/etcd/stores/sort-order-store.js';
-import { turnRecord } from '../../src/etcd/stores/turn-store.js';
-import { lostCommits, recoveryNotice, signedNotice } from '../../src/etcd/stores/recovery-records.js';
+import { caChange, certificateNames } from '../../src/adapters/etcd/stores/hosts/certificate-store.js';
+import { hostReport } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
+import { sortOrderRecord } from '../../src/adapters/etcd/stores/cluster/sort-order-store.js';
+import { turnRecord } from '../../src/adapters/etcd/stores/hosts/turn-store.js';
+import {
+  lostCommits,
+  recoveryNotice,
+  signedNotice,
+} from '../../src/adapters/etcd/stores/cluster/recovery-records.js';
 
 export interface RecordEntry {
   readonly title: string;
@@ -298,7 +306,7 @@ export const allRecords: readonly RecordEntry[] = [
 
 const INTRODUCTION = `# Records
 
-<!-- Generated from the schemas in src/etcd/stores/ and src/cli/ by \`node scripts/update-docs.mjs\`. Do not edit. -->
+<!-- Generated from the schemas in src/adapters/etcd/stores/ and src/cli/ by \`node scripts/update-docs.mjs\`. Do not edit. -->
 
 This page describes the JSON that pgcm keeps in etcd, and the JSON that its commands print.
 

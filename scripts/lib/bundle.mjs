@@ -17,7 +17,7 @@ const fileOf = (module) => `libraries/${library.exec(module)[1].replace('/', '-'
 
 const { output } = await build({
   cwd: checkout,
-  input: ['dist/src/main.js', 'dist/src/cli/web-collector.js'],
+  input: ['dist/src/main.js', 'dist/src/daemons/supervise/web-collector.js'],
   platform: 'node',
   logLevel: 'warn',
   output: {

@@ -4,42 +4,39 @@ import { dirname, join, relative } from 'node:path';
 import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 /**
- * What each folder of src/ may import, besides itself. domain/ defines interfaces, and imports nothing. The adapters
- * (cluster, etcd, postgres, pgbouncer, grpc) implement these interfaces, and the programs (member, proxy, switchover) use
- * them. cli/ is not listed: it wires everything together, so it may import any folder.
+ * What each folder of src/ may import, besides itself, domain/ and util/. The last matching name counts. domain/
+ * defines interfaces, and imports nothing. The adapters and managers implement these interfaces, and the member, the
+ * proxy and the operations use them. cli/ is not listed: it may import any folder.
  */
 const layers = {
   domain: [],
-  util: ['domain'],
-  telemetry: ['domain', 'util'],
-  config: ['domain', 'util', 'cluster/registry.js'],
-  templates: ['domain', 'util'],
-  cluster: ['domain', 'util', 'member/member.js', 'member/control', 'member/observing'],
-  etcd: ['domain', 'util'],
-  postgres: ['domain', 'util'],
-  pgbouncer: ['domain', 'util', 'templates'],
-  grpc: ['domain', 'util'],
-  checks: ['domain', 'util'],
-  switchover: ['domain', 'util', 'checks'],
-  member: [
-    'domain',
-    'util',
-    'backup',
-    'upgrade',
-    'operations',
-    'pgbouncer/pausing',
-    'postgres/server',
-    'postgres/sync',
+  util: [],
+  config: ['managers/registry.js'],
+  'adapters/etcd': [],
+  'adapters/grpc': [],
+  'adapters/pgbackrest': ['adapters/postgres'],
+  'adapters/pgbouncer': ['adapters/templates'],
+  'adapters/postgres': [],
+  'adapters/telemetry': [],
+  'adapters/templates': [],
+  managers: ['member'],
+  checks: [],
+  member: ['operations', 'adapters/pgbouncer/pausing', 'adapters/postgres'],
+  proxy: ['adapters/pgbouncer/pausing', 'adapters/templates'],
+  operations: [],
+  'operations/switchover': ['checks'],
+  'operations/backup': ['operations/restore', 'adapters/pgbackrest', 'adapters/postgres'],
+  'operations/restore': ['operations/backup', 'adapters/pgbackrest', 'adapters/postgres'],
+  'operations/upgrade': ['adapters/postgres'],
+  'operations/recovery': ['operations/restore', 'setup', 'config', 'adapters/etcd', 'adapters/postgres'],
+  'operations/upkeep': ['setup', 'adapters/etcd'],
+  setup: ['config', 'managers/registry.js', 'adapters/etcd', 'adapters/pgbouncer', 'adapters/postgres'],
+  web: ['checks', 'operations/switchover/report.js', 'adapters/telemetry/http-server.js'],
+  daemons: [
+    ...['member', 'proxy', 'operations', 'checks', 'managers', 'adapters', 'setup', 'web', 'config'],
+    // A daemon is a command, and runs a switchover as a child command.
+    ...['cli/context.js', 'cli/switchover/switchover-child.js', 'cli/switchover/pause-child.js'],
   ],
-  operations: ['domain', 'util'],
-  backup: ['domain', 'util', 'postgres'],
-  upgrade: ['domain', 'util', 'postgres'],
-  proxy: ['domain', 'util', 'pgbouncer/pausing', 'templates'],
-  web: ['domain', 'util', 'checks', 'switchover/report.js', 'telemetry/http-server.js'],
-  vip: ['domain', 'util', 'config', 'etcd', 'setup'],
-  recovery: ['domain', 'util', 'config', 'etcd', 'setup', 'postgres', 'backup'],
-  upkeep: ['domain', 'util', 'etcd', 'setup'],
-  setup: ['domain', 'util', 'config', 'etcd', 'pgbouncer', 'postgres/server', 'cluster/registry.js'],
 };
 
 const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;
@@ -47,7 +44,7 @@ const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;
 let found = 0;
 for (const path of filesBelow(inRepository('src'))) {
   const file = relative(repository, path);
-  const [, folder] = file.split('/');
+  const folder = Object.keys(layers).findLast((name) => file.startsWith(`src/${name}/`));
   const imports = [...readFileSync(path, 'utf8').matchAll(importedNames)].map(([, name]) => name);
   for (const name of imports) {
     const problem = problemWith(folder, name.startsWith('.') ? join(dirname(file), name) : name);
@@ -61,8 +58,8 @@ process.exitCode = found === 0 ? 0 : 1;
 function problemWith(folder, imported) {
   if (/^(playground|bench|demo|test|scripts)\//.test(imported))
     return 'src/ must not import from other folders of the repository.';
-  const mayImport = layers[folder];
-  if (mayImport === undefined) return undefined;
+  if (folder === undefined) return undefined;
+  const mayImport = folder === 'domain' ? [] : [...new Set(['domain', 'util', ...layers[folder]])];
   const isPackage = !imported.startsWith('src/');
   if (isPackage && folder !== 'domain') return undefined;
   if ([folder, ...mayImport].some((allowed) => `${imported}/`.startsWith(`src/${allowed}/`)))

@@ -1,5 +1,5 @@
 // Checks that each cluster manager (Pacemaker, Patroni) and its tools are mentioned only in that manager's folder under
-// src/cluster/. Files outside src/ are not checked.
+// src/managers/. Files outside src/ are not checked.
 // Usage: manager-names.mjs [FILE OR FOLDER IN src/]...
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -7,12 +7,12 @@ import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 
 const managers = [
   {
-    folder: 'src/cluster/pacemaker/',
+    folder: 'src/managers/pacemaker/',
     terms: /pacemaker|corosync|\bcrm_\w+|crmadmin|crmsh|cibadmin|\bCIB\b|\bpcs\b/i,
     alsoIn: [],
   },
   {
-    folder: 'src/cluster/patroni/',
+    folder: 'src/managers/patroni/',
     terms: /patroni/i,
     // These files may mention Patroni, too, because they validate or explain pgcm's options for Patroni.
     alsoIn: ['src/config/relations.ts', 'src/config/network-kinds.ts', 'src/cli/commands.ts'],
@@ -23,7 +23,7 @@ const managers = [
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
 /** These files may name any cluster manager, because they register the managers or declare their options. */
-const allowed = ['src/cluster/registry.ts', 'src/config/options.ts'];
+const allowed = ['src/managers/registry.ts', 'src/config/options.ts'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];
 const files = filesBelow(inRepository('src'))

@@ -1,11 +1,11 @@
 import { isIP } from 'node:net';
 import { isSameHost } from '../domain/address.js';
-import type { ListedMember } from '../domain/coordination.js';
-import { portsOf, type HostProbe } from '../domain/host-probe.js';
-import type { PostgresInspection } from '../domain/inspection.js';
-import type { NodeApi } from '../domain/node-api.js';
+import type { ListedMember } from '../domain/cluster/coordination.js';
+import { portsOf, type HostProbe } from '../domain/cluster/host-probe.js';
+import type { PostgresInspection } from '../domain/checks/inspection.js';
+import type { NodeApi } from '../domain/cluster/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
-import { manyListeners } from '../util/deadline.js';
+import { manyListeners } from '../util/time/deadline.js';
 import type { NodeFacts } from './node-facts.js';
 
 /** A standby of a native cluster whose `pgcm supervise` cannot be asked. A switchover may go ahead without it. */

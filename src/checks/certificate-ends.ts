@@ -1,6 +1,11 @@
-import type { Finding } from '../domain/switchover.js';
+import type { Finding } from '../domain/cluster/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
-import { byEnd, certificatesIn, describeCertificate, type HostCertificate } from '../domain/upkeep.js';
+import {
+  byEnd,
+  certificatesIn,
+  describeCertificate,
+  type HostCertificate,
+} from '../domain/operations/upkeep.js';
 import { valueOf, type Facts } from './observe.js';
 
 /** Normally, pgcm renews a certificate much earlier. */

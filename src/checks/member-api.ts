@@ -1,5 +1,5 @@
 import { hasCode, PgcmError } from '../domain/errors.js';
-import type { NodeApi } from '../domain/node-api.js';
+import type { NodeApi } from '../domain/cluster/node-api.js';
 
 /**
  * Returns a failover API client for a member that has no `pgcm supervise` of its own. Several supervise processes on

@@ -1,7 +1,7 @@
-import type { Member } from '../domain/topology.js';
-import type { WalSender } from '../domain/inspection.js';
-import type { PublishedMember } from '../domain/published-topology.js';
-import type { Finding } from '../domain/switchover.js';
+import type { Member } from '../domain/cluster/topology.js';
+import type { WalSender } from '../domain/checks/inspection.js';
+import type { PublishedMember } from '../domain/cluster/published-topology.js';
+import type { Finding } from '../domain/cluster/switchover.js';
 import { forbids } from './findings/finding.js';
 import type { NodeFacts } from './node-facts.js';
 import { isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';

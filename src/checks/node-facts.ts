@@ -1,6 +1,6 @@
-import type { NodeInspection } from '../domain/inspection.js';
-import type { NodeApi, NodeHealth } from '../domain/node-api.js';
-import type { MemberRehearsal } from '../domain/rehearsal.js';
+import type { NodeInspection } from '../domain/checks/inspection.js';
+import type { NodeApi, NodeHealth } from '../domain/cluster/node-api.js';
+import type { MemberRehearsal } from '../domain/checks/rehearsal.js';
 
 export type Answer<T> =
   | { readonly kind: 'answer'; readonly value: T }

@@ -1,9 +1,9 @@
-import type { Checkup, EtcdAlarms } from '../domain/checkup.js';
-import type { Topology } from '../domain/topology.js';
-import type { Coordination, CoordinationStore, MemberReport } from '../domain/coordination.js';
-import type { EntitlementReading, EntitlementStore } from '../domain/entitlement.js';
+import type { Checkup, EtcdAlarms } from '../domain/checks/checkup.js';
+import type { Topology } from '../domain/cluster/topology.js';
+import type { Coordination, CoordinationStore, MemberReport } from '../domain/cluster/coordination.js';
+import type { EntitlementReading, EntitlementStore } from '../domain/replication/entitlement.js';
 import { describeError, hasCode } from '../domain/errors.js';
-import type { NodeApi } from '../domain/node-api.js';
+import type { NodeApi } from '../domain/cluster/node-api.js';
 import type {
   FoundLock,
   HistoryListing,
@@ -16,16 +16,16 @@ import type {
   RouteStore,
   TopologyStore,
 } from '../domain/stores.js';
-import type { PublishedTopology } from '../domain/published-topology.js';
-import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/switchover.js';
+import type { PublishedTopology } from '../domain/cluster/published-topology.js';
+import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/cluster/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
-import { manyListeners, runWithDeadline, withEither } from '../util/deadline.js';
-import { growsWith, type Limit } from '../util/limits.js';
+import { manyListeners, runWithDeadline, withEither } from '../util/time/deadline.js';
+import { growsWith, type Limit } from '../util/time/limits.js';
 import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { Answer, NodeFacts } from './node-facts.js';
-import type { CaChange, HostReport, HostReports } from '../domain/upkeep.js';
-import type { Voter } from '../domain/rehearsal.js';
+import type { CaChange, HostReport, HostReports } from '../domain/operations/upkeep.js';
+import type { Voter } from '../domain/checks/rehearsal.js';
 
 /** What each value in etcd is called in messages. */
 const inEtcd = {

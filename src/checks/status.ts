@@ -1,16 +1,22 @@
-import { backupStanding, type BackupPicture } from '../domain/backup-standing.js';
+import { backupStanding, type BackupPicture } from '../domain/backup/backup-standing.js';
 import { oneLine } from '../domain/one-line.js';
-import type { Obstacle } from '../domain/inspection.js';
-import type { Route } from '../domain/route.js';
+import type { Obstacle } from '../domain/checks/inspection.js';
+import type { Route } from '../domain/routing/route.js';
 import type { FoundLock } from '../domain/stores.js';
-import type { Finding, PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from '../domain/switchover.js';
+import type {
+  Finding,
+  PauseRequest,
+  ProxyState,
+  SeenProxy,
+  SwitchoverReport,
+} from '../domain/cluster/switchover.js';
 import { statusFindings } from './findings/all.js';
 import { describeFinding } from './findings/finding.js';
 import { obstaclesOf } from './findings/manager.js';
 import { vanishedProxies } from './findings/proxies.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { sleep } from '../util/deadline.js';
+import { monotonic } from '../util/time/clock.js';
+import { sleep } from '../util/time/deadline.js';
 import { membersOf, type MemberStatus } from './members.js';
 import {
   isNative,
@@ -28,7 +34,7 @@ import {
   type Timeouts,
 } from './observe.js';
 import { operationNotes } from './operation-notes.js';
-import type { HostCertificate } from '../domain/upkeep.js';
+import type { HostCertificate } from '../domain/operations/upkeep.js';
 import { allCertificates, expiryProblems } from './certificate-ends.js';
 
 export type Problem = Omit<Finding, 'weight'>;

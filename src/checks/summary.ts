@@ -1,8 +1,8 @@
-import type { Coordination } from '../domain/coordination.js';
-import type { EntitlementReading } from '../domain/entitlement.js';
-import type { PublishedTopology } from '../domain/published-topology.js';
+import type { Coordination } from '../domain/cluster/coordination.js';
+import type { EntitlementReading } from '../domain/replication/entitlement.js';
+import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 import type { ProxyListing } from '../domain/stores.js';
-import type { SeenProxy } from '../domain/switchover.js';
+import type { SeenProxy } from '../domain/cluster/switchover.js';
 
 /**
  * What etcd alone says about a cluster. `pgcm status --all` cannot ask the members, because each cluster has its own

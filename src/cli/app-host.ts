@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import type { Config } from '../config/options.js';
 import { hasCode } from '../domain/errors.js';
-import type { NodeApi } from '../domain/node-api.js';
+import type { NodeApi } from '../domain/cluster/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
-import { isAppIdentity } from '../setup/app-names.js';
-import { readPemFile } from '../util/pem.js';
+import { isAppIdentity } from '../setup/join/app-names.js';
+import { readPemFile } from '../util/crypto/pem.js';
 
 /** Whether this host has joined with the token for application hosts. Every user can read its certificate. */
 export async function isAppHost(config: Pick<Config, 'api-tls-cert'>): Promise<boolean> {

@@ -1,4 +1,4 @@
-import { clusterConfigHelp } from '../cluster/registry.js';
+import { clusterConfigHelp } from '../managers/registry.js';
 import type { CommandName, OptionName } from '../config/options.js';
 import { daemon, interrupted, usual, type CommandText } from './command-text.js';
 import { recoveryTexts } from './recovery/help.js';

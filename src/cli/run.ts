@@ -5,15 +5,15 @@ import type { Environment } from '../config/sources.js';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
-import { Interrupted } from '../util/interrupt.js';
+import { Interrupted } from '../util/tasks/interrupt.js';
 import { loadInSmallHeap } from '../util/small-heap.js';
 import type { Command, Output } from './context.js';
 import { help } from './help.js';
 import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
-import { buildId, version } from './version.js';
-import { nameLimitsOf } from '../util/limits.js';
+import { buildId, version } from '../util/version.js';
+import { nameLimitsOf } from '../util/time/limits.js';
 
 export interface Streams {
   readonly stdout: Output;
@@ -24,47 +24,47 @@ export interface Streams {
 export type Commands = { readonly [C in CommandName]: () => Promise<{ readonly run: Command<C> }> };
 
 export const allCommands: Commands = {
-  init: () => import('./init.js'),
-  join: () => import('./join.js'),
-  token: () => import('./token.js'),
-  vip: () => import('./vip.js'),
-  leave: () => import('./leave.js'),
-  remove: () => import('./remove.js'),
-  renew: () => import('./renew.js'),
-  certificates: () => import('./certificates.js'),
-  upkeep: () => import('./upkeep.js'),
-  'hand-over-port': () => import('./hand-over-port.js'),
-  'update-setup': () => import('./update-setup.js'),
-  'join-service': () => import('./join-service.js'),
-  'hand-over': () => import('./hand-over.js'),
-  'stop-postgres': () => import('./stop-postgres.js'),
-  supervise: () => loadInSmallHeap(() => import('./supervise.js'), 'for-good'),
-  proxy: () => loadInSmallHeap(() => import('./proxy.js'), 'while-loading'),
-  failover: () => import('./failover.js'),
-  cleanup: () => import('./cleanup.js'),
-  create: () => import('./create.js'),
-  maintenance: () => import('./maintenance.js'),
-  config: () => import('./config.js'),
-  member: () => import('./member.js'),
-  restart: () => import('./restart.js'),
-  reload: () => import('./reload.js'),
-  upgrade: () => import('./upgrade.js'),
-  rebuild: () => import('./rebuild.js'),
-  backup: () => import('./backup.js'),
-  restore: () => import('./restore.js'),
-  operations: () => import('./operations.js'),
-  cancel: () => import('./cancel.js'),
-  adopt: () => import('./adopt.js'),
-  recover: () => import('./recover.js'),
-  salvage: () => import('./salvage.js'),
-  rejoin: () => import('./rejoin.js'),
-  'repair-etcd': () => import('./repair-etcd.js'),
-  'recover-data': () => import('./recover-data.js'),
-  status: () => import('./status.js'),
-  history: () => import('./history.js'),
-  report: () => import('./report.js'),
-  'show-uri': () => import('./show-uri.js'),
-  'cluster-config': () => import('./cluster-config.js'),
+  init: () => import('./setup/init.js'),
+  join: () => import('./setup/join.js'),
+  token: () => import('./setup/token.js'),
+  vip: () => import('./setup/vip.js'),
+  leave: () => import('./setup/leave.js'),
+  remove: () => import('./setup/remove.js'),
+  renew: () => import('./setup/renew.js'),
+  certificates: () => import('./setup/certificates.js'),
+  upkeep: () => import('./setup/upkeep.js'),
+  'hand-over-port': () => import('./setup/hand-over-port.js'),
+  'update-setup': () => import('./setup/update-setup.js'),
+  'join-service': () => import('./setup/join-service.js'),
+  'hand-over': () => import('./setup/hand-over.js'),
+  'stop-postgres': () => import('./setup/stop-postgres.js'),
+  supervise: () => loadInSmallHeap(() => import('../daemons/supervise/supervise.js'), 'for-good'),
+  proxy: () => loadInSmallHeap(() => import('../daemons/proxy/proxy.js'), 'while-loading'),
+  failover: () => import('./switchover/failover.js'),
+  cleanup: () => import('./switchover/cleanup.js'),
+  create: () => import('./setup/create.js'),
+  maintenance: () => import('./operations/maintenance.js'),
+  config: () => import('./operations/config.js'),
+  member: () => import('./operations/member.js'),
+  restart: () => import('./operations/restart.js'),
+  reload: () => import('./operations/reload.js'),
+  upgrade: () => import('./operations/upgrade.js'),
+  rebuild: () => import('./operations/rebuild.js'),
+  backup: () => import('./backup/backup.js'),
+  restore: () => import('./backup/restore.js'),
+  operations: () => import('./operations/operations.js'),
+  cancel: () => import('./operations/cancel.js'),
+  adopt: () => import('./setup/adopt.js'),
+  recover: () => import('./recovery/recover.js'),
+  salvage: () => import('./recovery/salvage.js'),
+  rejoin: () => import('./recovery/rejoin.js'),
+  'repair-etcd': () => import('./recovery/repair-etcd.js'),
+  'recover-data': () => import('./recovery/recover-data.js'),
+  status: () => import('./status/status.js'),
+  history: () => import('./status/history.js'),
+  report: () => import('./report/report.js'),
+  'show-uri': () => import('./status/show-uri.js'),
+  'cluster-config': () => import('./setup/cluster-config.js'),
 };
 
 /**
@@ -178,7 +178,7 @@ async function startLog(
   stderr: Output,
   command: CommandName | undefined,
 ): Promise<Log> {
-  const { createLog } = await import('../telemetry/log.js');
+  const { createLog } = await import('../adapters/telemetry/log.js');
   const wanted = config['log-format'];
   const format = wanted === 'auto' ? (stderr.isTerminal ? 'logfmt' : 'json') : wanted;
   const log = createLog({ format, write: (line) => stderr.write(line) });

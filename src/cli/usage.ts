@@ -1,4 +1,4 @@
-import { clusterConfigHelp } from '../cluster/registry.js';
+import { clusterConfigHelp } from '../managers/registry.js';
 import type { OptionName } from '../config/options.js';
 import type { Topic } from './commands.js';
 

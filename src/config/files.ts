@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { hasCode, PgcmError } from '../domain/errors.js';
-import { readPemFile } from '../util/pem.js';
-import { readUserText, SMALL_FILE } from '../util/user-file.js';
+import { readPemFile } from '../util/crypto/pem.js';
+import { readUserText, SMALL_FILE } from '../util/files/user-file.js';
 import { doubtAboutText } from './doubts.js';
 import { declaration, isOptionName, optionNames, type CommandName, type OptionName } from './options.js';
 import { origins, type Origin } from './sources.js';

@@ -1,8 +1,8 @@
 import { quote } from '../domain/address.js';
-import { CLUSTER_NAME } from '../domain/cluster-name.js';
+import { CLUSTER_NAME } from '../domain/cluster/cluster-name.js';
 import type { Milliseconds } from '../domain/time.js';
-import { formatDuration, parseDuration } from '../util/durations.js';
-import { formatSize, parseSize } from '../util/sizes.js';
+import { formatDuration, parseDuration } from '../util/text/durations.js';
+import { formatSize, parseSize } from '../util/text/sizes.js';
 
 /**
  * A value, or the reason why the value is wrong. Error messages print the reason after the option name. The reason

@@ -1,5 +1,5 @@
 import { lstat } from 'node:fs/promises';
-import { namespaceOf } from '../domain/cluster-name.js';
+import { namespaceOf } from '../domain/cluster/cluster-name.js';
 import { hasCode, PgcmError } from '../domain/errors.js';
 import {
   type CommandName,

@@ -1,5 +1,5 @@
-import { DEFAULT_HANDOVER_TIMEOUT } from '../domain/mandate.js';
-import { managerNames } from '../cluster/registry.js';
+import { DEFAULT_HANDOVER_TIMEOUT } from '../domain/cluster/mandate.js';
+import { managerNames } from '../managers/registry.js';
 import {
   boolean,
   choice,

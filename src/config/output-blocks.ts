@@ -1,5 +1,5 @@
 import { quote } from '../domain/address.js';
-import type { OutputSettings } from '../domain/output.js';
+import type { OutputSettings } from '../domain/routing/output.js';
 import { duration, path, text, tomlString, type Kind, type Reading } from './kinds.js';
 import { didYouMean, suggest } from './suggest.js';
 

@@ -1,6 +1,6 @@
 import { PgcmError } from '../domain/errors.js';
-import { editable } from '../util/editable-text.js';
-import { plainText, readUserBytes, SMALL_FILE } from '../util/user-file.js';
+import { editable } from '../util/files/editable-text.js';
+import { plainText, readUserBytes, SMALL_FILE } from '../util/files/user-file.js';
 import { declaration, isOptionName } from './options.js';
 import { linesOfKeys } from './toml-text.js';
 

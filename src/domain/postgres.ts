@@ -1,5 +1,5 @@
-import type { PostgresInspection, WalSender } from './inspection.js';
-import type { Probe, Terminated } from './node-api.js';
+import type { PostgresInspection, WalSender } from './checks/inspection.js';
+import type { Probe, Terminated } from './cluster/node-api.js';
 import type { Milliseconds } from './time.js';
 
 export interface PostgresState {

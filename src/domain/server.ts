@@ -1,4 +1,4 @@
-import type { Located } from './topology.js';
+import type { Located } from './cluster/topology.js';
 import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
 

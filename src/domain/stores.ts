@@ -1,7 +1,7 @@
 import type { Address } from './address.js';
-import type { Revision, Route } from './route.js';
-import type { PublishedTopology } from './published-topology.js';
-import type { PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from './switchover.js';
+import type { Revision, Route } from './routing/route.js';
+import type { PublishedTopology } from './cluster/published-topology.js';
+import type { PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from './cluster/switchover.js';
 
 /**
  * The result of reading the route (the address of the primary) from etcd. An invalid address does not cause an

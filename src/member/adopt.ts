@@ -1,16 +1,16 @@
 import type { Address } from '../domain/address.js';
-import type { Member } from '../domain/topology.js';
-import { addressOf, type ClusterManager } from '../domain/cluster.js';
+import type { Member } from '../domain/cluster/topology.js';
+import { addressOf, type ClusterManager } from '../domain/cluster/cluster.js';
 import {
   whyOlder,
   type Entitlement,
   type EntitlementReading,
   type EntitlementStore,
   type SeenRecord,
-} from '../domain/entitlement.js';
+} from '../domain/replication/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { TopologyStore } from '../domain/stores.js';
-import type { PublishedTopology } from '../domain/published-topology.js';
+import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 
 /** Describes this node's data directory. */
 export interface OwnData {

@@ -1,4 +1,4 @@
-import { AFTER_MOVE, MOVED_BACK } from '../domain/operation.js';
+import { AFTER_MOVE, MOVED_BACK } from '../domain/operations/operation.js';
 import type { Milliseconds } from '../domain/time.js';
 import { end, has, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
 

@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../domain/time.js';
-import { holdsClients } from '../domain/upgrade.js';
+import { holdsClients } from '../domain/operations/upgrade.js';
 import { backupSetup } from './kinds/backup-setup.js';
 import { configure } from './kinds/configure.js';
 import { maintain } from './kinds/maintain.js';

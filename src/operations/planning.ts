@@ -1,11 +1,18 @@
-import type { MemberReport } from '../domain/coordination.js';
-import type { Entitlement } from '../domain/entitlement.js';
-import type { LayoutUse } from '../domain/layout.js';
-import type { Answer, Operation, Order, OrderKind, Progress, Result } from '../domain/operation.js';
-import { isPromotable, memberIn, type Spec } from '../domain/spec.js';
+import type { MemberReport } from '../domain/cluster/coordination.js';
+import type { Entitlement } from '../domain/replication/entitlement.js';
+import type { LayoutUse } from '../domain/checks/layout.js';
+import type {
+  Answer,
+  Operation,
+  Order,
+  OrderKind,
+  Progress,
+  Result,
+} from '../domain/operations/operation.js';
+import { isPromotable, memberIn, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
-import type { PauseState } from '../domain/upgrade.js';
-import type { HostReport } from '../domain/upkeep.js';
+import type { PauseState } from '../domain/operations/upgrade.js';
+import type { HostReport } from '../domain/operations/upkeep.js';
 
 /** Everything that a planner knows. */
 export interface World {

@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../domain/time.js';
-import { restartEffect, type HostReport } from '../domain/upkeep.js';
+import { restartEffect, type HostReport } from '../domain/operations/upkeep.js';
 import { end, has, named, orders, present, step, wait, type Next, type World } from './planning.js';
 
 /** The last part of `pgcm restart --pending`: etcd, PgBouncer and pgcm itself, one host at a time. */

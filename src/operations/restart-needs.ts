@@ -1,4 +1,4 @@
-import { restartFlag } from '../domain/operation.js';
+import { restartFlag } from '../domain/operations/operation.js';
 import { answerOf, answers, has, named, type World } from './planning.js';
 
 /** What the members' answers say about restarts. */

@@ -1,23 +1,29 @@
-import type { Coordination, CoordinationStore } from '../domain/coordination.js';
-import { standbysOf } from '../domain/entitlement-plan.js';
-import type { Entitlement, EntitlementReading } from '../domain/entitlement.js';
+import type { Coordination, CoordinationStore } from '../domain/cluster/coordination.js';
+import { standbysOf } from '../domain/replication/entitlement-plan.js';
+import type { Entitlement, EntitlementReading } from '../domain/replication/entitlement.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
-import { flagsAfter, isDryRun, MOVED_BACK, running, unfinished } from '../domain/operation.js';
-import type { Journal, Leadership, Operation, OperationStore, SwitchoverJob } from '../domain/operation.js';
-import { EMPTY_SPEC, type Spec } from '../domain/spec.js';
+import { flagsAfter, isDryRun, MOVED_BACK, running, unfinished } from '../domain/operations/operation.js';
+import type {
+  Journal,
+  Leadership,
+  Operation,
+  OperationStore,
+  SwitchoverJob,
+} from '../domain/operations/operation.js';
+import { EMPTY_SPEC, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
-import type { Pauser } from '../domain/upgrade.js';
-import { monotonic } from '../util/clock.js';
-import { sleep, withEither } from '../util/deadline.js';
-import { LogOnce } from '../util/log-once.js';
-import type { Service } from '../util/service-group.js';
-import { WakeUp } from '../util/wake-up.js';
+import type { Pauser } from '../domain/operations/upgrade.js';
+import { monotonic } from '../util/time/clock.js';
+import { sleep, withEither } from '../util/time/deadline.js';
+import { LogOnce } from '../util/tasks/log-once.js';
+import type { Service } from '../util/tasks/service-group.js';
+import { WakeUp } from '../util/tasks/wake-up.js';
 import { plan } from './plan.js';
 import type { Next, World } from './planning.js';
-import type { HostReports } from '../domain/upkeep.js';
+import type { HostReports } from '../domain/operations/upkeep.js';
 
 export interface RunnerOptions {
   readonly member: string;

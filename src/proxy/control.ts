@@ -1,11 +1,11 @@
 import type { Address } from '../domain/address.js';
-import type { Bouncer } from '../domain/bouncer.js';
+import type { Bouncer } from '../domain/routing/bouncer.js';
 import { describeError } from '../domain/errors.js';
-import type { NodeHealth, NodeService, PauseOrder } from '../domain/node-api.js';
+import type { NodeHealth, NodeService, PauseOrder } from '../domain/cluster/node-api.js';
 import type { Milliseconds } from '../domain/time.js';
-import type { PauseManager } from '../pgbouncer/pausing/pause-manager.js';
-import { runWithDeadline } from '../util/deadline.js';
-import { setBy } from '../util/limits.js';
+import type { PauseManager } from '../adapters/pgbouncer/pausing/pause-manager.js';
+import { runWithDeadline } from '../util/time/deadline.js';
+import { setBy } from '../util/time/limits.js';
 
 export interface ControlOptions {
   /** The value of the option `proxy-id`. */

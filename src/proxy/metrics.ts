@@ -1,11 +1,11 @@
 import { counter, counterBy, gauge, gaugeBy, type Metric } from '../domain/metrics.js';
-import { monotonic } from '../util/clock.js';
-import type { Latest } from '../util/latest.js';
-import type { HoldWatch } from './hold-watch.js';
+import { monotonic } from '../util/time/clock.js';
+import type { Latest } from '../util/tasks/latest.js';
+import type { HoldWatch } from './holding/hold-watch.js';
 import type { OutputState } from './outputs/output-updater.js';
-import type { RouteApplier } from './route-applier.js';
-import type { RouteState } from './route-applier.js';
-import type { ProxyRehearsal } from '../domain/rehearsal.js';
+import type { RouteApplier } from './routing/route-applier.js';
+import type { RouteState } from './routing/route-applier.js';
+import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
 
 export interface ProxyMetricsSources {
   readonly proxy: Pick<

@@ -1,9 +1,9 @@
-import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../domain/health.js';
-import type { Route } from '../domain/route.js';
+import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../domain/checks/health.js';
+import type { Route } from '../domain/routing/route.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { formatDuration } from '../util/durations.js';
-import type { RouteState, VerifiedRoute } from './route-applier.js';
+import { monotonic } from '../util/time/clock.js';
+import { formatDuration } from '../util/text/durations.js';
+import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 
 export interface ProxyAnswersParts {
   readonly proxy: {

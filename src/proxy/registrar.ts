@@ -1,22 +1,22 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Bouncer, PauseScope } from '../domain/bouncer.js';
-import type { ShutOut } from '../domain/client-names.js';
-import type { EndpointState, ProxyBackends } from '../domain/endpoints.js';
-import type { HoldState } from '../domain/hold.js';
+import type { Bouncer, PauseScope } from '../domain/routing/bouncer.js';
+import type { ShutOut } from '../domain/routing/client-names.js';
+import type { EndpointState, ProxyBackends } from '../domain/routing/endpoints.js';
+import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
-import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/switchover.js';
-import type { PooledTool } from '../domain/session-use.js';
+import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/cluster/switchover.js';
+import type { PooledTool } from '../domain/routing/session-use.js';
 import type { Milliseconds } from '../domain/time.js';
-import { inspectBouncer, type InspectedBouncer } from '../pgbouncer/pausing/inspect-bouncer.js';
-import type { PauseStatus } from '../pgbouncer/pausing/pause-manager.js';
-import { monotonic } from '../util/clock.js';
-import { sleep, untilAborted } from '../util/deadline.js';
-import { untilIdle } from '../util/idle.js';
-import { anyChanged, Latest } from '../util/latest.js';
-import { runServices, type Service } from '../util/service-group.js';
-import type { RouteState, VerifiedRoute } from './route-applier.js';
+import { inspectBouncer, type InspectedBouncer } from '../adapters/pgbouncer/pausing/inspect-bouncer.js';
+import type { PauseStatus } from '../adapters/pgbouncer/pausing/pause-manager.js';
+import { monotonic } from '../util/time/clock.js';
+import { sleep, untilAborted } from '../util/time/deadline.js';
+import { untilIdle } from '../util/time/idle.js';
+import { anyChanged, Latest } from '../util/tasks/latest.js';
+import { runServices, type Service } from '../util/tasks/service-group.js';
+import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 import { WriteBudget } from './write-budget.js';
-import type { ProxyRehearsal } from '../domain/rehearsal.js';
+import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;

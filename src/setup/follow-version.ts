@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { readSecrets, writeSecrets, type ClusterSecrets } from './cluster-secrets.js';
+import { readSecrets, writeSecrets, type ClusterSecrets } from './certificates/cluster-secrets.js';
 import { guardFromDebian } from './debian/guard.js';
 import type { System } from './system.js';
 

@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
 import type { System } from './system.js';
-import { localVip } from './virtual-address.js';
+import { localVip } from './programs/virtual-address.js';
 
 /** This host, as the other hosts see it. */
 export interface Host {

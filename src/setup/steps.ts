@@ -1,8 +1,8 @@
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { formatDuration } from '../util/durations.js';
-import { until } from '../util/until.js';
+import { monotonic } from '../util/time/clock.js';
+import { formatDuration } from '../util/text/durations.js';
+import { until } from '../util/time/until.js';
 
 /** One step of an installation. It is safe to repeat a step: it skips work that is already done. */
 export interface Step {

@@ -4,8 +4,8 @@ import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { exec } from '../util/exec.js';
-import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/folders.js';
-import { ifExists } from '../util/if-exists.js';
+import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/files/folders.js';
+import { ifExists } from '../util/files/if-exists.js';
 
 /** Who may read a file. */
 export interface Access {
@@ -143,7 +143,7 @@ export class System {
   }
 }
 
-export { shellWord } from '../util/shell-word.js';
+export { shellWord } from '../util/text/shell-word.js';
 
 async function isLink(path: string): Promise<boolean> {
   return (await ifExists(lstat(path)))?.isSymbolicLink() === true;

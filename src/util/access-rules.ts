@@ -1,5 +1,5 @@
 import { BlockList, isIP } from 'node:net';
-import type { AccessRule, RemoteLogin } from '../domain/checkup.js';
+import type { AccessRule, RemoteLogin } from '../domain/checks/checkup.js';
 
 /** Undefined means that the answer depends on something unknown, such as a group, a host name or the use of TLS. */
 export type Match = boolean | undefined;

@@ -2,10 +2,10 @@ import { spawn } from 'node:child_process';
 import { kill } from 'node:process';
 import type { Readable } from 'node:stream';
 import { PgcmError } from '../domain/errors.js';
-import { abortError } from './deadline.js';
-import { describeLimit, spanOf, type Limit } from './limits.js';
+import { abortError } from './time/deadline.js';
+import { describeLimit, spanOf, type Limit } from './time/limits.js';
 import type { Milliseconds } from '../domain/time.js';
-import { timerSpan } from './clock.js';
+import { timerSpan } from './time/clock.js';
 
 /** How long to wait for a killed program to exit. */
 const KILL_GRACE: Milliseconds = 500;

@@ -1,6 +1,6 @@
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
-import { isSameFailure, type Failure } from '../domain/rehearsal.js';
+import { isSameFailure, type Failure } from '../domain/checks/rehearsal.js';
 
 /** Logs each failure when it begins, and when it ends. */
 export function logRehearsal(before: readonly Failure[], now: readonly Failure[], log: Log): void {

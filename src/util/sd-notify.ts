@@ -1,8 +1,8 @@
 import { PgcmError } from '../domain/errors.js';
-import { sleep, untilAborted } from './deadline.js';
+import { sleep, untilAborted } from './time/deadline.js';
 import type { Milliseconds } from '../domain/time.js';
 import { exec } from './exec.js';
-import type { Service } from './service-group.js';
+import type { Service } from './tasks/service-group.js';
 
 /** The environment variables of the sd_notify protocol (man sd_notify, sd_watchdog_enabled). */
 export interface NotifyEnvironment {

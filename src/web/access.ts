@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import type { Caller } from '../telemetry/http-server.js';
+import type { Caller } from '../adapters/telemetry/http-server.js';
 
 /** The name or address in the header Host, without the port. Empty if the header is missing or malformed. */
 export function hostOf({ headers }: Caller): string {

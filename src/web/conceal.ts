@@ -1,5 +1,5 @@
 import { oneLine } from '../domain/one-line.js';
-import { withoutStatements } from '../domain/statements.js';
+import { withoutStatements } from '../domain/checks/statements.js';
 import type { View } from './view.js';
 
 const LONGEST_TEXT = 2_000;

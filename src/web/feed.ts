@@ -3,10 +3,10 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/clock.js';
-import { sleep } from '../util/deadline.js';
-import type { Service } from '../util/service-group.js';
-import { WakeUp } from '../util/wake-up.js';
+import { monotonic } from '../util/time/clock.js';
+import { sleep } from '../util/time/deadline.js';
+import type { Service } from '../util/tasks/service-group.js';
+import { WakeUp } from '../util/tasks/wake-up.js';
 
 export interface FeedOptions {
   /** The program that collects the views. It gets `input` as its first message, and sends each view as JSON. */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { quote } from '../domain/address.js';
-import { plain, type Page, type Reply } from '../telemetry/http-server.js';
-import { packageFile } from '../util/package-root.js';
+import { plain, type Page, type Reply } from '../adapters/telemetry/http-server.js';
+import { packageFile } from '../util/files/package-root.js';
 import { hostOf, isKnownHost } from './access.js';
 import type { Feed } from './feed.js';
 

@@ -1,4 +1,4 @@
-import type { BackupPicture } from '../domain/backup-standing.js';
+import type { BackupPicture } from '../domain/backup/backup-standing.js';
 import type { Milliseconds } from '../domain/time.js';
 
 /*

@@ -4,7 +4,7 @@ import { Playground, type UpOptions } from '../../playground/client.js';
 import { asPostgres, look, missingInCluster, type ClusterView } from '../../playground/cluster.js';
 import { rejoin } from '../../playground/rejoin.js';
 import type { RunResult } from '../../playground/exec.js';
-import { movesPrefix } from '../../src/etcd/stores/keys.js';
+import { movesPrefix } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually } from '../support/eventually.js';
 
 /** The addresses of etcd, as an argument for etcdctl. */

@@ -9,7 +9,7 @@ import { readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { Client } from 'pg';
-import { inLanes } from '../../src/util/lanes.js';
+import { inLanes } from '../../src/util/tasks/lanes.js';
 
 export interface CrowdAnswer {
   /** The number of clients that are connected. */

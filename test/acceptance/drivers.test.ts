@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster } from '../../playground/hosts/installed.js';
 import { chooseRelease } from '../../playground/release.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
   between,

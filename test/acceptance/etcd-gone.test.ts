@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { after, before, it } from 'node:test';
-import { proxyState } from '../../src/etcd/stores/proxy-registry.js';
+import { proxyState } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
 import { Session } from './session.js';

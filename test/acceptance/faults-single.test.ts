@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { onLine } from '../../playground/lines.js';
-import { proxyState } from '../../src/etcd/stores/proxy-registry.js';
-import type { ProxyState } from '../../src/domain/switchover.js';
+import { proxyState } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { Arena, type Roles } from '../faults/arena.js';
 import { HeldRun } from '../faults/held-run.js';
 import type { Load } from '../faults/load.js';

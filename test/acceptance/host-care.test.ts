@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
-import { clusterSecrets, newPassword } from '../../src/setup/cluster-secrets.js';
+import { clusterSecrets, newPassword } from '../../src/setup/certificates/cluster-secrets.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { newerPackage } from './newer-package.js';

@@ -18,8 +18,8 @@ import {
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
-import { clusterSecrets, newPassword } from '../../src/setup/cluster-secrets.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { clusterSecrets, newPassword } from '../../src/setup/certificates/cluster-secrets.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { newerPackage } from './newer-package.js';
 

@@ -1,4 +1,4 @@
-import { createDefaultManager } from '../../src/cluster/registry.js';
+import { createDefaultManager } from '../../src/managers/registry.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
 import { firstAttempts } from '../support/first-attempts.js';
 

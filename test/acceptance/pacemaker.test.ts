@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { ClusterView } from '../../src/domain/cluster.js';
+import type { ClusterView } from '../../src/domain/cluster/cluster.js';
 import { PgcmError, type ErrorCode } from '../../src/domain/errors.js';
-import type { ManagerInspection } from '../../src/domain/inspection.js';
+import type { ManagerInspection } from '../../src/domain/checks/inspection.js';
 import { eventually } from '../support/eventually.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { Load } from '../faults/load.js';

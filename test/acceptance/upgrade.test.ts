@@ -9,7 +9,7 @@ import {
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
 import { releasedTemplates } from '../../src/setup/update/released-template.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
   databaseHosts,

@@ -1,6 +1,6 @@
-import type { Entitlement } from '../../src/domain/entitlement.js';
-import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
-import { keys } from '../../src/etcd/stores/keys.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { AgentMember } from './agent-member.js';
 import { NativeCluster } from './native-cluster.js';
 

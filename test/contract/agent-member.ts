@@ -11,8 +11,8 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import type { DataProcess } from '../../src/postgres/server/processes.js';
-import { packageFile } from '../../src/util/package-root.js';
+import type { DataProcess } from '../../src/adapters/postgres/process/processes.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { NativeMember, type Place } from './native-member.js';
 import { dataTemplate } from './postgres-data.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import type { Client } from 'pg';
 import { after, before, describe, it } from 'node:test';
-import { sendSignal } from '../../src/postgres/server/processes.js';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { eventually } from '../support/eventually.js';
 import { AgentCluster } from './agent-cluster.js';
 import { OCF, type AgentMember } from './agent-member.js';

@@ -1,7 +1,7 @@
 import { events } from '../../src/domain/events.js';
-import type { NodeService } from '../../src/domain/node-api.js';
-import { apiServer } from '../../src/grpc/server.js';
-import type { ApiAccess } from '../../src/grpc/access.js';
+import type { NodeService } from '../../src/domain/cluster/node-api.js';
+import { apiServer } from '../../src/adapters/grpc/server.js';
+import type { ApiAccess } from '../../src/adapters/grpc/access.js';
 import { FakeLog } from '../fakes/log.js';
 
 export interface Served {

@@ -1,8 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { ArchiveStanding } from '../../src/domain/archive.js';
-import { archiveBacklog, type ArchiveBacklog } from '../../src/postgres/server/archive-backlog.js';
-import { WalSpool } from '../../src/postgres/server/wal-spool.js';
+import type { ArchiveStanding } from '../../src/domain/backup/archive.js';
+import { archiveBacklog, type ArchiveBacklog } from '../../src/adapters/postgres/archive/archive-backlog.js';
+import { WalSpool } from '../../src/adapters/postgres/archive/wal-spool.js';
 import { eventually } from '../support/eventually.js';
 import type { ManagedMember, Members } from './server-members.js';
 import { WalArchive } from './wal-archive.js';

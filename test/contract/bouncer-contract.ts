@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer } from '../../src/domain/bouncer.js';
+import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer } from '../../src/domain/routing/bouncer.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 

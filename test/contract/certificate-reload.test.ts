@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { events } from '../../src/domain/events.js';
-import { Certificates } from '../../src/util/certificates.js';
+import { Certificates } from '../../src/util/crypto/certificates.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { makeCertificates } from './certificates.js';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { makeCertificates, type Certificates } from './certificates.js';
 import { EtcdServers } from './etcd-server.js';

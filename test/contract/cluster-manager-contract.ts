@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { addressOf, type ClusterManager, type ViewAttempt } from '../../src/domain/cluster.js';
+import { addressOf, type ClusterManager, type ViewAttempt } from '../../src/domain/cluster/cluster.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 

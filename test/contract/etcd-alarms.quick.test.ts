@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { etcdAlarms } from '../../src/etcd/alarms.js';
+import { etcdAlarms } from '../../src/adapters/etcd/alarms.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 

@@ -6,7 +6,7 @@
  * Usage: node etcd-client-process.js ENDPOINT...
  */
 import { describeError } from '../../src/domain/errors.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { FakeLog } from '../fakes/log.js';
 import { connect, forever, routesOf } from './etcd-support.js';
 

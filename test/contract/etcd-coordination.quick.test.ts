@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, it, type TestContext } from 'node:test';
 import { describeError, hasCode } from '../../src/domain/errors.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import type { Txn } from '../../src/etcd/client/kv.js';
-import { EtcdCoordinationStore, memberRegistration } from '../../src/etcd/stores/coordination-store.js';
-import { EtcdEntitlementStore } from '../../src/etcd/stores/entitlement-store.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { nodeRegistration, nodeState } from '../../src/etcd/stores/node-registration.js';
-import type { Service } from '../../src/util/service-group.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import type { Txn } from '../../src/adapters/etcd/client/kv.js';
+import {
+  EtcdCoordinationStore,
+  memberRegistration,
+} from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdEntitlementStore } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { nodeRegistration, nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
+import type { Service } from '../../src/util/tasks/service-group.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { firstRecord, followed, listed, running, standbyReport } from './etcd-samples.js';

@@ -2,19 +2,25 @@ import assert from 'node:assert/strict';
 import { hostname } from 'node:os';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { requireRecord } from '../../src/domain/entitlement.js';
+import { requireRecord } from '../../src/domain/replication/entitlement.js';
 import { describeError, hasCode } from '../../src/domain/errors.js';
 import { NEWEST_FORMAT } from '../../src/domain/formats.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { EtcdCoordinationStore, memberRegistration } from '../../src/etcd/stores/coordination-store.js';
-import { EtcdEntitlementStore } from '../../src/etcd/stores/entitlement-store.js';
-import { EtcdHistoryStore } from '../../src/etcd/stores/history-store.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { EtcdLockView, EtcdMandateCheck } from '../../src/etcd/stores/lock-view.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
-import { EtcdPauseRequests } from '../../src/etcd/stores/pause-requests.js';
-import { EtcdProxyRegistry, proxyRegistration } from '../../src/etcd/stores/proxy-registry.js';
-import { EtcdTopologyStore } from '../../src/etcd/stores/topology-store.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import {
+  EtcdCoordinationStore,
+  memberRegistration,
+} from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdEntitlementStore } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { EtcdHistoryStore } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { EtcdLockView, EtcdMandateCheck } from '../../src/adapters/etcd/stores/switchover/lock-view.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
+import { EtcdPauseRequests } from '../../src/adapters/etcd/stores/switchover/pause-requests.js';
+import {
+  EtcdProxyRegistry,
+  proxyRegistration,
+} from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { EtcdTopologyStore } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
 import { reportOf } from '../fakes/history.js';
 import { FakeLog } from '../fakes/log.js';
 import { proxyOf } from '../fakes/proxies.js';

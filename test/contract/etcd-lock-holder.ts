@@ -5,7 +5,7 @@
  * Usage: node etcd-lock-holder.js ENDPOINT TTL_MS
  */
 import { describeError } from '../../src/domain/errors.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { FakeLog } from '../fakes/log.js';
 import { connect, forever } from './etcd-support.js';
 

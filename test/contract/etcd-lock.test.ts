@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { describeError, hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { HeldLock, LockHolder } from '../../src/domain/stores.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';

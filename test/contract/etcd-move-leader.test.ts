@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, it } from 'node:test';
-import { EtcdAdmin } from '../../src/etcd/admin.js';
+import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
 import { EtcdServers, type EtcdMember } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 

@@ -3,9 +3,12 @@ import { after, afterEach, before, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { Registration } from '../../src/domain/stores.js';
-import type { ProxyState } from '../../src/domain/switchover.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { EtcdProxyRegistry, proxyRegistration } from '../../src/etcd/stores/proxy-registry.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import {
+  EtcdProxyRegistry,
+  proxyRegistration,
+} from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
 import { eventually } from '../support/eventually.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { compact, defragment, disarm, readAlarms } from '../../src/etcd/alarms.js';
-import { EtcdAdmin } from '../../src/etcd/admin.js';
-import type { Replacements } from '../../src/etcd/client/replaced.js';
+import { compact, defragment, disarm, readAlarms } from '../../src/adapters/etcd/alarms.js';
+import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
+import type { Replacements } from '../../src/adapters/etcd/client/replaced.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, Follow, forever, routesOf } from './etcd-support.js';

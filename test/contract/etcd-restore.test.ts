@@ -1,16 +1,19 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import type { EntitlementReading } from '../../src/domain/entitlement.js';
+import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
 import { events } from '../../src/domain/events.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { EtcdEntitlementStore } from '../../src/etcd/stores/entitlement-store.js';
-import { EtcdProxyRegistry, proxyRegistration } from '../../src/etcd/stores/proxy-registry.js';
-import { RouteApplier } from '../../src/proxy/route-applier.js';
-import { untilAborted } from '../../src/util/deadline.js';
-import { runServices, type Service } from '../../src/util/service-group.js';
-import { ClusterWatch } from '../../src/member/observing/cluster-watch.js';
-import { Publisher } from '../../src/member/publishing/publisher.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { EtcdEntitlementStore } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import {
+  EtcdProxyRegistry,
+  proxyRegistration,
+} from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { RouteApplier } from '../../src/proxy/routing/route-applier.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
+import { runServices, type Service } from '../../src/util/tasks/service-group.js';
+import { ClusterWatch } from '../../src/member/observe/cluster-watch.js';
+import { Publisher } from '../../src/member/publish/publisher.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';

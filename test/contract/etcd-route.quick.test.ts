@@ -4,7 +4,7 @@ import { allowedBy } from '../../src/config/network-kinds.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { EtcdRouteStore } from '../../src/etcd/stores/route-store.js';
+import { EtcdRouteStore } from '../../src/adapters/etcd/stores/cluster/route-store.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';

@@ -1,8 +1,8 @@
 import type { TestContext } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { ListedMember, MemberReport } from '../../src/domain/coordination.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
-import type { Service } from '../../src/util/service-group.js';
+import type { ListedMember, MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import type { Service } from '../../src/util/tasks/service-group.js';
 
 export const followed = { pollInterval: 60_000, getTimeout: 5_000 };
 

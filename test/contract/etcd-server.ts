@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import type { Etcd } from '../../src/etcd/client/client.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { eventually } from '../support/eventually.js';
 import { forever, openClient } from './etcd-support.js';
 import { freePort } from './server-process.js';

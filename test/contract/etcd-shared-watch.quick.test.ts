@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { readMetrics, total } from '../../bench/etcd-metrics.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { follow } from '../../src/etcd/client/watch.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { follow } from '../../src/adapters/etcd/client/watch.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';

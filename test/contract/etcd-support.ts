@@ -1,5 +1,5 @@
-import { createEtcd, type Etcd, type EtcdOptions } from '../../src/etcd/client/client.js';
-import { EtcdRouteStore } from '../../src/etcd/stores/route-store.js';
+import { createEtcd, type Etcd, type EtcdOptions } from '../../src/adapters/etcd/client/client.js';
+import { EtcdRouteStore } from '../../src/adapters/etcd/stores/cluster/route-store.js';
 import type { RouteReading, RouteStore } from '../../src/domain/stores.js';
 import { FakeLog } from '../fakes/log.js';
 import type { EtcdServers } from './etcd-server.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, it } from 'node:test';
-import { askVoters } from '../../src/etcd/voters.js';
+import { askVoters } from '../../src/adapters/etcd/voters.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';

@@ -2,9 +2,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, type TestContext } from 'node:test';
-import { newAuthority, newKey, publicKeyOf, sign, type Authority } from '../../src/setup/certificates.js';
-import { keepCopies, openExisting } from '../../src/setup/existing.js';
-import { sql } from '../../src/setup/postgres.js';
+import {
+  newAuthority,
+  newKey,
+  publicKeyOf,
+  sign,
+  type Authority,
+} from '../../src/setup/certificates/certificates.js';
+import { keepCopies, openExisting } from '../../src/setup/init/existing.js';
+import { sql } from '../../src/setup/programs/postgres.js';
 import { System } from '../../src/setup/system.js';
 import { findExisting, type Existing } from '../../src/setup/takeover/inspect.js';
 import { giveToServer } from './pgbouncer-server.js';

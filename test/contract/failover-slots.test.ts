@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { readSettings } from '../../src/postgres/server/settings.js';
+import { readSettings } from '../../src/adapters/postgres/settings/settings.js';
 import { eventually, stays } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import type { NativeCluster } from './native-cluster.js';

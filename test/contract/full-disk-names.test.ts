@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { chmodSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { UnwritableNames, type ReplicationSession } from '../../src/domain/replication.js';
-import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
-import { PostgresReplication } from '../../src/postgres/sync/replication.js';
+import { UnwritableNames, type ReplicationSession } from '../../src/domain/replication/replication.js';
+import { barrierAround, listOf } from '../../src/domain/replication/synchronous-names.js';
+import { PostgresReplication } from '../../src/adapters/postgres/replication/replication.js';
 import { forever } from './etcd-support.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect as connectHttp2, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { nodeApi } from '../../src/grpc/client.js';
+import { nodeApi } from '../../src/adapters/grpc/client.js';
 import { FakeNode, mandate } from '../fakes/node.js';
 import { eventually, stays } from '../support/eventually.js';
 import { serve, type Served } from './api-server.js';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { nodeApi } from '../../src/grpc/client.js';
+import { nodeApi } from '../../src/adapters/grpc/client.js';
 import { FakeNode, mandate } from '../fakes/node.js';
 import { serve } from './api-server.js';
 import { spawnSync } from 'node:child_process';

@@ -5,12 +5,12 @@ import { once } from 'node:events';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { no, yes } from '../../src/domain/health.js';
+import { no, yes } from '../../src/domain/checks/health.js';
 import { counterBy, gauge } from '../../src/domain/metrics.js';
-import { Vitals } from '../../src/util/vitals.js';
-import { httpServer, type HttpServer, type Page } from '../../src/telemetry/http-server.js';
-import { metricsPage } from '../../src/telemetry/pages.js';
-import { alivePage, healthPage, lagPage } from '../../src/telemetry/pages.js';
+import { Vitals } from '../../src/util/tasks/vitals.js';
+import { httpServer, type HttpServer, type Page } from '../../src/adapters/telemetry/http-server.js';
+import { metricsPage } from '../../src/adapters/telemetry/pages.js';
+import { alivePage, healthPage, lagPage } from '../../src/adapters/telemetry/pages.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 

@@ -2,13 +2,18 @@ import assert from 'node:assert/strict';
 import { createServer, type Server } from 'node:https';
 import { after, before, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { EtcdAdmin } from '../../src/etcd/admin.js';
-import { keylessIdentity } from '../../src/setup/app-names.js';
-import { DATABASE_HOST, newAuthority, newKey, publicKeyOf } from '../../src/setup/certificates.js';
-import { ask, findAuthority } from '../../src/setup/join-client.js';
-import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join-protocol.js';
-import { removeHost } from '../../src/setup/remove.js';
-import type { Token } from '../../src/setup/tokens.js';
+import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
+import { keylessIdentity } from '../../src/setup/join/app-names.js';
+import {
+  DATABASE_HOST,
+  newAuthority,
+  newKey,
+  publicKeyOf,
+} from '../../src/setup/certificates/certificates.js';
+import { ask, findAuthority } from '../../src/setup/join/join-client.js';
+import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join/join-protocol.js';
+import { removeHost } from '../../src/setup/leave/remove.js';
+import type { Token } from '../../src/setup/join/tokens.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 import { JoinSite, listen } from './join-site.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { appAnswer } from '../../src/setup/join-protocol.js';
-import { askToJoin } from '../../src/setup/join.js';
+import { appAnswer } from '../../src/setup/join/join-protocol.js';
+import { askToJoin } from '../../src/setup/join/join.js';
 import { JoinSite } from './join-site.js';
 import { LoopbackHost } from './loopback-host.js';
 

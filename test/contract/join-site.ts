@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import type { Server } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Etcd } from '../../src/etcd/client/client.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import {
   DATABASE_HOST,
   newAuthority,
@@ -10,12 +10,12 @@ import {
   publicKeyOf,
   sign,
   type Authority,
-} from '../../src/setup/certificates.js';
-import { newSecrets } from '../../src/setup/cluster-secrets.js';
-import { createUsers } from '../../src/setup/etcd.js';
-import { joinService } from '../../src/setup/join-service.js';
+} from '../../src/setup/certificates/certificates.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
+import { createUsers } from '../../src/setup/programs/etcd.js';
+import { joinService } from '../../src/setup/join/join-service.js';
 import { ports } from '../../src/setup/places.js';
-import { parseToken, Tokens, type Token } from '../../src/setup/tokens.js';
+import { parseToken, Tokens, type Token } from '../../src/setup/join/tokens.js';
 import { FakeLog } from '../fakes/log.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import type { Mandate, MandateCheck } from '../../src/domain/mandate.js';
+import type { Mandate, MandateCheck } from '../../src/domain/cluster/mandate.js';
 import type { FailoverLock, LockHolder, LockView } from '../../src/domain/stores.js';
 
 const forever = new AbortController().signal;

@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Host } from '../../src/setup/host.js';
-import type { InitOptions } from '../../src/setup/init-options.js';
+import type { InitOptions } from '../../src/setup/init/init-options.js';
 import { places } from '../../src/setup/places.js';
 import { System, type Access, type RunOptions } from '../../src/setup/system.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { operatedCluster, type OperatedCluster, type Shape } from './native-operated.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { Client } from 'pg';
-import { LockedSession } from '../../src/postgres/sync/locked-session.js';
-import { NAMES_LOCK } from '../../src/postgres/sync/names-lock.js';
+import { LockedSession } from '../../src/adapters/postgres/replication/locked-session.js';
+import { NAMES_LOCK } from '../../src/adapters/postgres/replication/names-lock.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

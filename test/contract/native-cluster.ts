@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Network } from '../../demo/network.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
-import { EtcdCoordinationStore, memberReport } from '../../src/etcd/stores/coordination-store.js';
-import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import {
+  EtcdCoordinationStore,
+  memberReport,
+} from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';

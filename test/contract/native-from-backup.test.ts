@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { Client } from 'pg';
-import { SITE_RECORD } from '../../src/backup/site-record.js';
+import { SITE_RECORD } from '../../src/operations/backup/site-record.js';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';

@@ -6,9 +6,9 @@ import { after, before, beforeEach, describe, it, type TestContext } from 'node:
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseAddress } from '../../src/domain/address.js';
 import { events } from '../../src/domain/events.js';
-import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
-import { nodeApi } from '../../src/grpc/client.js';
-import { sendSignal } from '../../src/postgres/server/processes.js';
+import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
+import { nodeApi } from '../../src/adapters/grpc/client.js';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import { closeClients, connect, forever } from './etcd-support.js';

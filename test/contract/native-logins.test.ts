@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from 'pg';
-import { sendSignal } from '../../src/postgres/server/processes.js';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';

@@ -2,8 +2,12 @@ import { execFileSync, spawn } from 'node:child_process';
 import { appendFileSync, closeSync, existsSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from 'pg';
-import { findProcesses, sendSignal, type DataProcess } from '../../src/postgres/server/processes.js';
-import { programFile } from '../../src/util/package-root.js';
+import {
+  findProcesses,
+  sendSignal,
+  type DataProcess,
+} from '../../src/adapters/postgres/process/processes.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES, wrapPostgres } from './binaries.js';
 import { askOnce, clientOf } from './postgres-client.js';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
-import type { Coordination } from '../../src/domain/coordination.js';
-import { newOperation, type Operation, type Request } from '../../src/domain/operation.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import { EtcdCoordinationStore } from '../../src/etcd/stores/coordination-store.js';
-import { EtcdOperationStore } from '../../src/etcd/stores/operation-store.js';
+import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import { newOperation, type Operation, type Request } from '../../src/domain/operations/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { closeClients, connect, forever } from './etcd-support.js';

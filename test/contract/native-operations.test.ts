@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
-import { keys } from '../../src/etcd/stores/keys.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually, stays } from '../support/eventually.js';
 import type { NativeCluster } from './native-cluster.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';

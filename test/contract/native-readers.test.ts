@@ -4,7 +4,7 @@ import { appendFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import { Client } from 'pg';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { pgbouncerProgram } from './binaries.js';
 import { makeCertificates } from './certificates.js';
 import { NativeCluster } from './native-cluster.js';

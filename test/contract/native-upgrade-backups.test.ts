@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { Client } from 'pg';
-import { killProcesses } from '../../src/postgres/server/processes.js';
+import { killProcesses } from '../../src/adapters/postgres/process/processes.js';
 import { forever } from './etcd-support.js';
 import { becomeServerUser } from './server-process.js';
 import { CONTENT, UpgradedCluster } from './upgraded-cluster.js';

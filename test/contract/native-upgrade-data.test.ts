@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
-import { killProcesses } from '../../src/postgres/server/processes.js';
+import { killProcesses } from '../../src/adapters/postgres/process/processes.js';
 import { eventually } from '../support/eventually.js';
 import { forever } from './etcd-support.js';
 import { becomeServerUser } from './server-process.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { sendSignal } from '../../src/postgres/server/processes.js';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { eventually } from '../support/eventually.js';
 import { becomeServerUser } from './server-process.js';
 import { processesOf, Strikes } from './upgrade-faults.js';

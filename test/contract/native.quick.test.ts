@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { nativeOptions } from '../../src/cli/native.js';
-import { Native } from '../../src/cluster/native/native.js';
+import { nativeOptions } from '../../src/daemons/supervise/native.js';
+import { Native } from '../../src/member/view/native.js';
 import { loadConfig } from '../../src/config/load.js';
-import { keys } from '../../src/etcd/stores/keys.js';
-import { Vitals } from '../../src/util/vitals.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { Vitals } from '../../src/util/tasks/vitals.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
 import { firstAttempts } from '../support/first-attempts.js';

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { after, before, it } from 'node:test';
 import { promisify } from 'node:util';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 
 const run = async (program: string, ...args: readonly string[]): Promise<string> =>

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { PatroniConfig } from '../../src/cluster/patroni/patroni.js';
+import type { PatroniConfig } from '../../src/managers/patroni/patroni.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { EtcdServers } from './etcd-server.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { Patroni } from '../../src/cluster/patroni/patroni.js';
+import { Patroni } from '../../src/managers/patroni/patroni.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { firstAttempts } from '../support/first-attempts.js';

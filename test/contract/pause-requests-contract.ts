@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import type { HeldLock, PauseRequests } from '../../src/domain/stores.js';
-import type { PauseRequest } from '../../src/domain/switchover.js';
+import type { PauseRequest } from '../../src/domain/cluster/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 
 const forever = new AbortController().signal;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Client } from 'pg';
-import type { BouncerPool } from '../../src/domain/bouncer.js';
+import type { BouncerPool } from '../../src/domain/routing/bouncer.js';
 import { hasCode, type ErrorCode } from '../../src/domain/errors.js';
-import { PgBouncer } from '../../src/pgbouncer/console.js';
+import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';

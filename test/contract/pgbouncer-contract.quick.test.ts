@@ -1,4 +1,4 @@
-import type { BouncerDatabase } from '../../src/domain/bouncer.js';
+import type { BouncerDatabase } from '../../src/domain/routing/bouncer.js';
 import { writeFileSync } from 'node:fs';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { bouncerContract } from './bouncer-contract.js';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { handOverPort } from '../../src/pgbouncer/port-handover.js';
+import { handOverPort } from '../../src/adapters/pgbouncer/port-handover.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { ServerProcess } from './server-process.js';

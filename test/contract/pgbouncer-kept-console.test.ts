@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PgBouncer } from '../../src/pgbouncer/console.js';
+import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 

@@ -3,7 +3,7 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
-import { PauseManager } from '../../src/pgbouncer/pausing/pause-manager.js';
+import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { describe, it, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PgBouncer } from '../../src/pgbouncer/console.js';
+import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 
 const soon = (): AbortSignal => AbortSignal.timeout(10_000);

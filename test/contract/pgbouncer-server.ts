@@ -1,7 +1,7 @@
 import { chmodSync, chownSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
-import { PgBouncer } from '../../src/pgbouncer/console.js';
+import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { eventually } from '../support/eventually.js';
 import { pgbouncerProgram, type PgBouncerVersion } from './binaries.js';
 import { freePort, serverFolder, serverIdentity, ServerProcess } from './server-process.js';

@@ -5,11 +5,15 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
 import { parseAddress } from '../../src/domain/address.js';
-import { Connection, withConnection, type PostgresOptions } from '../../src/postgres/client/connection.js';
-import { HandshakeProbe } from '../../src/postgres/client/handshake-probe.js';
-import { PostgresRouteProbe } from '../../src/postgres/client/route-probe.js';
-import { listens } from '../../src/util/listens.js';
-import { probeHost } from '../../src/util/probe-host.js';
+import {
+  Connection,
+  withConnection,
+  type PostgresOptions,
+} from '../../src/adapters/postgres/client/connection.js';
+import { HandshakeProbe } from '../../src/adapters/postgres/client/handshake-probe.js';
+import { PostgresRouteProbe } from '../../src/adapters/postgres/client/route-probe.js';
+import { listens } from '../../src/util/net/listens.js';
+import { probeHost } from '../../src/util/net/probe-host.js';
 import { eventually } from '../support/eventually.js';
 import { makeCertificates, type Certificates } from './certificates.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';

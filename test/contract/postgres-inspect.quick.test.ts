@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
-import type { PostgresInspection, WalSender } from '../../src/domain/inspection.js';
-import { LocalPostgres } from '../../src/postgres/client/postgres.js';
+import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
+import { LocalPostgres } from '../../src/adapters/postgres/client/postgres.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

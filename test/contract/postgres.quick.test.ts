@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { LocalPostgres } from '../../src/postgres/client/postgres.js';
+import { LocalPostgres } from '../../src/adapters/postgres/client/postgres.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 const never = new AbortController().signal;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { ProxyListing, ProxyRegistry, Registration } from '../../src/domain/stores.js';
-import type { ProxyState } from '../../src/domain/switchover.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { eventually } from '../support/eventually.js';
 

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Size } from '../../src/cli/terminal/device.js';
 import { shellWord } from '../../src/setup/system.js';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { Display } from '../fakes/terminal.js';
 import { eventually } from '../support/eventually.js';
 import { serverFolder } from './server-process.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
-import type { ReplicaFallback } from '../../src/domain/route-view.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import type { ReplicaFallback } from '../../src/domain/routing/route-view.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EndpointHost } from './endpoint-host.js';

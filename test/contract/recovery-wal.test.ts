@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import type { LostCommits } from '../../src/domain/recovery.js';
-import { withConnection } from '../../src/postgres/client/connection.js';
-import { countLostCommits } from '../../src/recovery/commits.js';
-import { lookAtData, sealData, type OwnData } from '../../src/recovery/own-data.js';
-import { WalFiles } from '../../src/recovery/wal-files.js';
+import type { LostCommits } from '../../src/domain/replication/recovery.js';
+import { withConnection } from '../../src/adapters/postgres/client/connection.js';
+import { countLostCommits } from '../../src/operations/recovery/commits.js';
+import { lookAtData, sealData, type OwnData } from '../../src/operations/recovery/own-data.js';
+import { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { ArchivingMembers } from './archiving-members.js';
 import { disconnect, Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';

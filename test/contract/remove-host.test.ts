@@ -3,18 +3,21 @@ import { X509Certificate } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
-import { EtcdAdmin } from '../../src/etcd/admin.js';
-import { EtcdCoordinationStore, memberReport } from '../../src/etcd/stores/coordination-store.js';
-import { admitHost } from '../../src/setup/admission.js';
-import { keylessIdentity } from '../../src/setup/app-names.js';
-import { DATABASE_HOST, newKey, publicKeyOf, sign } from '../../src/setup/certificates.js';
-import { APP_ROLE, reading } from '../../src/setup/etcd.js';
-import { ask } from '../../src/setup/join-client.js';
-import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join-protocol.js';
-import { removeHost, type Removed } from '../../src/setup/remove.js';
-import { revocationCheck } from '../../src/setup/revocation.js';
-import { hostStore, readRoster, type EtcdAccess } from '../../src/setup/roster.js';
-import type { Token } from '../../src/setup/tokens.js';
+import { EtcdAdmin } from '../../src/adapters/etcd/admin.js';
+import {
+  EtcdCoordinationStore,
+  memberReport,
+} from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { admitHost } from '../../src/setup/join/admission.js';
+import { keylessIdentity } from '../../src/setup/join/app-names.js';
+import { DATABASE_HOST, newKey, publicKeyOf, sign } from '../../src/setup/certificates/certificates.js';
+import { APP_ROLE, reading } from '../../src/setup/programs/etcd.js';
+import { ask } from '../../src/setup/join/join-client.js';
+import { appAnswer, databaseAnswer, renewAnswer } from '../../src/setup/join/join-protocol.js';
+import { removeHost, type Removed } from '../../src/setup/leave/remove.js';
+import { revocationCheck } from '../../src/setup/certificates/revocation.js';
+import { hostStore, readRoster, type EtcdAccess } from '../../src/setup/programs/roster.js';
+import type { Token } from '../../src/setup/join/tokens.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 import { JoinSite, type Pem } from './join-site.js';

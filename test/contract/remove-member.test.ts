@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { keys } from '../../src/etcd/stores/keys.js';
+import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import type { CommandResult, NativeMember } from './native-member.js';

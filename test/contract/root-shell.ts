@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
-import { shellWord } from '../../src/util/shell-word.js';
+import { shellWord } from '../../src/util/text/shell-word.js';
 
 /** Mounts disks for a test that runs as the user postgres. Create it before `becomeServerUser`. */
 export class RootShell {

@@ -3,12 +3,12 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 import { after, before, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
-import type { PrimaryProbe } from '../../src/domain/route-probe.js';
-import { HandshakeProbe } from '../../src/postgres/client/handshake-probe.js';
-import { PostgresRouteProbe } from '../../src/postgres/client/route-probe.js';
-import { PatientProbe, SLOWEST_ANSWER } from '../../src/proxy/patient-probe.js';
-import { sleep } from '../../src/util/deadline.js';
-import { probeHost } from '../../src/util/probe-host.js';
+import type { PrimaryProbe } from '../../src/domain/routing/route-probe.js';
+import { HandshakeProbe } from '../../src/adapters/postgres/client/handshake-probe.js';
+import { PostgresRouteProbe } from '../../src/adapters/postgres/client/route-probe.js';
+import { PatientProbe, SLOWEST_ANSWER } from '../../src/proxy/holding/patient-probe.js';
+import { sleep } from '../../src/util/time/deadline.js';
+import { probeHost } from '../../src/util/net/probe-host.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

@@ -3,7 +3,7 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSyn
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { spoolRoot } from '../../src/postgres/server/wal-spool.js';
+import { spoolRoot } from '../../src/adapters/postgres/archive/wal-spool.js';
 import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, backlogOf, readyOn, shows, walPath } from './archiving-members.js';
 import { Members, type ManagedMember } from './server-members.js';

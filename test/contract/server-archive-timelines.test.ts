@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import { pauseForPromotionInFile } from '../../src/postgres/server/restore-command.js';
+import { pauseForPromotionInFile } from '../../src/adapters/postgres/promotion/restore-command.js';
 import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, backlogOf, shows } from './archiving-members.js';
 import { Members } from './server-members.js';

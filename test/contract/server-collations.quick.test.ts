@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { withConnection } from '../../src/postgres/client/connection.js';
-import { PostgresCollations } from '../../src/postgres/server/collations.js';
+import { withConnection } from '../../src/adapters/postgres/client/connection.js';
+import { PostgresCollations } from '../../src/adapters/postgres/data/collations.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';

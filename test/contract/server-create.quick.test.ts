@@ -3,8 +3,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { create } from '../../src/postgres/server/create.js';
-import { readPrimaryWal } from '../../src/postgres/server/primary-wal.js';
+import { create } from '../../src/adapters/postgres/data/create.js';
+import { readPrimaryWal } from '../../src/adapters/postgres/wal/primary-wal.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
 

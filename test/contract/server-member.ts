@@ -2,7 +2,7 @@ import { appendFileSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Upstream } from '../../src/domain/server.js';
-import type { ServerOptions } from '../../src/postgres/server/options.js';
+import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { askOnce, clientOf, untilItAnswers } from './postgres-client.js';

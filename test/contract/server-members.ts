@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
-import { copy } from '../../src/postgres/server/copy.js';
-import { create } from '../../src/postgres/server/create.js';
-import { PostgresServer } from '../../src/postgres/server/server.js';
-import { makeStandby } from '../../src/postgres/server/settings.js';
+import { copy } from '../../src/adapters/postgres/data/copy.js';
+import { create } from '../../src/adapters/postgres/data/create.js';
+import { PostgresServer } from '../../src/adapters/postgres/server.js';
+import { makeStandby } from '../../src/adapters/postgres/settings/settings.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 import { BINARIES, wrapPostgres } from './binaries.js';
@@ -78,7 +78,7 @@ export class Members {
 
   /** Runs a helper process that starts PostgreSQL and then kills itself. @returns the pid of the helper */
   startFromAnotherProcess({ options }: Member): number {
-    const module = new URL('../../src/postgres/server/server.js', import.meta.url).href;
+    const module = new URL('../../src/adapters/postgres/server.js', import.meta.url).href;
     const program = `
       const { PostgresServer } = await import(${JSON.stringify(module)});
       const server = new PostgresServer(${JSON.stringify(options)}, {});

@@ -12,10 +12,10 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import { PgBackRest } from '../../src/backup/pgbackrest.js';
-import { ARCHIVE_COMMAND } from '../../src/domain/backup.js';
-import { runArchiveCommand } from '../../src/postgres/server/archive.js';
-import { PostgresConfigurator } from '../../src/postgres/server/configurator.js';
+import { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import { ARCHIVE_COMMAND } from '../../src/domain/backup/backup.js';
+import { runArchiveCommand } from '../../src/adapters/postgres/archive/archive.js';
+import { PostgresConfigurator } from '../../src/adapters/postgres/settings/configurator.js';
 import { eventually, stays } from '../support/eventually.js';
 import { ArchivingMembers, readyOn, walPath } from './archiving-members.js';
 import { Members, type ManagedMember } from './server-members.js';

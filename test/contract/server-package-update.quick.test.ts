@@ -13,9 +13,9 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { create } from '../../src/postgres/server/create.js';
-import { findPostmaster } from '../../src/postgres/server/processes.js';
-import { PostgresServer } from '../../src/postgres/server/server.js';
+import { create } from '../../src/adapters/postgres/data/create.js';
+import { findPostmaster } from '../../src/adapters/postgres/process/processes.js';
+import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { FakeLog } from '../fakes/log.js';
 import { BINARIES } from './binaries.js';
 import { Member } from './server-member.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { PostgresConfigurator } from '../../src/postgres/server/configurator.js';
+import { PostgresConfigurator } from '../../src/adapters/postgres/settings/configurator.js';
 import type { Member } from './server-member.js';
 import { hasStreamingStandby, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';

@@ -3,12 +3,12 @@ import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, symlinkSync, w
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { compare } from '../../src/postgres/server/compare.js';
-import { copy } from '../../src/postgres/server/copy.js';
-import { findProcesses } from '../../src/postgres/server/processes.js';
-import { rewind } from '../../src/postgres/server/rewind.js';
-import { writeSettings } from '../../src/postgres/server/settings.js';
-import { unfinishedWork } from '../../src/postgres/server/state-files.js';
+import { compare } from '../../src/adapters/postgres/data/compare.js';
+import { copy } from '../../src/adapters/postgres/data/copy.js';
+import { findProcesses } from '../../src/adapters/postgres/process/processes.js';
+import { rewind } from '../../src/adapters/postgres/data/rewind.js';
+import { writeSettings } from '../../src/adapters/postgres/settings/settings.js';
+import { unfinishedWork } from '../../src/adapters/postgres/data/state-files.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { diverge, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';

@@ -13,8 +13,8 @@ import {
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { LostWal } from '../../src/domain/server.js';
-import { parsePosition } from '../../src/domain/wal-position.js';
-import { walFileName } from '../../src/postgres/server/timeline-history.js';
+import { parsePosition } from '../../src/domain/replication/wal-position.js';
+import { walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { Members, type ManagedMember } from './server-members.js';

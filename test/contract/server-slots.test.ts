@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { keepSlots } from '../../src/postgres/server/slots.js';
-import { unsafeSettings } from '../../src/postgres/server/unsafe-settings.js';
+import { keepSlots } from '../../src/adapters/postgres/slots/slots.js';
+import { unsafeSettings } from '../../src/adapters/postgres/settings/unsafe-settings.js';
 import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { Members } from './server-members.js';

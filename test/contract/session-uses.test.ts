@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { sessionUses } from '../../src/postgres/checkup/session-uses.js';
-import { withConnection } from '../../src/postgres/client/connection.js';
+import { sessionUses } from '../../src/adapters/postgres/checkup/session-uses.js';
+import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 
 describe('what PostgreSQL shows of clients that need a session', () => {

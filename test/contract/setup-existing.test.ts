@@ -16,11 +16,11 @@ import {
 import { join, relative } from 'node:path';
 import { describe, it } from 'node:test';
 import { Client } from 'pg';
-import { newAuthority, type Authority } from '../../src/setup/certificates.js';
-import { newSecrets } from '../../src/setup/cluster-secrets.js';
-import { examine } from '../../src/setup/existing.js';
+import { newAuthority, type Authority } from '../../src/setup/certificates/certificates.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
+import { examine } from '../../src/setup/init/existing.js';
 import { places } from '../../src/setup/places.js';
-import { createRoles } from '../../src/setup/postgres.js';
+import { createRoles } from '../../src/setup/programs/postgres.js';
 import type { System } from '../../src/setup/system.js';
 import { describeCaveats } from '../../src/setup/takeover/caveats.js';
 import { certificateOf } from '../../src/setup/takeover/certificate.js';

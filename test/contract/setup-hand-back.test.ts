@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { appendFileSync, copyFileSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { it } from 'node:test';
-import { Pauses } from '../../src/postgres/server/archive-pauses.js';
-import { ENFORCED_SETTINGS, readSettings } from '../../src/postgres/server/settings.js';
-import { newSecrets } from '../../src/setup/cluster-secrets.js';
+import { Pauses } from '../../src/adapters/postgres/archive/archive-pauses.js';
+import { ENFORCED_SETTINGS, readSettings } from '../../src/adapters/postgres/settings/settings.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 import { restoreFiles, tidyDatabase } from '../../src/setup/hand-back/database.js';
 import { places } from '../../src/setup/places.js';
-import { createRoles } from '../../src/setup/postgres.js';
+import { createRoles } from '../../src/setup/programs/postgres.js';
 import { findExisting } from '../../src/setup/takeover/inspect.js';
 import { start, system, takeOver, TestSystem, tls } from './existing-site.js';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
-import { md5Warning } from '../../src/setup/md5-roles.js';
+import { md5Warning } from '../../src/setup/init/md5-roles.js';
 import { System } from '../../src/setup/system.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

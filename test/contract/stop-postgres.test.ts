@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import { BINARIES } from './binaries.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { serverIdentity } from './server-process.js';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import type { RouteStore, TopologyStore } from '../../src/domain/stores.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually } from '../support/eventually.js';
 

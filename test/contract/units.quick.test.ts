@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, it } from 'node:test';
 import { promisify } from 'node:util';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-units-'));
 after(() => rmSync(folder, { recursive: true }));

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { checkScript } from '../../src/vip/keepalived.js';
-import { askBouncer } from '../../src/vip/probe.js';
+import { checkScript } from '../../src/setup/vip/keepalived.js';
+import { askBouncer } from '../../src/setup/vip/probe.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 
 describe('the checks of PgBouncer for the virtual address', () => {

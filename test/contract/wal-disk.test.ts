@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
-import { KeptConnection } from '../../src/postgres/client/kept-connection.js';
-import { WalDisk } from '../../src/postgres/client/wal-disk.js';
+import { KeptConnection } from '../../src/adapters/postgres/client/kept-connection.js';
+import { WalDisk } from '../../src/adapters/postgres/client/wal-disk.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 

@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Browser } from 'playwright-core';
-import { sendSignal } from '../../src/postgres/server/processes.js';
+import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import type { Answer } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { NARROW, startBrowser, Tab } from './browser.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, it } from 'node:test';
-import { programFile } from '../../src/util/package-root.js';
+import { programFile } from '../../src/util/files/package-root.js';
 import type { Answer, View } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';

@@ -1,7 +1,7 @@
-import type { BouncerDatabase, PauseScope } from '../../src/domain/bouncer.js';
-import type { BouncerConfig, WrittenConfig } from '../../src/domain/bouncer-config.js';
+import type { BouncerDatabase, PauseScope } from '../../src/domain/routing/bouncer.js';
+import type { BouncerConfig, WrittenConfig } from '../../src/domain/routing/bouncer-config.js';
 import type { PgcmError } from '../../src/domain/errors.js';
-import type { RouteView } from '../../src/domain/route-view.js';
+import type { RouteView } from '../../src/domain/routing/route-view.js';
 
 /** An in-memory PgBouncer config file with one database, `app`. */
 export class FakeConfig implements BouncerConfig {

@@ -1,6 +1,6 @@
-import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../src/domain/bouncer.js';
+import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../src/domain/routing/bouncer.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import { abortError } from '../../src/util/deadline.js';
+import { abortError } from '../../src/util/time/deadline.js';
 
 /**
  * A fake PgBouncer that records the commands it receives. It behaves like a real PgBouncer in these ways:

@@ -1,5 +1,5 @@
-import type { Checkup, ServerCheckup, Slot } from '../../src/domain/checkup.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
+import type { Checkup, ServerCheckup, Slot } from '../../src/domain/checks/checkup.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 
 export const MEGABYTE = 1_024 ** 2;
 

@@ -3,9 +3,9 @@ import type {
   EntitlementOutcome,
   EntitlementReading,
   EntitlementStore,
-} from '../../src/domain/entitlement.js';
+} from '../../src/domain/replication/entitlement.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { Revision } from '../../src/domain/route.js';
+import type { Revision } from '../../src/domain/routing/route.js';
 import { Followers } from './followers.js';
 
 /** The failures that a test can inject into a write to etcd. */

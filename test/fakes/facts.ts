@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import type { NodeInspection } from '../../src/domain/inspection.js';
+import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { NodeFacts } from '../../src/checks/node-facts.js';
 import type { Facts } from '../../src/checks/observe.js';
-import type { SwitchoverContext } from '../../src/switchover/context.js';
-import { examine } from '../../src/switchover/examine.js';
+import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
+import { examine } from '../../src/operations/switchover/examine.js';
 import { FakeCluster } from './switchover.js';
 
 /**

@@ -1,5 +1,5 @@
 import type { HistoryListing, HistoryStore } from '../../src/domain/stores.js';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 
 /** A switchover report with default values. `parts` overrides some of them. */
 export function reportOf(id: string, parts: Partial<SwitchoverReport> = {}): SwitchoverReport {

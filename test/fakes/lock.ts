@@ -1,5 +1,5 @@
 import { PgcmError } from '../../src/domain/errors.js';
-import type { MandateCheck, OnBehalfOf } from '../../src/domain/mandate.js';
+import type { MandateCheck, OnBehalfOf } from '../../src/domain/cluster/mandate.js';
 import type { FailoverLock, FoundLock, HeldLock, LockHolder, LockView } from '../../src/domain/stores.js';
 
 interface Holding extends FoundLock {

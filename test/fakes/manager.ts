@@ -1,11 +1,16 @@
 import { parseAddress } from '../../src/domain/address.js';
-import type { Member, Topology } from '../../src/domain/topology.js';
-import type { ClusterHint, ClusterManager, ClusterView, ViewAttempt } from '../../src/domain/cluster.js';
+import type { Member, Topology } from '../../src/domain/cluster/topology.js';
+import type {
+  ClusterHint,
+  ClusterManager,
+  ClusterView,
+  ViewAttempt,
+} from '../../src/domain/cluster/cluster.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { ManagerInspection, Obstacle } from '../../src/domain/inspection.js';
-import { ClusterPoller } from '../../src/cluster/pacemaker/cluster-poller.js';
-import { monotonic } from '../../src/util/clock.js';
-import { WakeUp } from '../../src/util/wake-up.js';
+import type { ManagerInspection, Obstacle } from '../../src/domain/checks/inspection.js';
+import { ClusterPoller } from '../../src/managers/pacemaker/cluster-poller.js';
+import { monotonic } from '../../src/util/time/clock.js';
+import { WakeUp } from '../../src/util/tasks/wake-up.js';
 
 /** A healthy cluster: pg01 is the primary, pg02 is the synchronous standby, and pg03 has sync_state `potential`. */
 export function healthyTopology(): Topology {

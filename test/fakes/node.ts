@@ -1,10 +1,10 @@
-import type { UnloggedTables } from '../../src/domain/checkup.js';
-import type { SeenRecord } from '../../src/domain/entitlement.js';
+import type { UnloggedTables } from '../../src/domain/checks/checkup.js';
+import type { SeenRecord } from '../../src/domain/replication/entitlement.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Located } from '../../src/domain/topology.js';
+import type { Located } from '../../src/domain/cluster/topology.js';
 import { describeError, type PgcmError } from '../../src/domain/errors.js';
-import type { NodeInspection } from '../../src/domain/inspection.js';
-import type { Mandate } from '../../src/domain/mandate.js';
+import type { NodeInspection } from '../../src/domain/checks/inspection.js';
+import type { Mandate } from '../../src/domain/cluster/mandate.js';
 import type {
   NodeHealth,
   NodeService,
@@ -16,8 +16,8 @@ import type {
   TargetOrder,
   TargetState,
   TerminateOrder,
-} from '../../src/domain/node-api.js';
-import { untilAborted } from '../../src/util/deadline.js';
+} from '../../src/domain/cluster/node-api.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import { healthyTopology } from './manager.js';
 
 export const mandate: Mandate = {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import type { MemberReport } from '../../src/domain/coordination.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import {
   AFTER_MOVE,
   flagsAfter,
@@ -10,11 +10,17 @@ import {
   type Operation,
   type Outcome,
   type Request,
-} from '../../src/domain/operation.js';
-import { configurationOf, EMPTY_SPEC, memberIn, rankOf, type Spec } from '../../src/domain/spec.js';
+} from '../../src/domain/operations/operation.js';
+import {
+  configurationOf,
+  EMPTY_SPEC,
+  memberIn,
+  rankOf,
+  type Spec,
+} from '../../src/domain/operations/spec.js';
 import { plan } from '../../src/operations/plan.js';
 import type { World } from '../../src/operations/planning.js';
-import type { HostReport } from '../../src/domain/upkeep.js';
+import type { HostReport } from '../../src/domain/operations/upkeep.js';
 
 interface Member {
   readonly name: string;

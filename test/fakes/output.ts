@@ -1,5 +1,5 @@
-import type { AppliedOutput, Output } from '../../src/domain/output.js';
-import type { RouteView } from '../../src/domain/route-view.js';
+import type { AppliedOutput, Output } from '../../src/domain/routing/output.js';
+import type { RouteView } from '../../src/domain/routing/route-view.js';
 
 /**
  * A fake output. An output is a config file that the proxy writes from a template, for example for HAProxy. The array

@@ -1,7 +1,7 @@
 import { Agent, createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { connect, type AddressInfo, type TcpNetConnectOpts } from 'node:net';
 import { Duplex } from 'node:stream';
-import type { PatroniConfig } from '../../src/cluster/patroni/patroni.js';
+import type { PatroniConfig } from '../../src/managers/patroni/patroni.js';
 
 /** A member of the fake cluster. Tests change its fields. */
 export interface FakeMember {

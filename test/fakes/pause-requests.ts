@@ -1,6 +1,6 @@
 import { PgcmError } from '../../src/domain/errors.js';
 import type { HeldLock, PauseRequests } from '../../src/domain/stores.js';
-import type { PauseRequest } from '../../src/domain/switchover.js';
+import type { PauseRequest } from '../../src/domain/cluster/switchover.js';
 import { Followers } from './followers.js';
 import type { FakeLock } from './lock.js';
 

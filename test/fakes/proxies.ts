@@ -1,6 +1,6 @@
 import type { ProxyListing, ProxyRegistry, Registration } from '../../src/domain/stores.js';
-import type { ProxyState, SeenProxy } from '../../src/domain/switchover.js';
-import { untilAborted } from '../../src/util/deadline.js';
+import type { ProxyState, SeenProxy } from '../../src/domain/cluster/switchover.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import { Followers } from './followers.js';
 
 /** Builds a ProxyState from default values and the overrides in `parts`. */

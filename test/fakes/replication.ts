@@ -6,8 +6,8 @@ import type {
   ReplicationSession,
   TestRow,
   Walsender,
-} from '../../src/domain/replication.js';
-import { slotOf } from '../../src/domain/entitlement.js';
+} from '../../src/domain/replication/replication.js';
+import { slotOf } from '../../src/domain/replication/entitlement.js';
 
 interface FakeStandby {
   readonly pid: number;

@@ -1,5 +1,5 @@
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
-import { runSwitchover } from '../../src/switchover/switchover.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import { runSwitchover } from '../../src/operations/switchover/switchover.js';
 import type { FakeCluster } from './switchover.js';
 
 export const never = new AbortController().signal;

@@ -1,5 +1,5 @@
 import { parseAddress, type Address } from '../../src/domain/address.js';
-import type { Located, Member } from '../../src/domain/topology.js';
+import type { Located, Member } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type {
   NodeApi,
@@ -9,18 +9,22 @@ import type {
   Probe,
   RejoinOutcome,
   TargetState,
-} from '../../src/domain/node-api.js';
-import type { NodeInspection, OpenTransaction, PostgresInspection } from '../../src/domain/inspection.js';
+} from '../../src/domain/cluster/node-api.js';
+import type {
+  NodeInspection,
+  OpenTransaction,
+  PostgresInspection,
+} from '../../src/domain/checks/inspection.js';
 import type { FailoverLock, FoundLock, HeldLock, HistoryStore } from '../../src/domain/stores.js';
-import type { ProxyState, SwitchoverReport } from '../../src/domain/switchover.js';
-import { newContext, type SwitchoverContext } from '../../src/switchover/context.js';
-import { runWithDeadline, sleep } from '../../src/util/deadline.js';
+import type { ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import { newContext, type SwitchoverContext } from '../../src/operations/switchover/context.js';
+import { runWithDeadline, sleep } from '../../src/util/time/deadline.js';
 import { reportOf } from './history.js';
 import { FakeLog } from './log.js';
 import { FakePauseRequests } from './pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from './proxies.js';
 import { FakeRoutes } from './routes.js';
-import type { Failure } from '../../src/domain/rehearsal.js';
+import type { Failure } from '../../src/domain/checks/rehearsal.js';
 
 /**
  * One action that the fake cluster has recorded. There are two kinds:

@@ -1,6 +1,6 @@
-import { refusalToPublish } from '../../src/domain/publishing.js';
+import { refusalToPublish } from '../../src/domain/cluster/publishing.js';
 import type { RouteChange, TopologyOutcome, TopologyStore } from '../../src/domain/stores.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { Followers } from './followers.js';
 import type { FakeRoutes } from './routes.js';
 

@@ -1,7 +1,7 @@
 import type { Address } from '../../src/domain/address.js';
-import { nextHealth } from '../../src/domain/replica-health.js';
-import { routeView, type ReplicaFallback, type RouteView } from '../../src/domain/route-view.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import { nextHealth } from '../../src/domain/replication/replica-health.js';
+import { routeView, type ReplicaFallback, type RouteView } from '../../src/domain/routing/route-view.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 
 /** Returns the variables for the proxy's config templates, with `host` as the address of the primary. */
 export function viewAt(

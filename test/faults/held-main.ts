@@ -7,10 +7,10 @@
  * When the step blocks, the program prints a JSON line with the event `test.held` on stderr.
  */
 import type { Output } from '../../src/cli/context.js';
-import { runFailover } from '../../src/cli/failover.js';
+import { runFailover } from '../../src/cli/switchover/failover.js';
 import { allCommands, run } from '../../src/cli/run.js';
-import { switchoverSteps } from '../../src/switchover/switchover.js';
-import { abortOnSignals } from '../../src/util/interrupt.js';
+import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
+import { abortOnSignals } from '../../src/util/tasks/interrupt.js';
 import { heldSteps, holdPoints, type Hold } from './hold.js';
 
 const [step = '', word] = (process.env['TEST_HOLD_AT'] ?? '').split(':');

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { SwitchoverContext } from '../../src/switchover/context.js';
-import type { Step } from '../../src/switchover/pipeline.js';
+import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
+import type { Step } from '../../src/operations/switchover/pipeline.js';
 
 /**
  * The moments at which a test can make a step of `pgcm failover` wait:

@@ -1,5 +1,5 @@
-import { switchoverReport } from '../../src/etcd/stores/history-store.js';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import type { FailoverRun } from '../acceptance/failover-run.js';
 import type { FaultCase } from './cases.js';

@@ -1,4 +1,4 @@
-import { decisions, type Decision } from '../../src/member/control/decide.js';
+import { decisions, type Decision } from '../../src/member/decide/decide.js';
 import { afterFailover, clusterLiveness, clusterModel, running } from './cluster.js';
 import type { Exploration, Limits } from './explorer.js';
 import { explore } from './explorer.js';

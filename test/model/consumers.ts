@@ -1,6 +1,6 @@
-import { slotOf } from '../../src/domain/entitlement.js';
-import { CLOSED_GATE, gateFor } from '../../src/domain/failover-slots.js';
-import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
+import { slotOf } from '../../src/domain/replication/entitlement.js';
+import { CLOSED_GATE, gateFor } from '../../src/domain/replication/failover-slots.js';
+import { barrierAround, listOf } from '../../src/domain/replication/synchronous-names.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { placeOf, type Candidate } from '../../src/member/observing/succession.js';
+import { placeOf, type Candidate } from '../../src/member/decide/succession.js';
 
 const names = ['A', 'B', 'C'];
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decide, decisions, type DecisionName, type View } from '../../src/member/control/decide.js';
+import { decide, decisions, type DecisionName, type View } from '../../src/member/decide/decide.js';
 import type { ArenaName } from './arenas.js';
 import { arenas, runArena } from './arenas.js';
 import { sizeOf, storyLines } from './story.js';

@@ -1,4 +1,4 @@
-import { decide, type Action, type View } from '../../src/member/control/decide.js';
+import { decide, type Action, type View } from '../../src/member/decide/decide.js';
 import { agentSteps, claim, demote, hasDivergedFrom, start, withdraw } from './agent.js';
 import { asksInVain } from './etcd.js';
 import { goneDown } from './postgres.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decide, decisions, type View } from '../../src/member/control/decide.js';
+import { decide, decisions, type View } from '../../src/member/decide/decide.js';
 import { arenas, runArena } from './arenas.js';
 import { ORDERS } from './native.js';
 import { storyLines } from './story.js';

@@ -1,4 +1,4 @@
-import { decide, decisions, type Decision, type View } from '../../src/member/control/decide.js';
+import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**

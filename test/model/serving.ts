@@ -1,5 +1,5 @@
-import { isOpen, isShutOut, type Witness } from '../../src/domain/serving.js';
-import { decide, decisions, type Decision, type View } from '../../src/member/control/decide.js';
+import { isOpen, isShutOut, type Witness } from '../../src/domain/checks/serving.js';
+import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**

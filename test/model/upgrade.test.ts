@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { decisions } from '../../src/member/control/decide.js';
+import { decisions } from '../../src/member/decide/decide.js';
 import { told } from './told.js';
 import { exploreUpgrade, upgradeRules, type UpgradeRule } from './upgrade.js';
 

@@ -1,4 +1,4 @@
-import { decide, decisions, type Decision, type View } from '../../src/member/control/decide.js';
+import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /** The model of a major upgrade of one member, between the operation and the record in etcd (docs/model.md). */

@@ -1,4 +1,4 @@
-import type { Decision } from '../../src/member/control/decide.js';
+import type { Decision } from '../../src/member/decide/decide.js';
 import type { Rules } from './rules.js';
 import type { State } from './state.js';
 

@@ -1,4 +1,4 @@
-import type { ClusterHint, ClusterManager, ViewAttempt } from '../../src/domain/cluster.js';
+import type { ClusterHint, ClusterManager, ViewAttempt } from '../../src/domain/cluster/cluster.js';
 
 const hints: readonly ClusterHint[] = [
   'promotion-expected',

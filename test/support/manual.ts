@@ -1,7 +1,7 @@
 /** Reads the manual, so that tests can run the commands that it shows. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 /** @param page a path in the repository, such as `docs/install.md` */
 export const textOf = (page: string): string => readFileSync(packageFile(page), 'utf8');

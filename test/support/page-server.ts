@@ -1,4 +1,4 @@
-import { httpServer } from '../../src/telemetry/http-server.js';
+import { httpServer } from '../../src/adapters/telemetry/http-server.js';
 import { viewText } from '../../src/web/conceal.js';
 import { webPages, type WebPageOptions } from '../../src/web/routes.js';
 import type { View } from '../../src/web/view.js';

@@ -6,8 +6,8 @@ import { commandTexts, namesOf, topics } from '../../src/cli/commands.js';
 import { declaration, optionNames, variableName, type OptionName } from '../../src/config/options.js';
 import { outputFields } from '../../src/config/output-blocks.js';
 import { events } from '../../src/domain/events.js';
-import { templateNames, type Shape } from '../../src/templates/template-names.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { templateNames, type Shape } from '../../src/adapters/templates/template-names.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 /**
  * Everything in this build that another program can rely on, as sorted lines. The first word of a line is its kind.
@@ -112,8 +112,8 @@ function metrics(): readonly string[] {
 /** Reads the routes from the source code, because only a running daemon has its table of pages. */
 function routes(): readonly string[] {
   return ['supervise', 'proxy'].flatMap((daemon) => {
-    const code = ['http.ts', `${daemon}-http.ts`].map((file) =>
-      readFileSync(packageFile('src', 'cli', file), 'utf8'),
+    const code = ['http.ts', `${daemon}/http.ts`].map((file) =>
+      readFileSync(packageFile('src', 'daemons', file), 'utf8'),
     );
     return (code.join().match(/(?<=\[\s*')\/[^']+(?=',)/g) ?? []).map((path) => `http ${daemon} ${path}`);
   });

@@ -57,7 +57,7 @@ export const plants: readonly Plant[] = [
     clusters,
     edits: [
       {
-        file: 'dist/src/postgres/sync/entitlement-updater.js',
+        file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'const { position, since } = await prove(this.#session, rows, standbys, isMember, signal);',
         replace:
           'const since = monotonic(); const seen = await this.#session.look(signal); const position = seen.walsenders.find(({ name }) => added.includes(name))?.flushed ?? seen.flushed;',
@@ -70,22 +70,22 @@ export const plants: readonly Plant[] = [
     clusters: ['pacemaker'],
     edits: [
       {
-        file: 'dist/src/cluster/pacemaker/orders.js',
+        file: 'dist/src/managers/pacemaker/orders.js',
         find: 'if (view.isPromotable)',
         replace: 'if (true)',
       },
       {
-        file: 'dist/src/member/control/promotion.js',
+        file: 'dist/src/member/act/promotion.js',
         find: 'if (!record.entitled.has(member)) {',
         replace: 'if (false) {',
       },
       {
-        file: 'dist/src/member/control/promotion.js',
+        file: 'dist/src/member/act/promotion.js',
         find: 'timeline ||\n            !record.entitled.has(member)',
         replace: 'timeline',
       },
       {
-        file: 'dist/src/cluster/pacemaker/scores.js',
+        file: 'dist/src/managers/pacemaker/scores.js',
         find: "score: isEntitled ? 100 : '-INFINITY'",
         replace: 'score: isEntitled ? 100 : 200',
       },
@@ -97,22 +97,22 @@ export const plants: readonly Plant[] = [
     clusters,
     edits: [
       {
-        file: 'dist/src/postgres/sync/entitlement-updater.js',
+        file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'const read = await this.#read(signal);',
         replace: 'const read = own;',
       },
       {
-        file: 'dist/src/postgres/sync/entitlement-updater.js',
+        file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'await this.#write(read, this.#kept(read, standbys), signal)',
         replace: 'const writeLate = () => this.#write(read, this.#kept(read, standbys), signal)',
       },
       {
-        file: 'dist/src/postgres/sync/entitlement-updater.js',
+        file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'if (names === wanted)\n            return;',
         replace: 'if (names === wanted)\n            return writeLate();',
       },
       {
-        file: 'dist/src/postgres/sync/entitlement-updater.js',
+        file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'await settle(this.#session, standbys, signal);\n        }\n        await this.#setList(standbys, signal);',
         replace:
           'await settle(this.#session, standbys, signal);\n        }\n        await this.#setList(standbys, signal);\n        await writeLate();',
@@ -125,7 +125,7 @@ export const plants: readonly Plant[] = [
     clusters: ['native'],
     edits: [
       {
-        file: 'dist/src/member/control/promotion.js',
+        file: 'dist/src/member/act/promotion.js',
         find: 'const known = await options.seen(signal, request?.handover !== undefined);',
         replace: 'const known = [];',
       },
@@ -137,12 +137,12 @@ export const plants: readonly Plant[] = [
     clusters: ['native'],
     edits: [
       {
-        file: 'dist/src/domain/replication.js',
+        file: 'dist/src/domain/replication/replication.js',
         find: "return state === 'streaming' && flushed !== undefined && flushed > (sent ?? 0n);",
         replace: 'return false;',
       },
       {
-        file: 'dist/src/postgres/sync/proof.js',
+        file: 'dist/src/member/replication/proof.js',
         find: 'least(one.sent, one.flushed) >= position',
         replace: '(one.flushed ?? 0n) >= position',
       },
@@ -154,12 +154,12 @@ export const plants: readonly Plant[] = [
     clusters: ['native'],
     edits: [
       {
-        file: 'dist/src/postgres/server/start.js',
+        file: 'dist/src/adapters/postgres/process/start.js',
         find: 'await makeStandby(options, from);',
         replace: 'await trimWal(options, from, signal);\n    await makeStandby(options, from);',
       },
       {
-        file: 'dist/src/postgres/server/start.js',
+        file: 'dist/src/adapters/postgres/process/start.js',
         find: 'export async function start(',
         replace: `${trimWal}\nexport async function start(`,
       },

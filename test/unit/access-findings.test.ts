@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
-import type { AccessRule, RemoteLogin } from '../../src/domain/checkup.js';
+import type { AccessRule, RemoteLogin } from '../../src/domain/checks/checkup.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
 

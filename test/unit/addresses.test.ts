@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress, type Address } from '../../src/domain/address.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
-import { Addresses } from '../../src/cluster/addresses.js';
+import { Addresses } from '../../src/managers/addresses.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

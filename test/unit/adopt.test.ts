@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { adopt, type AdoptOptions } from '../../src/member/adopt.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeManager, member } from '../fakes/manager.js';

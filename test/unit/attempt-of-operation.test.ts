@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { AFTER_MOVE } from '../../src/domain/operation.js';
+import { AFTER_MOVE } from '../../src/domain/operations/operation.js';
 import type { FoundLock } from '../../src/domain/stores.js';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import {
   failureOf,
   idInAttempt,
   resultOfAttempt,
   type AttemptSources,
-} from '../../src/switchover/attempt-of-operation.js';
-import { sleep } from '../../src/util/deadline.js';
+} from '../../src/operations/switchover/attempt-of-operation.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { reportOf } from '../fakes/history.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

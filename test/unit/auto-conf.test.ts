@@ -3,8 +3,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { Pauses } from '../../src/postgres/server/archive-pauses.js';
-import { readSettings, writeSettings } from '../../src/postgres/server/settings.js';
+import { Pauses } from '../../src/adapters/postgres/archive/archive-pauses.js';
+import { readSettings, writeSettings } from '../../src/adapters/postgres/settings/settings.js';
 import { forAll } from '../support/property.js';
 
 const data = mkdtempSync(join(tmpdir(), 'pgcm-auto-conf-'));

@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { untilArchived } from '../../src/backup/archive-end.js';
-import { untilDelivered, untilLeft } from '../../src/backup/spool-wait.js';
-import { PLACEHOLDER } from '../../src/postgres/server/histories.js';
-import type { ServerOptions } from '../../src/postgres/server/options.js';
-import { historyName, walFileName } from '../../src/postgres/server/timeline-history.js';
-import { WalSpool } from '../../src/postgres/server/wal-spool.js';
+import { untilArchived } from '../../src/operations/backup/archive-end.js';
+import { untilDelivered, untilLeft } from '../../src/operations/backup/spool-wait.js';
+import { PLACEHOLDER } from '../../src/adapters/postgres/wal/histories.js';
+import type { ServerOptions } from '../../src/adapters/postgres/options.js';
+import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
+import { WalSpool } from '../../src/adapters/postgres/archive/wal-spool.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { GapWatch, type Coverage } from '../../src/backup/gaps.js';
-import type { Contents } from '../../src/backup/pgbackrest.js';
-import { formatPosition } from '../../src/domain/wal-position.js';
-import { historyName, walFileName } from '../../src/postgres/server/timeline-history.js';
+import { GapWatch, type Coverage } from '../../src/operations/backup/gaps.js';
+import type { Contents } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import { formatPosition } from '../../src/domain/replication/wal-position.js';
+import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 
 const SIZE = 2 ** 24;
 const inside = (segment: number): bigint => BigInt(segment * SIZE + 100);

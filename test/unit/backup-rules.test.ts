@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { expire } from '../../src/backup/expiry.js';
+import { expire } from '../../src/operations/backup/expiry.js';
 import { scheduleOf } from '../../src/cli/backup/policy.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import {
@@ -9,20 +9,20 @@ import {
   type Backup,
   type BackupPolicy,
   type BackupState,
-} from '../../src/domain/backup.js';
-import { withToolOptions } from '../../src/domain/backup-options.js';
-import { expiryHold, surplusOf } from '../../src/domain/backup-retention.js';
+} from '../../src/domain/backup/backup.js';
+import { withToolOptions } from '../../src/domain/backup/backup-options.js';
+import { expiryHold, surplusOf } from '../../src/domain/backup/backup-retention.js';
 import {
   backupToRepeat,
   dueBackup,
   hasJustFailed,
   isVerifyDue,
   servedBy,
-} from '../../src/domain/backup-schedule.js';
-import { backupStanding } from '../../src/domain/backup-standing.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { Operation } from '../../src/domain/operation.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
+} from '../../src/domain/backup/backup-schedule.js';
+import { backupStanding } from '../../src/domain/backup/backup-standing.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Operation } from '../../src/domain/operations/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 
 const on = (day: number): string => new Date(day * DAY).toISOString();
 const policy: BackupPolicy = {

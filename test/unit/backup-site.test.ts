@@ -3,16 +3,20 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, describe, it, type TestContext } from 'node:test';
-import { heartbeatName, requireSilence, type HeartbeatFiles } from '../../src/backup/heartbeats.js';
-import { processesFor } from '../../src/backup/pgbackrest-config.js';
-import { Presence, type PresenceOptions } from '../../src/backup/presence.js';
-import { readRuleFiles } from '../../src/backup/rule-files.js';
-import { parseSite, SITE_RECORD, siteText } from '../../src/backup/site-record.js';
-import type { BackupPolicy } from '../../src/domain/backup.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import { settingsOf } from '../../src/pgbouncer/endpoints/derive.js';
-import { readBouncerAccess, withBouncerAccess } from '../../src/setup/bouncer-access.js';
-import { newTemplate } from '../../src/setup/bouncer.js';
+import {
+  heartbeatName,
+  requireSilence,
+  type HeartbeatFiles,
+} from '../../src/adapters/pgbackrest/heartbeats.js';
+import { processesFor } from '../../src/adapters/pgbackrest/pgbackrest-config.js';
+import { Presence, type PresenceOptions } from '../../src/operations/backup/presence.js';
+import { readRuleFiles } from '../../src/operations/backup/rule-files.js';
+import { parseSite, SITE_RECORD, siteText } from '../../src/operations/backup/site-record.js';
+import type { BackupPolicy } from '../../src/domain/backup/backup.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { readBouncerAccess, withBouncerAccess } from '../../src/setup/programs/bouncer-access.js';
+import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { places } from '../../src/setup/places.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';

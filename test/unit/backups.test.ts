@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Inventory } from '../../src/backup/pgbackrest.js';
-import { findRoute } from '../../src/backup/route.js';
+import type { Inventory } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import { findRoute } from '../../src/operations/restore/route.js';
 import { parseTarget } from '../../src/cli/backup/target.js';
 import {
   DAY,
@@ -9,14 +9,14 @@ import {
   withArchiveSettings,
   type Backup,
   type BackupPolicy,
-} from '../../src/domain/backup.js';
-import { dueBackup } from '../../src/domain/backup-schedule.js';
-import { backupStanding } from '../../src/domain/backup-standing.js';
-import { targetFrom, targetText } from '../../src/domain/restore-target.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import { PLACEHOLDER } from '../../src/postgres/server/histories.js';
-import { historyName } from '../../src/postgres/server/timeline-history.js';
-import { repositoryRecord } from '../../src/etcd/stores/backup-records.js';
+} from '../../src/domain/backup/backup.js';
+import { dueBackup } from '../../src/domain/backup/backup-schedule.js';
+import { backupStanding } from '../../src/domain/backup/backup-standing.js';
+import { targetFrom, targetText } from '../../src/domain/backup/restore-target.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { PLACEHOLDER } from '../../src/adapters/postgres/wal/histories.js';
+import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
+import { repositoryRecord } from '../../src/adapters/etcd/stores/operations/backup-records.js';
 
 const HOUR = DAY / 24;
 const iso = (time: number) => new Date(time).toISOString();

@@ -7,7 +7,7 @@ import { patroniRequests } from '../../bench/daemon-logs.js';
 import { readLogLine } from '../../bench/failover-command.js';
 import { parseStat, usageOf, type ProcessStat } from '../../bench/process-tree.js';
 import { clientsOf } from '../../bench/switch.js';
-import { toLogfmt } from '../../src/telemetry/log.js';
+import { toLogfmt } from '../../src/adapters/telemetry/log.js';
 
 const record = {
   ts: '2026-01-02T03:04:05.678Z',

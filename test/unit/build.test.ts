@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { after, it } from 'node:test';
 import { promisify } from 'node:util';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const run = promisify(execFile);
 const scratch = mkdtempSync(join(tmpdir(), 'pgcm-build-'));
@@ -27,7 +27,7 @@ async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<str
   const files = {
     'package.json': '{"type": "module"}',
     'dist/src/main.js': "import { word } from './word.js'; console.log(word);",
-    'dist/src/cli/web-collector.js': 'console.log(1);',
+    'dist/src/daemons/supervise/web-collector.js': 'console.log(1);',
     'dist/src/word.js': "export const word = 'one';",
     'templates/pgbouncer.ini': 'one',
     ...changes,

@@ -5,9 +5,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { advanced, type CaChange } from '../../src/domain/upkeep.js';
-import { followChange, newChange } from '../../src/setup/authority-change.js';
-import { backdated } from '../../src/setup/backdate.js';
+import { advanced, type CaChange } from '../../src/domain/operations/upkeep.js';
+import { followChange, newChange } from '../../src/setup/certificates/authority-change.js';
+import { backdated } from '../../src/setup/certificates/backdate.js';
 import {
   isRenewalDue,
   newAuthority,
@@ -15,12 +15,12 @@ import {
   publicKeyOf,
   sign,
   type Authority,
-} from '../../src/setup/certificates.js';
-import { readAuthority, signOwnCertificate } from '../../src/setup/identity.js';
+} from '../../src/setup/certificates/certificates.js';
+import { readAuthority, signOwnCertificate } from '../../src/setup/certificates/identity.js';
 import { places } from '../../src/setup/places.js';
 import type { System } from '../../src/setup/system.js';
-import { readOwnAuthority } from '../../src/upkeep/own-authority.js';
-import { authorityEnd } from '../../src/util/chains.js';
+import { readOwnAuthority } from '../../src/operations/upkeep/own-authority.js';
+import { authorityEnd } from '../../src/util/crypto/chains.js';
 
 const never = new AbortController().signal;
 const DAY = 86_400_000;

@@ -4,10 +4,10 @@ import { statusFindings, switchoverFindings } from '../../src/checks/findings/al
 import { describeFinding } from '../../src/checks/findings/finding.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import type { Facts } from '../../src/checks/observe.js';
-import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checkup.js';
-import type { Topology } from '../../src/domain/topology.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { Finding } from '../../src/domain/switchover.js';
+import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checks/checkup.js';
+import type { Topology } from '../../src/domain/cluster/topology.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Finding } from '../../src/domain/cluster/switchover.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Checkup } from '../../src/domain/checkup.js';
+import type { Checkup } from '../../src/domain/checks/checkup.js';
 import {
   alarmMetric,
   checkupMetrics,
   CheckupWatch,
   type CheckupWatchOptions,
-} from '../../src/member/observing/checkup-watch.js';
+} from '../../src/member/observe/checkup-watch.js';
 import { checkupWith, memberReport, slotWith } from '../fakes/checkup.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';

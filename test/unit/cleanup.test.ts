@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import type { CleanupContext, CleanupLine } from '../../src/switchover/cleanup/context.js';
-import { runCleanup } from '../../src/switchover/cleanup/cleanup.js';
+import type { CleanupContext, CleanupLine } from '../../src/operations/switchover/cleanup/context.js';
+import { runCleanup } from '../../src/operations/switchover/cleanup/cleanup.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
-import type { Mandate } from '../../src/domain/mandate.js';
-import type { NodeApi } from '../../src/domain/node-api.js';
+import type { Mandate } from '../../src/domain/cluster/mandate.js';
+import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import { FakeLock } from '../fakes/lock.js';
 import { healthyTopology } from '../fakes/manager.js';
 import { FakePauseRequests } from '../fakes/pause-requests.js';

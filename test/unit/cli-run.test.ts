@@ -11,10 +11,10 @@ import {
   declaration,
   flagNames,
 } from '../../src/config/options.js';
-import { exitStatus } from '../../src/switchover/outcome.js';
+import { exitStatus } from '../../src/operations/switchover/outcome.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { abortOnSignals, Interrupted, type InterruptSignal } from '../../src/util/interrupt.js';
+import { abortOnSignals, Interrupted, type InterruptSignal } from '../../src/util/tasks/interrupt.js';
 import { temporaryFile } from '../support/config.js';
 
 type AnyContext = CommandContext<CommandName> & { readonly config: Config };

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, it } from 'node:test';
-import { monotonic } from '../../src/util/clock.js';
-import { ClusterPoller } from '../../src/cluster/pacemaker/cluster-poller.js';
+import { monotonic } from '../../src/util/time/clock.js';
+import { ClusterPoller } from '../../src/managers/pacemaker/cluster-poller.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';

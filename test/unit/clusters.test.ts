@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { summarise, type StoredFacts } from '../../src/checks/summary.js';
-import { externalEtcd } from '../../src/cli/setup.js';
+import { externalEtcd } from '../../src/cli/setup/setup.js';
 import type { Loaded } from '../../src/config/load.js';
 import type { OptionName } from '../../src/config/options.js';
 import { showConfig } from '../../src/config/show.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { load as loadGiven } from '../support/config.js';
 

@@ -18,9 +18,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
-import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
-import { writeConfigFile } from '../../src/templates/replace-file.js';
-import { leadsTo, withoutHost } from '../../src/pgbouncer/ini.js';
+import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
+import { writeConfigFile } from '../../src/adapters/templates/replace-file.js';
+import { leadsTo, withoutHost } from '../../src/adapters/pgbouncer/ini.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { viewAt } from '../fakes/views.js';
 
@@ -132,7 +132,7 @@ describe('writing the config file', () => {
 
   /** Starts a child process that writes a long text to the config file. Waits for the child to exit. */
   const writeElsewhere = (limits: string, signal: string): ReturnType<typeof spawnSync> => {
-    const module = import.meta.resolve('../../src/templates/replace-file.js');
+    const module = import.meta.resolve('../../src/adapters/templates/replace-file.js');
     const script = `const { writeConfigFile } = await import(${JSON.stringify(module)});
       await writeConfigFile(${JSON.stringify(file)}, 'x'.repeat(100_000), ${signal});`;
     const args = ['-c', `${limits} exec "$@"`, 'sh', process.execPath, '--input-type=module', '-e', script];

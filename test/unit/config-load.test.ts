@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { describe, it } from 'node:test';
 import type { OptionName } from '../../src/config/options.js';
 import { pgbouncerSockets } from '../../src/config/relations.js';
-import { Interrupted } from '../../src/util/interrupt.js';
+import { Interrupted } from '../../src/util/tasks/interrupt.js';
 import { load, problemsOf, temporaryFile } from '../support/config.js';
 import { selfSigned } from '../support/self-signed.js';
 

@@ -12,7 +12,7 @@ import {
 } from '../../src/config/options.js';
 import { showConfig } from '../../src/config/show.js';
 import { withOptionTables } from '../../scripts/docs/options.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { load, temporaryFile } from '../support/config.js';
 
 /**

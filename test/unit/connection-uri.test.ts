@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { connectionUri, type UriOptions } from '../../src/domain/connection-uri.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import { connectionUri, type UriOptions } from '../../src/domain/routing/connection-uri.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { viewAt } from '../fakes/views.js';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { runUnlessHung } from '../../src/util/cpu-wait.js';
-import { untilAborted } from '../../src/util/deadline.js';
+import { runUnlessHung } from '../../src/util/time/cpu-wait.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { parseCrmMon } from '../../src/cluster/pacemaker/crm-mon.js';
+import { parseCrmMon } from '../../src/managers/pacemaker/crm-mon.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 /** Output of Pacemaker 2.1.5 for a cluster of three nodes with ocf:heartbeat:pgsql in rep_mode=sync. */
 const healthy = readFileSync(packageFile('test', 'fixtures', 'crm_mon', 'healthy.xml'), 'utf8');

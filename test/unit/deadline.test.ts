@@ -4,7 +4,7 @@ import { describe, it, mock } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
-import { abortError, runWithDeadline, sleep, withEither, withTimeout } from '../../src/util/deadline.js';
+import { abortError, runWithDeadline, sleep, withEither, withTimeout } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 export const needsRealTime = 'one test checks the garbage collection of the real AbortSignal.timeout';

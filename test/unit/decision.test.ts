@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Topology } from '../../src/domain/topology.js';
-import { wantedPrimary } from '../../src/member/publishing/decision.js';
+import type { Topology } from '../../src/domain/cluster/topology.js';
+import { wantedPrimary } from '../../src/member/publish/decision.js';
 import { healthyTopology, member } from '../fakes/manager.js';
 
 const promoted = { promotedHere: true };

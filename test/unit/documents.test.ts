@@ -7,7 +7,7 @@ import { parseCommandLine } from '../../src/cli/parse.js';
 import { usages } from '../../src/cli/usage.js';
 import { commandNames, declaration, isOptionName } from '../../src/config/options.js';
 import { fromFlags } from '../../src/config/sources.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import {
   blocksIn,
   commandsOf,

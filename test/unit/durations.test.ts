@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { formatDuration, parseDuration } from '../../src/util/durations.js';
+import { formatDuration, parseDuration } from '../../src/util/text/durations.js';
 
 describe("durations in Go's notation", () => {
   for (const [text, ms] of [

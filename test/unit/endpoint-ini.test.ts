@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { ownPlaces, settingsOf, withSettings } from '../../src/pgbouncer/endpoints/derive.js';
-import { sessionIni } from '../../src/pgbouncer/endpoints/session-ini.js';
+import { ownPlaces, settingsOf, withSettings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.js';
 import { WriteBudget } from '../../src/proxy/write-budget.js';
-import { sampleView } from '../../src/templates/template-names.js';
+import { sampleView } from '../../src/adapters/templates/template-names.js';
 
 const INI = `[databases]
 "a=b" = host=192.0.2.1 connect_query='SET x = ''pool_size=1''' pool_size = 5 pool_mode=statement

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { planFor, type Situation } from '../../src/domain/entitlement-plan.js';
-import { listOf } from '../../src/domain/synchronous-names.js';
-import { UnfitStandbys } from '../../src/postgres/sync/unfit-standbys.js';
+import { planFor, type Situation } from '../../src/domain/replication/entitlement-plan.js';
+import { listOf } from '../../src/domain/replication/synchronous-names.js';
+import { UnfitStandbys } from '../../src/member/replication/unfit-standbys.js';
 
 describe('standbys that could not take over', () => {
   const situation: Situation = {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { withEntitled, type Entitlement } from '../../src/domain/entitlement.js';
+import { withEntitled, type Entitlement } from '../../src/domain/replication/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
-import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 
 const record: Entitlement = {
   system: '7301234567890123456',

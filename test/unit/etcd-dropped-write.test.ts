@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { status } from '@grpc/grpc-js';
 import { hasCode } from '../../src/domain/errors.js';
-import { memberFailure } from '../../src/etcd/client/failure.js';
-import type { Member } from '../../src/etcd/client/member.js';
-import { Members } from '../../src/etcd/client/members.js';
+import { memberFailure } from '../../src/adapters/etcd/client/failure.js';
+import type { Member } from '../../src/adapters/etcd/client/member.js';
+import { Members } from '../../src/adapters/etcd/client/members.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { parseEndpoints } from '../../src/etcd/client/endpoint.js';
+import { parseEndpoints } from '../../src/adapters/etcd/client/endpoint.js';
 
 describe('etcd endpoints', () => {
   for (const [text, url, target] of [

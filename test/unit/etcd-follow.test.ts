@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { follow } from '../../src/etcd/client/watch.js';
-import { untilAborted } from '../../src/util/deadline.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { follow } from '../../src/adapters/etcd/client/watch.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { EtcdLeader } from '../../src/member/control/etcd-leader.js';
+import { EtcdLeader } from '../../src/member/duties/etcd-leader.js';
 import { events } from '../../src/domain/events.js';
-import { MemberFailure } from '../../src/etcd/client/failure.js';
-import { moveLeader } from '../../src/etcd/client/leader.js';
-import type { Member } from '../../src/etcd/client/member.js';
+import { MemberFailure } from '../../src/adapters/etcd/client/failure.js';
+import { moveLeader } from '../../src/adapters/etcd/client/leader.js';
+import type { Member } from '../../src/adapters/etcd/client/member.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
-import { sleep } from '../../src/util/deadline.js';
-import { Lease, type LeaseCalls } from '../../src/etcd/client/lease.js';
+import { sleep } from '../../src/util/time/deadline.js';
+import { Lease, type LeaseCalls } from '../../src/adapters/etcd/client/lease.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 

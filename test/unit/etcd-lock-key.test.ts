@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { KeyValue } from '../../src/etcd/client/kv.js';
-import { describeOwner, lockKey, ownerOf } from '../../src/etcd/stores/lock-key.js';
-import { parseHolder } from '../../src/etcd/stores/lock-key.js';
+import type { KeyValue } from '../../src/adapters/etcd/client/kv.js';
+import { describeOwner, lockKey, ownerOf } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { parseHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 
 const kv = (key: string, createRevision: bigint, value = ''): KeyValue => ({
   key,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { EtcdLockView, type LockViewCalls } from '../../src/etcd/stores/lock-view.js';
-import { monotonic } from '../../src/util/clock.js';
+import { EtcdLockView, type LockViewCalls } from '../../src/adapters/etcd/stores/switchover/lock-view.js';
+import { monotonic } from '../../src/util/time/clock.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

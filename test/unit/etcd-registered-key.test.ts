@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { KeyValue } from '../../src/etcd/client/kv.js';
-import { RegisteredKey } from '../../src/etcd/client/registration.js';
+import type { KeyValue } from '../../src/adapters/etcd/client/kv.js';
+import { RegisteredKey } from '../../src/adapters/etcd/client/registration.js';
 
 const kv = (modRevision: bigint): KeyValue => ({
   key: '/k',

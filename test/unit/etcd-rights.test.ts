@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { commandNames } from '../../src/config/options.js';
 import { withRoleCommands } from '../../scripts/docs/etcd-roles.js';
-import { etcdRights } from '../../src/etcd/rights.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { etcdRights } from '../../src/adapters/etcd/rights.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 describe('the roles in etcd', () => {
   it('are up to date in docs/manual-setup.md', () => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { KeyValue } from '../../src/etcd/client/kv.js';
-import { View } from '../../src/etcd/client/view.js';
-import type { Change } from '../../src/etcd/client/watch-stream.js';
+import type { KeyValue } from '../../src/adapters/etcd/client/kv.js';
+import { View } from '../../src/adapters/etcd/client/view.js';
+import type { Change } from '../../src/adapters/etcd/client/watch-stream.js';
 
 const kv = (key: string, modRevision: bigint): KeyValue => ({
   key,

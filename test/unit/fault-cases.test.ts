@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { switchoverSteps } from '../../src/switchover/switchover.js';
+import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { allCases, signals, stepNames, subset, victims } from '../faults/cases.js';
 import { expectationOf, primaryAfter } from '../faults/expectations.js';
 

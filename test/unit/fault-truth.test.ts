@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import { contradictions } from '../faults/truth.js';
 
 function report(status: number, failed: readonly string[] = []): SwitchoverReport {

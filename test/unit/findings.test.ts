@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { NodeInspection, OpenTransaction, WalSender } from '../../src/domain/inspection.js';
-import type { Finding, ProxyState, SwitchoverReport } from '../../src/domain/switchover.js';
-import type { PartHealth } from '../../src/domain/node-api.js';
-import type { SwitchoverOptions } from '../../src/switchover/context.js';
+import type { NodeInspection, OpenTransaction, WalSender } from '../../src/domain/checks/inspection.js';
+import type { Finding, ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import type { PartHealth } from '../../src/domain/cluster/node-api.js';
+import type { SwitchoverOptions } from '../../src/operations/switchover/context.js';
 import type { Facts } from '../../src/checks/observe.js';
 import { switchoverFindings, blockingFindings } from '../../src/checks/findings/all.js';
 import { describeWeighed } from '../../src/checks/findings/finding.js';

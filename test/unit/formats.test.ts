@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { run } from '../../src/cli/run.js';
-import { viewOf } from '../../src/cluster/native/topology.js';
-import { withUnusableRecords } from '../../src/cluster/native/unusable-record.js';
-import type { EntitlementReading } from '../../src/domain/entitlement.js';
-import type { ManagerInspection } from '../../src/domain/inspection.js';
-import { markFormat, requireKnownFormat } from '../../src/util/state-format.js';
+import { viewOf } from '../../src/member/view/topology.js';
+import { withUnusableRecords } from '../../src/member/view/unusable-record.js';
+import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
+import type { ManagerInspection } from '../../src/domain/checks/inspection.js';
+import { markFormat, requireKnownFormat } from '../../src/util/files/state-format.js';
 import { firstRecord, listed, standbyReport } from '../contract/etcd-samples.js';
 
 describe('the format of a state directory', () => {

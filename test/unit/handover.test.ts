@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Handover, type HandoverOptions } from '../../src/member/control/handover.js';
+import { Handover, type HandoverOptions } from '../../src/member/act/handover.js';
 import { FakeLog } from '../fakes/log.js';
 
 const never = new AbortController().signal;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { untilIdle } from '../../src/util/idle.js';
+import { untilIdle } from '../../src/util/time/idle.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 

@@ -3,8 +3,8 @@ import { appendFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { keepSettings } from '../../src/postgres/server/keep-settings.js';
-import type { ServerOptions } from '../../src/postgres/server/options.js';
+import { keepSettings } from '../../src/adapters/postgres/settings/keep-settings.js';
+import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { FakeLog } from '../fakes/log.js';
 
 it('an ALTER SYSTEM during the check of the settings is not undone', async (t) => {

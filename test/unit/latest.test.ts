@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
-import { anyChanged, Latest } from '../../src/util/latest.js';
-import { WakeUp } from '../../src/util/wake-up.js';
+import { anyChanged, Latest } from '../../src/util/tasks/latest.js';
+import { WakeUp } from '../../src/util/tasks/wake-up.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { LocalWal } from '../../src/postgres/server/local-wal.js';
+import { LocalWal } from '../../src/adapters/postgres/wal/local-wal.js';
 
 describe('reading local WAL files', () => {
   const SIZE = 1024 * 1024;

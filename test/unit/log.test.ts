@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { events } from '../../src/domain/events.js';
 import { managerLog } from '../../src/domain/log.js';
-import { createLog } from '../../src/telemetry/log.js';
-import { toLogfmt } from '../../src/telemetry/log.js';
+import { createLog } from '../../src/adapters/telemetry/log.js';
+import { toLogfmt } from '../../src/adapters/telemetry/log.js';
 
 function capture(format: 'json' | 'logfmt'): { lines: string[]; log: ReturnType<typeof createLog> } {
   const lines: string[] = [];

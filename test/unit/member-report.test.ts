@@ -3,9 +3,9 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { buildId } from '../../src/cli/version.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import { memberReport, serialiseReport } from '../../src/etcd/stores/coordination-store.js';
+import { buildId } from '../../src/util/version.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import { memberReport, serialiseReport } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 
 const report: MemberReport = {
   ...{ name: 'pg01', state: 'standby', primaryOf: 0, streams: true, record: 3 },

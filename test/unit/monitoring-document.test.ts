@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { allMetrics, withMetricsTable } from '../../scripts/docs/metrics.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
 
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');

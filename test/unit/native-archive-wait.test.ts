@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
-import { ArchiveWait } from '../../src/member/control/archive-wait.js';
+import { ArchiveWait } from '../../src/member/act/archive-wait.js';
 
 describe('a standby that needs WAL which the primary has removed', () => {
   let now: number;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
-import { HostWatch } from '../../src/member/observing/host-watch.js';
+import { HostWatch } from '../../src/member/observe/host-watch.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,21 +1,21 @@
 import assert from 'node:assert/strict';
 import { createServer, type AddressInfo } from 'node:net';
 import { beforeEach, describe, it } from 'node:test';
-import { lacksStandby } from '../../src/member/observing/cut-off.js';
-import { decide, type DecisionName } from '../../src/member/control/decide.js';
-import { type LocalView } from '../../src/member/observing/local-view.js';
-import { Observer } from '../../src/member/observing/observer.js';
-import { SharedState } from '../../src/member/control/shared.js';
+import { lacksStandby } from '../../src/member/observe/cut-off.js';
+import { decide, type DecisionName } from '../../src/member/decide/decide.js';
+import { type LocalView } from '../../src/member/observe/local-view.js';
+import { Observer } from '../../src/member/observe/observer.js';
+import { SharedState } from '../../src/member/shared.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Coordination, ListedMember, MemberReport } from '../../src/domain/coordination.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
+import type { Coordination, ListedMember, MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import type { Comparison, Fitness, Recovery, ServerState } from '../../src/domain/server.js';
-import type { HostState } from '../../src/member/observing/host-watch.js';
-import type { LocalRole } from '../../src/domain/local-role.js';
-import { monotonic } from '../../src/util/clock.js';
+import type { HostState } from '../../src/member/observe/host-watch.js';
+import type { LocalRole } from '../../src/domain/replication/local-role.js';
+import { monotonic } from '../../src/util/time/clock.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
-import type { SortVerdict } from '../../src/domain/sort-order.js';
+import type { SortVerdict } from '../../src/domain/checks/sort-order.js';
 
 useVirtualTime();
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Peers } from '../../src/member/observing/peers.js';
-import { SecondOpinion } from '../../src/member/observing/second-opinion.js';
+import { Peers } from '../../src/member/observe/peers.js';
+import { SecondOpinion } from '../../src/member/observe/second-opinion.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import { sleep } from '../../src/util/deadline.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

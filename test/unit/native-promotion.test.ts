@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { leaveRecord } from '../../src/member/control/leave-record.js';
-import { becomePrimary, type PromotionOptions } from '../../src/member/control/promotion.js';
-import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
+import { leaveRecord } from '../../src/member/act/leave-record.js';
+import { becomePrimary, type PromotionOptions } from '../../src/member/act/promotion.js';
+import type { Entitlement, SeenRecord } from '../../src/domain/replication/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { LostWal } from '../../src/domain/server.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
-import { SharedState } from '../../src/member/control/shared.js';
-import type { Coordination } from '../../src/domain/coordination.js';
-import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
+import { SharedState } from '../../src/member/shared.js';
+import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement, SeenRecord } from '../../src/domain/replication/entitlement.js';
 import { memberReport } from '../fakes/checkup.js';
 
 const record: Entitlement = {

@@ -1,5 +1,5 @@
 import { it } from 'node:test';
-import { StreamCheck } from '../../src/member/observing/stream-check.js';
+import { StreamCheck } from '../../src/member/observe/stream-check.js';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Comparison } from '../../src/domain/server.js';
 import { eventually, stays } from '../support/eventually.js';

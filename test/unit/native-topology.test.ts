@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { viewOf } from '../../src/cluster/native/topology.js';
+import { viewOf } from '../../src/member/view/topology.js';
 import { parseAddress } from '../../src/domain/address.js';
-import { nextHealth, type ReplicaHealth } from '../../src/domain/replica-health.js';
+import { nextHealth, type ReplicaHealth } from '../../src/domain/replication/replica-health.js';
 
 /** Decides whether the standby pg02 may serve read-only clients at the time `now`. The lag of pg02 is unknown. */
 function healthAt(now: number, streams: boolean, before: ReplicaHealth): ReplicaHealth {

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Topology } from '../../src/domain/topology.js';
-import type { ClusterView } from '../../src/domain/cluster.js';
-import type { HealthAnswer } from '../../src/domain/health.js';
+import type { Topology } from '../../src/domain/cluster/topology.js';
+import type { ClusterView } from '../../src/domain/cluster/cluster.js';
+import type { HealthAnswer } from '../../src/domain/checks/health.js';
 import type { RouteReading } from '../../src/domain/stores.js';
-import { monotonic } from '../../src/util/clock.js';
-import type { BouncerReading } from '../../src/member/observing/bouncer-watch.js';
+import { monotonic } from '../../src/util/time/clock.js';
+import type { BouncerReading } from '../../src/member/observe/bouncer-watch.js';
 import { NodeAnswers } from '../../src/member/api/node-answers.js';
-import type { ReplicaReading, RoleReading } from '../../src/member/observing/postgres-monitor.js';
+import type { ReplicaReading, RoleReading } from '../../src/member/observe/postgres-monitor.js';
 import { healthyTopology, member, viewOf } from '../fakes/manager.js';
 
 const MEGABYTE = 1_048_576;

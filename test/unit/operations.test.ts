@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { showOutcome } from '../../src/cli/operations/watch.js';
-import { AFTER_MOVE, type Operation } from '../../src/domain/operation.js';
-import { EMPTY_SPEC, withMember } from '../../src/domain/spec.js';
+import { AFTER_MOVE, type Operation } from '../../src/domain/operations/operation.js';
+import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
 
 const proposal = (settings: Record<string, string>) => ({ ...EMPTY_SPEC, settings });

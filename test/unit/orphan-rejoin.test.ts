@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Topology } from '../../src/domain/topology.js';
+import type { Topology } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { RejoinOrder, RejoinOutcome } from '../../src/domain/node-api.js';
+import type { RejoinOrder, RejoinOutcome } from '../../src/domain/cluster/node-api.js';
 import type { FoundLock } from '../../src/domain/stores.js';
 import { OrphanRejoin } from '../../src/member/api/orphan-rejoin.js';
 import { FakeHistory, reportOf } from '../fakes/history.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { describe, it } from 'node:test';
-import type { HostProcess, ServerSite } from '../../src/domain/other-manager.js';
+import type { HostProcess, ServerSite } from '../../src/domain/cluster/other-manager.js';
 import { otherManagersOf } from '../../src/setup/takeover/other-managers.js';
 
 const DATA = '/var/lib/postgresql/15/main';

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { showConfig } from '../../src/config/show.js';
 import { withOutputTable } from '../../scripts/docs/options.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { load, problemsOf } from '../support/config.js';
 
 const BLOCK = `[[output]]

@@ -3,10 +3,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { Agent } from '../../src/cluster/pacemaker/agent.js';
-import { readCrmMon, type CrmMon } from '../../src/cluster/pacemaker/crm-mon.js';
+import { Agent } from '../../src/managers/pacemaker/agent.js';
+import { readCrmMon, type CrmMon } from '../../src/managers/pacemaker/crm-mon.js';
 import { hasCode } from '../../src/domain/errors.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const never = new AbortController().signal;
 const healthy = readFileSync(packageFile('test', 'fixtures', 'crm_mon', 'healthy.xml'), 'utf8');

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseConstraints } from '../../src/cluster/pacemaker/constraints.js';
-import { moveXml, Moves, switchoverOf, type MoveTools } from '../../src/cluster/pacemaker/moves.js';
+import { parseConstraints } from '../../src/managers/pacemaker/constraints.js';
+import { moveXml, Moves, switchoverOf, type MoveTools } from '../../src/managers/pacemaker/moves.js';
 import { hasCode } from '../../src/domain/errors.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

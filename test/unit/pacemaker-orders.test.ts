@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { View } from '../../src/member/control/decide.js';
-import type { DirectedParts } from '../../src/member/control/director.js';
-import type { LocalView } from '../../src/member/observing/local-view.js';
-import { Orders } from '../../src/cluster/pacemaker/orders.js';
-import { monotonic } from '../../src/util/clock.js';
-import { untilAborted } from '../../src/util/deadline.js';
+import type { View } from '../../src/member/decide/decide.js';
+import type { DirectedParts } from '../../src/member/director.js';
+import type { LocalView } from '../../src/member/observe/local-view.js';
+import { Orders } from '../../src/managers/pacemaker/orders.js';
+import { monotonic } from '../../src/util/time/clock.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { parseOrder } from '../../src/cluster/pacemaker/agent-socket.js';
-import { createFirstRecord } from '../../src/cluster/pacemaker/first-record.js';
+import { parseOrder } from '../../src/managers/pacemaker/agent-socket.js';
+import { createFirstRecord } from '../../src/managers/pacemaker/first-record.js';
 import type { StandbyData } from '../../src/domain/server.js';
-import { rate, type Situation } from '../../src/cluster/pacemaker/scores.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
+import { rate, type Situation } from '../../src/managers/pacemaker/scores.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 

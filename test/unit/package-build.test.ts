@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 /** The types of the scripts in scripts/package, which are plain JavaScript. */
 interface Scripts {

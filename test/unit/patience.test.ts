@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { describe, it } from 'node:test';
-import { monotonic } from '../../src/util/clock.js';
-import { patientTimer } from '../../src/util/patience.js';
+import { monotonic } from '../../src/util/time/clock.js';
+import { patientTimer } from '../../src/util/time/patience.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
 export const needsRealTime = 'one test needs an answer that waits in a real socket';

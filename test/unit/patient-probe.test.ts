@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { beforeEach, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { hasCode } from '../../src/domain/errors.js';
-import type { HostAnswer } from '../../src/domain/host-probe.js';
-import { PatientProbe } from '../../src/proxy/patient-probe.js';
-import { abortError, sleep } from '../../src/util/deadline.js';
+import type { HostAnswer } from '../../src/domain/cluster/host-probe.js';
+import { PatientProbe } from '../../src/proxy/holding/patient-probe.js';
+import { abortError, sleep } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

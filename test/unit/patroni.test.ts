@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { Patroni } from '../../src/cluster/patroni/patroni.js';
-import { Rest } from '../../src/cluster/patroni/rest.js';
-import { addressOf, type ViewAttempt } from '../../src/domain/cluster.js';
+import { Patroni } from '../../src/managers/patroni/patroni.js';
+import { Rest } from '../../src/managers/patroni/rest.js';
+import { addressOf, type ViewAttempt } from '../../src/domain/cluster/cluster.js';
 import { describeError, hasCode, type ErrorCode } from '../../src/domain/errors.js';
 import { clusterManagerContract, type ManagerOnHost } from '../contract/cluster-manager-contract.js';
 import { FakeLog } from '../fakes/log.js';

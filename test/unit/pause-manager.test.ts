@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it, test } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { BouncerDatabase, PauseScope } from '../../src/domain/bouncer.js';
+import type { BouncerDatabase, PauseScope } from '../../src/domain/routing/bouncer.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { leadingTo } from '../../src/pgbouncer/pausing/destination.js';
-import { PauseManager } from '../../src/pgbouncer/pausing/pause-manager.js';
-import type { PauseReason } from '../../src/pgbouncer/pausing/active-pauses.js';
+import { leadingTo } from '../../src/adapters/pgbouncer/pausing/destination.js';
+import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
+import type { PauseReason } from '../../src/adapters/pgbouncer/pausing/active-pauses.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';

@@ -1,13 +1,18 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import { mostConnections, tuningFor, type PoolSettings, type PoolUse } from '../../src/domain/pool-limit.js';
-import { PoolKeeper } from '../../src/proxy/pool-keeper.js';
-import { newTemplate } from '../../src/setup/bouncer.js';
-import { withConnectionSlots } from '../../src/setup/connection-slots.js';
+import {
+  mostConnections,
+  tuningFor,
+  type PoolSettings,
+  type PoolUse,
+} from '../../src/domain/routing/pool-limit.js';
+import { PoolKeeper } from '../../src/proxy/pools/pool-keeper.js';
+import { newTemplate } from '../../src/setup/programs/bouncer.js';
+import { withConnectionSlots } from '../../src/setup/init/connection-slots.js';
 import { whyNoPoolLimit } from '../../src/setup/update/pool-limit.js';
 import { releasedTemplates } from '../../src/setup/update/released-template.js';
-import { sleep } from '../../src/util/deadline.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

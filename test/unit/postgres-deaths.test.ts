@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Deaths } from '../../src/member/control/deaths.js';
-import { lastDeath, lastError } from '../../src/postgres/server/log-reasons.js';
-import { sleep } from '../../src/util/deadline.js';
+import { Deaths } from '../../src/member/duties/deaths.js';
+import { lastDeath, lastError } from '../../src/adapters/postgres/process/log-reasons.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { probeHost } from '../../src/util/probe-host.js';
+import { probeHost } from '../../src/util/net/probe-host.js';
 import { never } from '../fakes/switchover-run.js';
 
 it('a probe finds a host alive, whether or not a program listens', async () => {

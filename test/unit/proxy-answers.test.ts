@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { HealthAnswer } from '../../src/domain/health.js';
+import type { HealthAnswer } from '../../src/domain/checks/health.js';
 import { ProxyAnswers } from '../../src/proxy/proxy-answers.js';
-import { RouteApplier } from '../../src/proxy/route-applier.js';
-import { monotonic } from '../../src/util/clock.js';
+import { RouteApplier } from '../../src/proxy/routing/route-applier.js';
+import { monotonic } from '../../src/util/time/clock.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { HoldState } from '../../src/domain/hold.js';
+import type { HoldState } from '../../src/domain/routing/hold.js';
 import { proxyMetrics } from '../../src/proxy/metrics.js';
-import { Latest } from '../../src/util/latest.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { Tally } from '../../src/util/tally.js';
 
 /**

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { Outage } from '../../src/proxy/outage.js';
+import { Outage } from '../../src/proxy/holding/outage.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { LOGIN_RETRY_WHILE_PAUSED } from '../../src/domain/bouncer.js';
+import { LOGIN_RETRY_WHILE_PAUSED } from '../../src/domain/routing/bouncer.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { RouteProbe } from '../../src/domain/route-probe.js';
-import type { PauseRequest, ProxyState } from '../../src/domain/switchover.js';
-import { proxyDaemon, type ProxyDaemon } from '../../src/proxy/daemon.js';
-import { runServices } from '../../src/util/service-group.js';
+import type { RouteProbe } from '../../src/domain/routing/route-probe.js';
+import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchover.js';
+import { proxyDaemon, type ProxyDaemon } from '../../src/daemons/proxy/daemon.js';
+import { runServices } from '../../src/util/tasks/service-group.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Bouncer, BouncerDatabase } from '../../src/domain/bouncer.js';
+import type { Bouncer, BouncerDatabase } from '../../src/domain/routing/bouncer.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { PublishedMember, PublishedTopology } from '../../src/domain/published-topology.js';
-import { RouteApplier } from '../../src/proxy/route-applier.js';
-import { findMismatch } from '../../src/proxy/bouncer-reloader.js';
-import { Latest } from '../../src/util/latest.js';
+import type { PublishedMember, PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import { RouteApplier } from '../../src/proxy/routing/route-applier.js';
+import { findMismatch } from '../../src/proxy/routing/bouncer-reloader.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { publicSurface } from '../surface/surface.js';
 
 /** What a later release has changed on purpose. The list of that later release has the new form. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { refusalToPublish } from '../../src/domain/publishing.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import { refusalToPublish } from '../../src/domain/cluster/publishing.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
 
 const lost = (name: string): PublishedTopology['primary'] => ({

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { nextHealth } from '../../src/domain/replica-health.js';
-import { routeView } from '../../src/domain/route-view.js';
-import type { Settings } from '../../src/pgbouncer/endpoints/derive.js';
-import { oneOf, withVerifiableHosts } from '../../src/pgbouncer/endpoints/read-only-hosts.js';
-import { readOnlyIni } from '../../src/pgbouncer/endpoints/read-only-ini.js';
+import { nextHealth } from '../../src/domain/replication/replica-health.js';
+import { routeView } from '../../src/domain/routing/route-view.js';
+import type { Settings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { oneOf, withVerifiableHosts } from '../../src/adapters/pgbouncer/endpoints/read-only-hosts.js';
+import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
 import { topologyOf } from '../fakes/topologies.js';
 
 const STANDBYS = ['10.77.0.12', '10.77.0.13'];

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeError, hasCode } from '../../src/domain/errors.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
-import type { PauseRequest, ProxyState, SwitchoverReport } from '../../src/domain/switchover.js';
-import { lockHolder } from '../../src/etcd/stores/lock-key.js';
-import { pauseRequest } from '../../src/etcd/stores/pause-requests.js';
-import { proxyState, seenProxy } from '../../src/etcd/stores/proxy-registry.js';
-import type { JsonRecord } from '../../src/etcd/stores/json-record.js';
-import { switchoverReport } from '../../src/etcd/stores/history-store.js';
-import { topology } from '../../src/etcd/stores/topology-store.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import type { PauseRequest, ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
+import { pauseRequest } from '../../src/adapters/etcd/stores/switchover/pause-requests.js';
+import { proxyState, seenProxy } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import type { JsonRecord } from '../../src/adapters/etcd/stores/json-record.js';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import { topology } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
 
 const request: PauseRequest = {
   id: '5f0c',

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RecoveryNotice } from '../../src/domain/recovery.js';
-import { CopyKeeper, readEtcdCopy, type EtcdCopy } from '../../src/recovery/etcd-copy.js';
-import { CALL_TIME, Lookout, type Peer } from '../../src/recovery/lookout.js';
-import { Notices, signNotice } from '../../src/recovery/notices.js';
-import { newAuthority, type Authority } from '../../src/setup/certificates.js';
+import type { RecoveryNotice } from '../../src/domain/replication/recovery.js';
+import { CopyKeeper, readEtcdCopy, type EtcdCopy } from '../../src/operations/recovery/etcd-copy.js';
+import { CALL_TIME, Lookout, type Peer } from '../../src/operations/recovery/lookout.js';
+import { Notices, signNotice } from '../../src/operations/recovery/notices.js';
+import { newAuthority, type Authority } from '../../src/setup/certificates/certificates.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { forkOf } from '../../src/domain/recovery.js';
+import { forkOf } from '../../src/domain/replication/recovery.js';
 import {
   describeRisk,
   lostIn,
   whyRefused,
   type Sighting,
   type Situation,
-} from '../../src/recovery/verdict.js';
+} from '../../src/operations/recovery/verdict.js';
 
 const gone = (name: string, change: Partial<Sighting> = {}): Sighting => ({
   ...{ name, votes: true, hasEtcd: false, hasPgcm: false, postgres: { kind: 'down' } },

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { BouncerPool } from '../../src/domain/bouncer.js';
-import { endRefusedWaits } from '../../src/proxy/refused-logins.js';
+import type { BouncerPool } from '../../src/domain/routing/bouncer.js';
+import { endRefusedWaits } from '../../src/proxy/holding/refused-logins.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

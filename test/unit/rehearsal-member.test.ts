@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import type { MemberReport, RehearsalStanding } from '../../src/domain/coordination.js';
-import { isOutdone, type Failure, type MemberTrials } from '../../src/domain/rehearsal.js';
-import type { Spec } from '../../src/domain/spec.js';
-import { Rehearsal, type RehearsalOptions } from '../../src/member/observing/rehearsal.js';
-import { placeOf } from '../../src/member/observing/succession.js';
-import { sleep } from '../../src/util/deadline.js';
+import type { MemberReport, RehearsalStanding } from '../../src/domain/cluster/coordination.js';
+import { isOutdone, type Failure, type MemberTrials } from '../../src/domain/checks/rehearsal.js';
+import type { Spec } from '../../src/domain/operations/spec.js';
+import { Rehearsal, type RehearsalOptions } from '../../src/member/observe/rehearsal.js';
+import { placeOf } from '../../src/member/decide/succession.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { memberReport } from '../fakes/checkup.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import { nextHealth, type ReplicaHealth } from '../../src/domain/replica-health.js';
-import type { PublishedMember, PublishedTopology } from '../../src/domain/published-topology.js';
+import { nextHealth, type ReplicaHealth } from '../../src/domain/replication/replica-health.js';
+import type { PublishedMember, PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
 
 const MB = 1_024 ** 2;

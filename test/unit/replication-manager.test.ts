@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Entitlement, SeenRecord } from '../../src/domain/entitlement.js';
+import type { Entitlement, SeenRecord } from '../../src/domain/replication/entitlement.js';
 import { events } from '../../src/domain/events.js';
-import { UnwritableNames } from '../../src/domain/replication.js';
-import type { ServingWatch } from '../../src/domain/serving.js';
-import { barrierAround, listOf } from '../../src/domain/synchronous-names.js';
-import { ReplicationManager } from '../../src/postgres/sync/replication-manager.js';
+import { UnwritableNames } from '../../src/domain/replication/replication.js';
+import type { ServingWatch } from '../../src/domain/checks/serving.js';
+import { barrierAround, listOf } from '../../src/domain/replication/synchronous-names.js';
+import { ReplicationManager } from '../../src/member/replication/replication-manager.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';

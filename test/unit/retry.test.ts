@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { backoffDelay, retryForever } from '../../src/util/retry.js';
+import { backoffDelay, retryForever } from '../../src/util/time/retry.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { allowedBy } from '../../src/config/network-kinds.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { ClusterManager } from '../../src/domain/cluster.js';
-import { nextHealth } from '../../src/domain/replica-health.js';
-import { routeView } from '../../src/domain/route-view.js';
-import { ClusterWatch } from '../../src/member/observing/cluster-watch.js';
+import type { ClusterManager } from '../../src/domain/cluster/cluster.js';
+import { nextHealth } from '../../src/domain/replication/replica-health.js';
+import { routeView } from '../../src/domain/routing/route-view.js';
+import { ClusterWatch } from '../../src/member/observe/cluster-watch.js';
 import { healthyTopology } from '../fakes/manager.js';
 import { topologyOf } from '../fakes/topologies.js';
 

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import { abortError } from '../../src/util/deadline.js';
-import { runServices, type Service } from '../../src/util/service-group.js';
+import { abortError } from '../../src/util/time/deadline.js';
+import { runServices, type Service } from '../../src/util/tasks/service-group.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

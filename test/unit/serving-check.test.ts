@@ -3,9 +3,9 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { servingFindings } from '../../src/checks/findings/serving.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
-import { ServingCheck } from '../../src/member/observing/serving-check.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { ServingCheck } from '../../src/member/observe/serving-check.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

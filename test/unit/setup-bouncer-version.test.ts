@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { oldBouncerWarning } from '../../src/setup/bouncer-version.js';
+import { oldBouncerWarning } from '../../src/setup/programs/bouncer-version.js';
 
 const warningFor = (version: string): Promise<string> =>
   oldBouncerWarning({ run: () => Promise.resolve(`PgBouncer ${version}\nlibevent 2.1.12-stable`) });

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { loadConfig, type UsageError } from '../../src/config/load.js';
 import type { CommandName } from '../../src/config/options.js';
-import { PgBouncerIni } from '../../src/pgbouncer/pgbouncer-ini.js';
+import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
 import {
   appHostConfig,
   bouncerTemplate,
@@ -13,8 +13,8 @@ import {
   etcdAccess,
   etcdSettings,
   withEndpoints,
-} from '../../src/setup/configuration.js';
-import { packageFile } from '../../src/util/package-root.js';
+} from '../../src/setup/programs/configuration.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const { signal } = new AbortController();
 const host = { name: 'pg01', address: '10.0.0.1' };

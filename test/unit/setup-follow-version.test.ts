@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { newSecrets } from '../../src/setup/cluster-secrets.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 import { currentSecrets } from '../../src/setup/follow-version.js';
 import { places } from '../../src/setup/places.js';
 

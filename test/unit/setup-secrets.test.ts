@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { newSecrets, readSecrets, writeSecrets } from '../../src/setup/cluster-secrets.js';
+import { newSecrets, readSecrets, writeSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 
 /** A host whose file of secrets has this content. */
 function hostWith(stored: object): Parameters<typeof writeSecrets>[0] & { stored(): unknown } {

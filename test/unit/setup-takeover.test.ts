@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { settingsOf } from '../../src/pgbouncer/endpoints/derive.js';
-import { readOnlyIni } from '../../src/pgbouncer/endpoints/read-only-ini.js';
-import { sessionIni } from '../../src/pgbouncer/endpoints/session-ini.js';
-import { aliasesIn, bouncerRules, contains, type SiteRule } from '../../src/pgbouncer/hba.js';
-import { newTemplate } from '../../src/setup/bouncer.js';
+import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
+import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.js';
+import { aliasesIn, bouncerRules, contains, type SiteRule } from '../../src/adapters/pgbouncer/hba.js';
+import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { sandboxFor } from '../../src/setup/debian/folders.js';
 import { places } from '../../src/setup/places.js';
 import { withClientRules } from '../../src/setup/takeover/client-rules.js';
@@ -16,10 +16,10 @@ import {
   withoutOwnRules,
   withOwnRules,
 } from '../../src/setup/takeover/own-lines.js';
-import { settingsIn } from '../../src/postgres/server/settings.js';
+import { settingsIn } from '../../src/adapters/postgres/settings/settings.js';
 import { withoutOwnSettings } from '../../src/setup/takeover/own-settings.js';
-import { sampleView } from '../../src/templates/template-names.js';
-import { editable } from '../../src/util/editable-text.js';
+import { sampleView } from '../../src/adapters/templates/template-names.js';
+import { editable } from '../../src/util/files/editable-text.js';
 import { forAll } from '../support/property.js';
 
 const rules = ownRules({ standbyUser: 'replicator', createsApp: true });

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import { newAuthority } from '../../src/setup/certificates.js';
-import { isFrom, parseToken, Tokens } from '../../src/setup/tokens.js';
+import { newAuthority } from '../../src/setup/certificates/certificates.js';
+import { isFrom, parseToken, Tokens } from '../../src/setup/join/tokens.js';
 
 const hour = 3_600_000;
 const { signal } = new AbortController();

@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { parse } from 'smol-toml';
-import { newTemplate } from '../../src/setup/bouncer.js';
+import { newTemplate } from '../../src/setup/programs/bouncer.js';
 import { System } from '../../src/setup/system.js';
 import { withOptions } from '../../src/setup/update/config-merge.js';
 import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { readSiteFile, replaceSiteFile } from '../../src/setup/update/site-file.js';
 import { parseTemplate } from '../../src/setup/update/template-entries.js';
 import { mergeTemplate, type Merged, type MergeRequest } from '../../src/setup/update/template-merge.js';
-import { editable } from '../../src/util/editable-text.js';
+import { editable } from '../../src/util/files/editable-text.js';
 import { forAll } from '../support/property.js';
 
 const old = `[databases]

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { sleep } from '../../src/util/deadline.js';
-import { SharedQuestions } from '../../src/util/shared-questions.js';
+import { sleep } from '../../src/util/time/deadline.js';
+import { SharedQuestions } from '../../src/util/tasks/shared-questions.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -6,7 +6,7 @@ import { env } from 'node:process';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { events } from '../../src/domain/events.js';
-import { SocketCutter } from '../../src/util/socket-cutter.js';
+import { SocketCutter } from '../../src/util/net/socket-cutter.js';
 import { FakeLog } from '../fakes/log.js';
 
 export const needsRealTime = 'the tests run child processes that must time out';

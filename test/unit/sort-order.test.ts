@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { viewOf as nativeView } from '../../src/cluster/native/topology.js';
+import { viewOf as nativeView } from '../../src/member/view/topology.js';
 import { withSortOrder } from '../../src/cli/operations/spec-edits.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
-import { nextHealth } from '../../src/domain/replica-health.js';
-import { routeView } from '../../src/domain/route-view.js';
-import { sortVerdict, type SortOrder } from '../../src/domain/sort-order.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import { topology as record } from '../../src/etcd/stores/topology-store.js';
-import { viewOf } from '../../src/member/publishing/topology-view.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import { nextHealth } from '../../src/domain/replication/replica-health.js';
+import { routeView } from '../../src/domain/routing/route-view.js';
+import { sortVerdict, type SortOrder } from '../../src/domain/checks/sort-order.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { topology as record } from '../../src/adapters/etcd/stores/cluster/topology-store.js';
+import { viewOf } from '../../src/member/publish/topology-view.js';
 
 const debian12 = { glibc: '2.36', icu: '72' };
 const debian13 = { glibc: '2.41', icu: '76' };

@@ -3,12 +3,12 @@ import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { assignment, withAttribute, withSetting } from '../../src/cli/operations/spec-edits.js';
 import { specFrom, specText } from '../../src/cli/operations/spec-text.js';
-import { switchoverArguments, switchoverFlags } from '../../src/cli/operations/switchover-flags.js';
+import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
 import { parseTime } from '../../src/cli/operations/time.js';
-import { describeChanges } from '../../src/domain/spec-changes.js';
-import { mistakesIn } from '../../src/domain/spec-rules.js';
-import { EMPTY_SPEC, END_OF_OWN_RULES, withMember } from '../../src/domain/spec.js';
-import { withRules } from '../../src/postgres/server/spec-files.js';
+import { describeChanges } from '../../src/domain/operations/spec-changes.js';
+import { mistakesIn } from '../../src/domain/operations/spec-rules.js';
+import { EMPTY_SPEC, END_OF_OWN_RULES, withMember } from '../../src/domain/operations/spec.js';
+import { withRules } from '../../src/adapters/postgres/settings/spec-files.js';
 
 describe('what an administrator types about the spec', () => {
   it('survives the way through the editor', () => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Walsender } from '../../src/domain/replication.js';
-import { StandbyHosts } from '../../src/postgres/sync/standby-hosts.js';
+import type { Walsender } from '../../src/domain/replication/replication.js';
+import { StandbyHosts } from '../../src/member/replication/standby-hosts.js';
 import { never } from '../fakes/switchover-run.js';
 
 const lagging: Walsender = {

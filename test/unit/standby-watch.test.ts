@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Bouncer } from '../../src/domain/bouncer.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
-import { RouteViews } from '../../src/proxy/route-views.js';
-import { StandbyWatch } from '../../src/proxy/standby-watch.js';
-import { Latest } from '../../src/util/latest.js';
+import type { Bouncer } from '../../src/domain/routing/bouncer.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import { RouteViews } from '../../src/proxy/routing/route-views.js';
+import { StandbyWatch } from '../../src/proxy/routing/standby-watch.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeLog } from '../fakes/log.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';

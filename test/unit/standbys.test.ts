@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { slotOf } from '../../src/domain/entitlement.js';
-import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication.js';
-import { Standbys } from '../../src/postgres/sync/standbys.js';
+import { slotOf } from '../../src/domain/replication/entitlement.js';
+import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication/replication.js';
+import { Standbys } from '../../src/member/replication/standbys.js';
 
 const sender = (name: string, parts: Partial<Walsender> = {}): Walsender => ({
   ...{ pid: 1, started: 'then', name, address: `10.0.0.${name.slice(-1)}`, slot: slotOf(name) },

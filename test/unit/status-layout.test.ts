@@ -6,7 +6,7 @@ import { eventsOf } from '../../src/cli/status/events.js';
 import { statusLines } from '../../src/cli/status/layout.js';
 import { plainText } from '../../src/cli/terminal/lines.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { JournalEntry } from '../../src/domain/operation.js';
+import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { NodeInspection } from '../../src/domain/inspection.js';
-import type { NodeApi } from '../../src/domain/node-api.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
+import type { NodeInspection } from '../../src/domain/checks/inspection.js';
+import type { NodeApi } from '../../src/domain/cluster/node-api.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { clusterStatus as statusRecord, historyJson, statusJson } from '../../src/cli/text/json.js';
-import { untilAborted } from '../../src/util/deadline.js';
+import { untilAborted } from '../../src/util/time/deadline.js';
 import type { Sources } from '../../src/checks/observe.js';
 import { clusterStatus, isWell, type ClusterStatus } from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
@@ -21,7 +21,7 @@ import { FakePauseRequests } from '../fakes/pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { readDocument } from '../support/document.js';
-import type { HostReport } from '../../src/domain/upkeep.js';
+import type { HostReport } from '../../src/domain/operations/upkeep.js';
 
 const never = new AbortController().signal;
 const names = ['pg01', 'pg02', 'pg03'] as const;

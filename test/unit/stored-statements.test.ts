@@ -1,13 +1,17 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
-import { newOperation } from '../../src/domain/operation.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import { withoutStatements } from '../../src/domain/statements.js';
-import type { Etcd } from '../../src/etcd/client/client.js';
-import { switchoverReport } from '../../src/etcd/stores/history-store.js';
-import { clusterSpec, journalEntry, operationRecord } from '../../src/etcd/stores/operation-records.js';
-import { scrubHistory, scrubJournal } from '../../src/etcd/stores/scrub.js';
+import { newOperation } from '../../src/domain/operations/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { withoutStatements } from '../../src/domain/checks/statements.js';
+import type { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
+import {
+  clusterSpec,
+  journalEntry,
+  operationRecord,
+} from '../../src/adapters/etcd/stores/operations/operation-records.js';
+import { scrubHistory, scrubJournal } from '../../src/adapters/etcd/stores/scrub.js';
 import { reportOf } from '../fakes/history.js';
 
 const at = '2030-01-01T00:00:00Z';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import type { Coordination } from '../../src/domain/coordination.js';
-import type { HostAnswer } from '../../src/domain/host-probe.js';
-import type { WalSender } from '../../src/domain/inspection.js';
-import type { NodeApi } from '../../src/domain/node-api.js';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
-import type { SwitchoverContext } from '../../src/switchover/context.js';
+import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import type { HostAnswer } from '../../src/domain/cluster/host-probe.js';
+import type { WalSender } from '../../src/domain/checks/inspection.js';
+import type { NodeApi } from '../../src/domain/cluster/node-api.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';

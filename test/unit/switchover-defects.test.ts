@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { runPipeline } from '../../src/switchover/pipeline.js';
+import { runPipeline } from '../../src/operations/switchover/pipeline.js';
 import { FakeLog } from '../fakes/log.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';

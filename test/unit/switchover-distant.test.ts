@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { EMPTY_SPEC, withMember } from '../../src/domain/spec.js';
-import type { SwitchoverReport } from '../../src/domain/switchover.js';
-import type { SwitchoverOptions } from '../../src/switchover/context.js';
+import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import type { SwitchoverOptions } from '../../src/operations/switchover/context.js';
 import { leftovers, nothing, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';

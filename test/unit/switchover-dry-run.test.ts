@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { UnloggedTables } from '../../src/domain/checkup.js';
-import type { SwitchoverContext } from '../../src/switchover/context.js';
-import { describeDryRun, dryRun } from '../../src/switchover/dry-run.js';
-import { describeReport } from '../../src/switchover/report.js';
-import { runSwitchover, switchoverSteps } from '../../src/switchover/switchover.js';
+import type { UnloggedTables } from '../../src/domain/checks/checkup.js';
+import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
+import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.js';
+import { describeReport } from '../../src/operations/switchover/report.js';
+import { runSwitchover, switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { reportOf } from '../fakes/history.js';
 import { never, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';

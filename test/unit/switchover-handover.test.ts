@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import type { Member } from '../../src/domain/topology.js';
+import type { Member } from '../../src/domain/cluster/topology.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
-import type { OpenTransaction } from '../../src/domain/inspection.js';
-import type { SessionUse } from '../../src/domain/session-use.js';
-import type { ProxyState } from '../../src/domain/switchover.js';
-import { describeDryRun, dryRun } from '../../src/switchover/dry-run.js';
-import { switchoverSteps } from '../../src/switchover/switchover.js';
+import type { OpenTransaction } from '../../src/domain/checks/inspection.js';
+import type { SessionUse } from '../../src/domain/routing/session-use.js';
+import type { ProxyState } from '../../src/domain/cluster/switchover.js';
+import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.js';
+import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts } from '../fakes/facts.js';
 import { run } from '../fakes/switchover-run.js';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Member } from '../../src/domain/topology.js';
+import type { Member } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { describeReport } from '../../src/switchover/report.js';
+import { describeReport } from '../../src/operations/switchover/report.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { NodeInspection } from '../../src/domain/inspection.js';
+import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';

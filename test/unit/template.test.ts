@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeError, hasCode } from '../../src/domain/errors.js';
-import { compileTemplate } from '../../src/templates/template.js';
-import { checkNames } from '../../src/templates/template-check.js';
-import type { Shape } from '../../src/templates/template-names.js';
+import { compileTemplate } from '../../src/adapters/templates/template.js';
+import { checkNames } from '../../src/adapters/templates/template-check.js';
+import type { Shape } from '../../src/adapters/templates/template-names.js';
 import Handlebars from 'handlebars';
 import { topologyOf } from '../fakes/topologies.js';
 import { viewAt } from '../fakes/views.js';

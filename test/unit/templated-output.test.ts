@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
-import type { OutputSettings } from '../../src/domain/output.js';
+import type { OutputSettings } from '../../src/domain/routing/output.js';
 import { TemplatedOutput } from '../../src/proxy/outputs/templated-output.js';
 import { viewAt } from '../fakes/views.js';
 

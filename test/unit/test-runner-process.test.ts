@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { runTestProcess } from '../../scripts/test/runner/test-process.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-runner-'));
 after(() => rmSync(folder, { recursive: true }));

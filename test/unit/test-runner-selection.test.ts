@@ -8,7 +8,7 @@ import { pathToFileURL } from 'node:url';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { changedSince, select, type Wanted } from '../../scripts/test/runner/selection.js';
 import { stagesFor, type Stage } from '../../scripts/test/runner/stages.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 const { parseTestArguments } = (await import(
   pathToFileURL(packageFile('scripts/test/arguments.mjs')).href

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { flagNames } from '../../src/config/options.js';
-import { runWithDeadline, untilAborted } from '../../src/util/deadline.js';
-import { describeLimit, growsWith, nameLimitsOf, setBy } from '../../src/util/limits.js';
+import { runWithDeadline, untilAborted } from '../../src/util/time/deadline.js';
+import { describeLimit, growsWith, nameLimitsOf, setBy } from '../../src/util/time/limits.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -33,28 +33,28 @@ function secondArgument(text: string, start: number): string {
 
 /** The files whose variable limits need no name, and why. */
 const UNNAMED: Readonly<Record<string, string>> = {
-  'cluster/pacemaker/orders.ts': 'Pacemaker sets the limit',
-  'member/observing/checkup-watch.ts': 'the error is dropped',
-  'member/observing/peers.ts': 'no option changes the limit',
-  'pgbouncer/console.ts': 'no option changes the limit',
-  'pgbouncer/pausing/pause-executor.ts': 'the switchover adds pause-timeout to the error',
-  'postgres/client/handshake-probe.ts': 'no option changes the limit',
-  'postgres/client/login-probes.ts': 'the error is dropped',
-  'postgres/client/route-probe.ts': 'no option changes the limit',
-  'postgres/client/wal-disk.ts': 'the error is dropped',
-  'postgres/server/promote-file.ts': 'no option changes the limit',
+  'managers/pacemaker/orders.ts': 'Pacemaker sets the limit',
+  'member/observe/checkup-watch.ts': 'the error is dropped',
+  'member/observe/peers.ts': 'no option changes the limit',
+  'adapters/pgbouncer/console.ts': 'no option changes the limit',
+  'adapters/pgbouncer/pausing/pause-executor.ts': 'the switchover adds pause-timeout to the error',
+  'adapters/postgres/client/handshake-probe.ts': 'no option changes the limit',
+  'adapters/postgres/client/login-probes.ts': 'the error is dropped',
+  'adapters/postgres/client/route-probe.ts': 'no option changes the limit',
+  'adapters/postgres/client/wal-disk.ts': 'the error is dropped',
+  'adapters/postgres/promotion/promote-file.ts': 'no option changes the limit',
   'proxy/endpoints/read-only-endpoint.ts': 'the switchover adds pause-timeout to the error',
-  'switchover/rehearse.ts': 'the limit ends the wait without an error',
-  'util/cpu-wait.ts': 'the error is dropped',
-  'util/user-file.ts': 'no option changes the limit',
-  'vip/probe.ts': 'no option changes the limit',
+  'operations/switchover/rehearse.ts': 'the limit ends the wait without an error',
+  'util/time/cpu-wait.ts': 'the error is dropped',
+  'util/files/user-file.ts': 'no option changes the limit',
+  'setup/vip/probe.ts': 'no option changes the limit',
 };
 
 /** The files with a sentence about a span that no option changes, or that has not run out. */
 const OTHER_SPANS: readonly string[] = [
-  'etcd/client/registration.ts',
-  'etcd/stores/lock.ts',
-  'postgres/client/senders.ts',
+  'adapters/etcd/client/registration.ts',
+  'adapters/etcd/stores/switchover/lock.ts',
+  'adapters/postgres/client/senders.ts',
   'setup/steps.ts',
 ];
 

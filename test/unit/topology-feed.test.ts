@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { events } from '../../src/domain/events.js';
-import { TopologyFeed } from '../../src/proxy/topology-feed.js';
+import { TopologyFeed } from '../../src/proxy/routing/topology-feed.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies, topologyOf } from '../fakes/topologies.js';

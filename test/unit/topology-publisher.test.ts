@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import type { Topology } from '../../src/domain/topology.js';
-import type { PostgresInspection, WalSender } from '../../src/domain/inspection.js';
-import type { WantedRoute } from '../../src/member/publishing/decision.js';
-import { TopologyPublisher } from '../../src/member/publishing/topology-publisher.js';
+import type { Topology } from '../../src/domain/cluster/topology.js';
+import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
+import type { WantedRoute } from '../../src/member/publish/decision.js';
+import { TopologyPublisher } from '../../src/member/publish/topology-publisher.js';
 import { FakeLog } from '../fakes/log.js';
 import { healthyTopology, member } from '../fakes/manager.js';
 import { inspection } from '../fakes/node.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
-import { viewOf } from '../../src/member/publishing/topology-view.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import { viewOf } from '../../src/member/publish/topology-view.js';
 import { healthyTopology } from '../fakes/manager.js';
 
 const MB = 1_048_576;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import type { BouncerPool, PauseScope } from '../../src/domain/bouncer.js';
-import type { PublishedTopology } from '../../src/domain/published-topology.js';
-import { TroubleWatch } from '../../src/proxy/trouble-watch.js';
-import { Latest } from '../../src/util/latest.js';
+import type { BouncerPool, PauseScope } from '../../src/domain/routing/bouncer.js';
+import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
+import { TroubleWatch } from '../../src/proxy/holding/trouble-watch.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually } from '../support/eventually.js';

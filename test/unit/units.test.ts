@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { parseCommandLine } from '../../src/cli/parse.js';
 import { isOptionName, options } from '../../src/config/options.js';
-import { packageFile } from '../../src/util/package-root.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 
 for (const name of ['proxy', 'supervise'] as const) {
   describe(`systemd/pgcm-${name}.service`, () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { retry } from '../../src/util/retry.js';
-import { until } from '../../src/util/until.js';
+import { retry } from '../../src/util/time/retry.js';
+import { until } from '../../src/util/time/until.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { MemberReport } from '../../src/domain/coordination.js';
-import type { Entitlement } from '../../src/domain/entitlement.js';
-import { newOperation, type Operation, type OrderKind } from '../../src/domain/operation.js';
-import { EMPTY_SPEC } from '../../src/domain/spec.js';
-import type { Upgraded } from '../../src/domain/upgrade.js';
+import type { MemberReport } from '../../src/domain/cluster/coordination.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { newOperation, type Operation, type OrderKind } from '../../src/domain/operations/operation.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import type { Upgraded } from '../../src/domain/operations/upgrade.js';
 import { plan } from '../../src/operations/plan.js';
 import type { Next, World } from '../../src/operations/planning.js';
 

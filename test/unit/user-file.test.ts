@@ -3,9 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { symlinkSync, truncateSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { describe, it } from 'node:test';
-import { decodeExactly, editable, encodeExactly, withLines } from '../../src/util/editable-text.js';
-import { ifExists } from '../../src/util/if-exists.js';
-import { readUserBytes, readUserText, SMALL_FILE } from '../../src/util/user-file.js';
+import { decodeExactly, editable, encodeExactly, withLines } from '../../src/util/files/editable-text.js';
+import { ifExists } from '../../src/util/files/if-exists.js';
+import { readUserBytes, readUserText, SMALL_FILE } from '../../src/util/files/user-file.js';
 import { temporaryFile } from '../support/config.js';
 import { forAll, type Draw } from '../support/property.js';
 

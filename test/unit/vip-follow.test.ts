@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { VipReport } from '../../src/etcd/stores/vip-store.js';
+import type { VipReport } from '../../src/adapters/etcd/stores/hosts/vip-store.js';
 import { places } from '../../src/setup/places.js';
 import { worldReadable } from '../../src/setup/system.js';
-import { vipPlaces } from '../../src/setup/virtual-address.js';
-import { followVip, type Follower } from '../../src/vip/follow.js';
+import { vipPlaces } from '../../src/setup/programs/virtual-address.js';
+import { followVip, type Follower } from '../../src/setup/vip/follow.js';
 import { FakeHost } from './vip-host.js';
 
 describe('a host that follows the virtual address in etcd', () => {

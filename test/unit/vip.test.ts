@@ -6,12 +6,12 @@ import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { optionalIPv4 } from '../../src/config/network-kinds.js';
 import { ownAddresses } from '../../src/setup/host.js';
-import { localVip } from '../../src/setup/virtual-address.js';
-import { requireUsable, type Candidate } from '../../src/vip/change.js';
-import { withVip } from '../../src/vip/follow.js';
-import { channelOf, unitSettings } from '../../src/vip/keepalived.js';
-import { placeFor, type Assignment } from '../../src/vip/network.js';
-import { describeVip, vipNotices, type VipState } from '../../src/vip/state.js';
+import { localVip } from '../../src/setup/programs/virtual-address.js';
+import { requireUsable, type Candidate } from '../../src/setup/vip/change.js';
+import { withVip } from '../../src/setup/vip/follow.js';
+import { channelOf, unitSettings } from '../../src/setup/vip/keepalived.js';
+import { placeFor, type Assignment } from '../../src/setup/vip/network.js';
+import { describeVip, vipNotices, type VipState } from '../../src/setup/vip/state.js';
 import { FakeHost } from './vip-host.js';
 
 const host = { name: 'pg01', address: '10.0.0.1' };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { sdNotify } from '../../src/util/sd-notify.js';
-import { Vitals } from '../../src/util/vitals.js';
+import { Vitals } from '../../src/util/tasks/vitals.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication.js';
-import { WalsenderSilence } from '../../src/postgres/sync/walsender-silence.js';
+import type { ReplicationSnapshot, Walsender } from '../../src/domain/replication/replication.js';
+import { WalsenderSilence } from '../../src/member/replication/walsender-silence.js';
 
 const walsender: Walsender = {
   ...{

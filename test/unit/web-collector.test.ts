@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
-import { newOperation } from '../../src/domain/operation.js';
+import { newOperation } from '../../src/domain/operations/operation.js';
 import { WaitTrack } from '../../src/web/collecting/wait-track.js';
 import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
 import { viewText } from '../../src/web/conceal.js';

@@ -1,4 +1,4 @@
-import type { Finding, ProxyState } from '../../domain/switchover.js';
+import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName, type Absence } from '../absence.js';
 import { reportOf, valueOf, type Facts } from '../observe.js';
 import { notice, overridable } from './finding.js';

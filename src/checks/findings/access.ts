@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { AccessRule, RemoteLogin } from '../../domain/checkup.js';
+import type { AccessRule, RemoteLogin } from '../../domain/checks/checkup.js';
 import { matches } from '../../util/access-rules.js';
 import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
 import type { Concern } from './checkups.js';

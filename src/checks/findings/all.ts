@@ -1,4 +1,4 @@
-import type { Finding } from '../../domain/switchover.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
 import { topologyOf, type Facts } from '../observe.js';

@@ -1,6 +1,6 @@
-import type { Coordination } from '../../domain/coordination.js';
-import type { Finding } from '../../domain/switchover.js';
-import type { CaChange, HostReport } from '../../domain/upkeep.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
+import type { CaChange, HostReport } from '../../domain/operations/upkeep.js';
 import { isSameName } from '../absence.js';
 import { reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';

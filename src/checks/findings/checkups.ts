@@ -1,8 +1,15 @@
-import type { ArchiveQueue, Checkup, ConfigError, Disk, ServerCheckup, Slot } from '../../domain/checkup.js';
-import type { Finding } from '../../domain/switchover.js';
+import type {
+  ArchiveQueue,
+  Checkup,
+  ConfigError,
+  Disk,
+  ServerCheckup,
+  Slot,
+} from '../../domain/checks/checkup.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/durations.js';
-import { roundedSize } from '../../util/sizes.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { roundedSize } from '../../util/text/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 

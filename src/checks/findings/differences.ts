@@ -1,5 +1,5 @@
-import type { Setting } from '../../domain/checkup.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { Setting } from '../../domain/checks/checkup.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { checkupOf, reportOf, valueOf, type Facts } from '../observe.js';
 import { notice } from './finding.js';
 

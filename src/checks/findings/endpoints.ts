@@ -1,5 +1,5 @@
-import type { SessionFeature, SessionUse } from '../../domain/session-use.js';
-import type { Finding, ProxyState } from '../../domain/switchover.js';
+import type { SessionFeature, SessionUse } from '../../domain/routing/session-use.js';
+import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { notice } from './finding.js';
 

@@ -4,9 +4,9 @@ import {
   type ExpectedPause,
   type Finding,
   type SwitchoverReport,
-} from '../../domain/switchover.js';
+} from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/durations.js';
+import { formatDuration } from '../../util/text/durations.js';
 import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
 

@@ -1,5 +1,5 @@
 import { oneLine } from '../../domain/one-line.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 
 /**
  * Creates a finding: a problem or notice that a check reports. `subject` names the affected node, member or proxy. It

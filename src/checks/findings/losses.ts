@@ -1,5 +1,5 @@
-import type { Slot, UnloggedTables } from '../../domain/checkup.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Answer } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { notice, overridable } from './finding.js';

@@ -1,5 +1,5 @@
-import { isHostOf, type Voter } from '../../domain/rehearsal.js';
-import type { Finding } from '../../domain/switchover.js';
+import { isHostOf, type Voter } from '../../domain/checks/rehearsal.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { addressOf, primariesOf, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
 

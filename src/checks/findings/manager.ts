@@ -1,5 +1,5 @@
-import type { Obstacle } from '../../domain/inspection.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { Obstacle } from '../../domain/checks/inspection.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import {
   isNative,
   labelOf,

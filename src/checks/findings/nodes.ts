@@ -1,4 +1,4 @@
-import type { Finding } from '../../domain/switchover.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import type { NodeFacts } from '../node-facts.js';
 import { isNative, labelOf, primariesOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { absenceFindings } from './absent.js';

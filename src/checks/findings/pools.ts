@@ -1,6 +1,6 @@
-import type { ConnectionSlots } from '../../domain/checkup.js';
-import { describeShutOut } from '../../domain/client-names.js';
-import type { Finding, ProxyState } from '../../domain/switchover.js';
+import type { ConnectionSlots } from '../../domain/checks/checkup.js';
+import { describeShutOut } from '../../domain/routing/client-names.js';
+import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
 import { checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
 

@@ -1,7 +1,7 @@
-import { whyOutdated } from '../../domain/checkup.js';
-import { switchoverTarget } from '../../domain/cluster.js';
-import type { PostgresInspection } from '../../domain/inspection.js';
-import type { Finding } from '../../domain/switchover.js';
+import { whyOutdated } from '../../domain/checks/checkup.js';
+import { switchoverTarget } from '../../domain/cluster/cluster.js';
+import type { PostgresInspection } from '../../domain/checks/inspection.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
 

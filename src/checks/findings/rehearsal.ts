@@ -1,6 +1,6 @@
-import { isSameFailure, UNLOADED, type Failure } from '../../domain/rehearsal.js';
-import { isPromotable } from '../../domain/spec.js';
-import type { Finding } from '../../domain/switchover.js';
+import { isSameFailure, UNLOADED, type Failure } from '../../domain/checks/rehearsal.js';
+import { isPromotable } from '../../domain/operations/spec.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
 import type { Concern } from './checkups.js';
 import { notice, overridable } from './finding.js';

@@ -1,4 +1,4 @@
-import type { Finding } from '../../domain/switchover.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { valueOf, type Facts } from '../observe.js';
 import { forbids } from './finding.js';
 

@@ -1,8 +1,8 @@
 import { isSameHost } from '../../domain/address.js';
-import type { Member, Topology } from '../../domain/topology.js';
-import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
-import { memberIn } from '../../domain/spec.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { Member, Topology } from '../../domain/cluster/topology.js';
+import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
+import { memberIn } from '../../domain/operations/spec.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
 import { forbids, notice } from './finding.js';

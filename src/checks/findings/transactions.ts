@@ -1,9 +1,9 @@
-import type { OpenTransaction, PostgresInspection } from '../../domain/inspection.js';
-import { quoteStatement } from '../../domain/statements.js';
-import type { Finding } from '../../domain/switchover.js';
+import type { OpenTransaction, PostgresInspection } from '../../domain/checks/inspection.js';
+import { quoteStatement } from '../../domain/checks/statements.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/durations.js';
-import { formatSize } from '../../util/sizes.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { formatSize } from '../../util/text/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { sessionPids } from './endpoints.js';
 import { notice, overridable } from './finding.js';

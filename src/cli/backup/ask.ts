@@ -1,14 +1,14 @@
 import { randomBytes } from 'node:crypto';
-import type { BackupNews, BackupRequest, Job } from '../../domain/backup.js';
-import { mustYield, newsOf, openRequest } from '../../domain/backup-schedule.js';
-import type { Coordination } from '../../domain/coordination.js';
+import type { BackupNews, BackupRequest, Job } from '../../domain/backup/backup.js';
+import { mustYield, newsOf, openRequest } from '../../domain/backup/backup-schedule.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { EtcdBackupStore } from '../../etcd/stores/backup-store.js';
-import { monotonic } from '../../util/clock.js';
-import { Latest } from '../../util/latest.js';
+import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
+import { monotonic } from '../../util/time/clock.js';
+import { Latest } from '../../util/tasks/latest.js';
 import { requester, type Context, type Opened } from '../operations/request.js';
 import { progressBar } from '../operations/watch.js';
-import { coordinationStore } from '../parts.js';
+import { coordinationStore } from '../../daemons/parts.js';
 
 const answered: Readonly<Record<BackupRequest['kind'], (news: BackupNews) => string | undefined>> = {
   backup: ({ state }) => state?.last?.request,

@@ -1,12 +1,12 @@
-import { restoreFirstMember } from '../../backup/first-member.js';
+import { restoreFirstMember } from '../../operations/restore/first-member.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { ServerState } from '../../domain/server.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import type { ServerOptions } from '../../postgres/server/options.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { progressLines } from './into.js';
 import { readKit } from './kit.js';
 import { parseTarget } from './target.js';
-import { backupStoreOf } from '../parts.js';
+import { backupStoreOf } from '../../daemons/parts.js';
 
 interface Parts {
   readonly config: ConfigOf<'create'>;

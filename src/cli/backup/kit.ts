@@ -1,9 +1,9 @@
 import { z } from 'zod';
-import type { BackupPolicy, Repository } from '../../domain/backup.js';
+import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
-import { backupPolicy, repositoryRecord } from '../../etcd/stores/backup-records.js';
-import { clusterSecrets, type ClusterSecrets } from '../../setup/cluster-secrets.js';
-import { readUserText, SMALL_FILE } from '../../util/user-file.js';
+import { backupPolicy, repositoryRecord } from '../../adapters/etcd/stores/operations/backup-records.js';
+import { clusterSecrets, type ClusterSecrets } from '../../setup/certificates/cluster-secrets.js';
+import { readUserText, SMALL_FILE } from '../../util/files/user-file.js';
 
 /** All that is needed to get the data back when every host is gone. */
 export interface Kit {

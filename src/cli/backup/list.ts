@@ -1,12 +1,12 @@
 import { describeFinding } from '../../checks/findings/finding.js';
-import { describePolicy, type BackupPolicy, type TimeRange } from '../../domain/backup.js';
-import { expiryHold } from '../../domain/backup-retention.js';
-import { newsOf } from '../../domain/backup-schedule.js';
-import { backupStanding, coverageOf } from '../../domain/backup-standing.js';
-import type { Coordination } from '../../domain/coordination.js';
-import { backupState, verifyState } from '../../etcd/stores/backup-records.js';
+import { describePolicy, type BackupPolicy, type TimeRange } from '../../domain/backup/backup.js';
+import { expiryHold } from '../../domain/backup/backup-retention.js';
+import { newsOf } from '../../domain/backup/backup-schedule.js';
+import { backupStanding, coverageOf } from '../../domain/backup/backup-standing.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import { backupState, verifyState } from '../../adapters/etcd/stores/operations/backup-records.js';
 import { localTime } from '../operations/time.js';
-import { roundedSize } from '../../util/sizes.js';
+import { roundedSize } from '../../util/text/sizes.js';
 import { columns } from '../text/format.js';
 
 const time = (iso: string): string => localTime(new Date(iso));

@@ -1,10 +1,10 @@
 import type { ConfigOf } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
-import { DAY, type BackupPolicy } from '../../domain/backup.js';
-import { withToolOptions } from '../../domain/backup-options.js';
+import { DAY, type BackupPolicy } from '../../domain/backup/backup.js';
+import { withToolOptions } from '../../domain/backup/backup-options.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { parseDuration } from '../../util/durations.js';
+import { parseDuration } from '../../util/text/durations.js';
 
 type Schedule = Omit<BackupPolicy, 'repository' | 'location' | 'isOn'>;
 

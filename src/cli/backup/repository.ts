@@ -3,9 +3,9 @@ import { env } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
 import type { ConfigOf } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
-import type { Repository } from '../../domain/backup.js';
+import type { Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
-import { readUserText, SMALL_FILE } from '../../util/user-file.js';
+import { readUserText, SMALL_FILE } from '../../util/files/user-file.js';
 
 type Config = ConfigOf<'backup'>;
 

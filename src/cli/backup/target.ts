@@ -1,7 +1,7 @@
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Target } from '../../domain/restore-target.js';
-import { parsePosition } from '../../domain/wal-position.js';
+import type { Target } from '../../domain/backup/restore-target.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
 import { localTime } from '../operations/time.js';
 
 /** As in PostgreSQL's log and output, or in ISO 8601. */

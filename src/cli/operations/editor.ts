@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { env } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
-import { removeTree } from '../../util/folders.js';
+import { removeTree } from '../../util/files/folders.js';
 import type { Output } from '../context.js';
 
 /**

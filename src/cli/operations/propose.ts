@@ -1,8 +1,8 @@
 import { UsageError } from '../../config/load.js';
-import { describeChanges } from '../../domain/spec-changes.js';
-import { mistakesIn } from '../../domain/spec-rules.js';
-import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/spec.js';
-import { clusterSpec, MAX_SPEC_BYTES } from '../../etcd/stores/operation-records.js';
+import { describeChanges } from '../../domain/operations/spec-changes.js';
+import { mistakesIn } from '../../domain/operations/spec-rules.js';
+import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/operations/spec.js';
+import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { isDeepStrictEqual } from 'node:util';
 import { request, requireMembers, type Context, type Opened } from './request.js';
 

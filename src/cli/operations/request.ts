@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { hostname, userInfo } from 'node:os';
 import { env } from 'node:process';
-import { toolInstead } from '../../cluster/registry.js';
+import { toolInstead } from '../../managers/registry.js';
 import type { ConfigOf } from '../../config/options.js';
-import type { Coordination } from '../../domain/coordination.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
 import {
@@ -12,12 +12,12 @@ import {
   running,
   type Operation,
   type Request,
-} from '../../domain/operation.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import { EtcdOperationStore } from '../../etcd/stores/operation-store.js';
+} from '../../domain/operations/operation.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import { isAppEtcdUser } from '../app-host.js';
 import type { CommandContext } from '../context.js';
-import { coordinationStore, openEtcd } from '../parts.js';
+import { coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { parseTime } from './time.js';
 import { showOutcome, watchOperation } from './watch.js';
 

@@ -2,9 +2,9 @@ import { boolean, choice, integer, text, type Kind } from '../../config/kinds.js
 import { declaration, isOptionName, options } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
-import { SETTING_NAME } from '../../domain/spec-rules.js';
-import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/spec.js';
-import { describeVersions, type SortOrder } from '../../domain/sort-order.js';
+import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
+import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/operations/spec.js';
+import { describeVersions, type SortOrder } from '../../domain/checks/sort-order.js';
 
 /** The changes that `pgcm config` and `pgcm member set` make to a spec. Each throws PgcmError `usage`. */
 

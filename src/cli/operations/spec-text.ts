@@ -1,6 +1,6 @@
 import { tomlString } from '../../config/kinds.js';
 import { PgcmError } from '../../domain/errors.js';
-import { EMPTY_SPEC, memberIn, withMember, type Spec, type Values } from '../../domain/spec.js';
+import { EMPTY_SPEC, memberIn, withMember, type Spec, type Values } from '../../domain/operations/spec.js';
 import { withAttribute, withSetting } from './spec-edits.js';
 
 /** The spec as TOML, as `pgcm config list` prints it and `pgcm config edit` reads it. */

@@ -1,10 +1,10 @@
-import type { Coordination, CoordinationStore } from '../../domain/coordination.js';
+import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
-import { THEN, type Operation, type Outcome } from '../../domain/operation.js';
+import { THEN, type Operation, type Outcome } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { operationRecord } from '../../etcd/stores/operation-records.js';
-import { monotonic } from '../../util/clock.js';
-import { Latest } from '../../util/latest.js';
+import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
+import { monotonic } from '../../util/time/clock.js';
+import { Latest } from '../../util/tasks/latest.js';
 import type { Output } from '../context.js';
 import { localTime } from './time.js';
 

@@ -3,7 +3,7 @@ import { execPath } from 'node:process';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { System } from '../../setup/system.js';
 import { exec } from '../../util/exec.js';
-import { programFile } from '../../util/package-root.js';
+import { programFile } from '../../util/files/package-root.js';
 import type { Output } from '../context.js';
 
 /** What the commands of a recovery share. */

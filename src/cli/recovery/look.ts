@@ -1,29 +1,34 @@
 import type { ConfigOf } from '../../config/options.js';
-import type { ListedMember } from '../../domain/coordination.js';
-import { whyOlder, type SeenRecord } from '../../domain/entitlement.js';
+import type { ListedMember } from '../../domain/cluster/coordination.js';
+import { whyOlder, type SeenRecord } from '../../domain/replication/entitlement.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
-import type { Revision } from '../../domain/route.js';
-import { sortDifference } from '../../domain/sort-order.js';
+import type { Revision } from '../../domain/routing/route.js';
+import { sortDifference } from '../../domain/checks/sort-order.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { EtcdAdmin } from '../../etcd/admin.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import { keys } from '../../etcd/stores/keys.js';
-import { nodeApi } from '../../grpc/client.js';
-import { sortVersionsOf } from '../../postgres/server/collations.js';
-import { programOf } from '../../postgres/server/programs.js';
-import { seenRecord } from '../../postgres/sync/seen-record.js';
-import { copyKeys, readEtcdCopy, type EtcdCopy, type StoredKeys } from '../../recovery/etcd-copy.js';
-import { declaredLost, ownLoss } from '../../recovery/installed.js';
-import type { Notices } from '../../recovery/notices.js';
-import { ownData, type OwnData } from '../../recovery/own-data.js';
-import { recoveryFiles } from '../../recovery/places.js';
-import { readKeys, type ClusterKeys } from '../../recovery/plan.js';
-import { askPostgres, survey } from '../../recovery/survey.js';
-import { describeRisk, lostIn, type Sighting, type Situation } from '../../recovery/verdict.js';
-import { runWithDeadline } from '../../util/deadline.js';
-import { serverOptions } from '../native.js';
-import { apiIdentity, coordinationStore, isOwnEtcd } from '../parts.js';
+import { EtcdAdmin } from '../../adapters/etcd/admin.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { keys } from '../../adapters/etcd/stores/keys.js';
+import { nodeApi } from '../../adapters/grpc/client.js';
+import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
+import { programOf } from '../../adapters/postgres/process/programs.js';
+import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
+import {
+  copyKeys,
+  readEtcdCopy,
+  type EtcdCopy,
+  type StoredKeys,
+} from '../../operations/recovery/etcd-copy.js';
+import { declaredLost, ownLoss } from '../../operations/recovery/installed.js';
+import type { Notices } from '../../operations/recovery/notices.js';
+import { ownData, type OwnData } from '../../operations/recovery/own-data.js';
+import { recoveryFiles } from '../../operations/recovery/places.js';
+import { readKeys, type ClusterKeys } from '../../operations/recovery/plan.js';
+import { askPostgres, survey } from '../../operations/recovery/survey.js';
+import { describeRisk, lostIn, type Sighting, type Situation } from '../../operations/recovery/verdict.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { serverOptions } from '../../daemons/supervise/native.js';
+import { apiIdentity, coordinationStore, isOwnEtcd } from '../../daemons/parts.js';
 import { asDataOwner, type DataOwner } from './commands.js';
 
 /** What `pgcm recover` finds, and says, before it changes anything. */

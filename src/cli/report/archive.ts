@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline } from '../../util/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { exec } from '../../util/exec.js';
-import { removeTree } from '../../util/folders.js';
+import { removeTree } from '../../util/files/folders.js';
 
 const LIMIT: Milliseconds = 60_000;
 const LARGEST = 256 * 1_024 ** 2;

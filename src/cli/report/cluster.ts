@@ -1,10 +1,10 @@
 import type { Log } from '../../domain/log.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import { EtcdHistoryStore } from '../../etcd/stores/history-store.js';
-import { EtcdJournal } from '../../etcd/stores/journal.js';
-import { isDenied } from '../../etcd/client/failure.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { isDenied } from '../../adapters/etcd/client/failure.js';
 import { specText } from '../operations/spec-text.js';
-import { coordinationStore } from '../parts.js';
+import { coordinationStore } from '../../daemons/parts.js';
 import { statusLines } from '../status/layout.js';
 import { SETTLE_TIME, type StatusConfig, type StatusReader } from '../status/reader.js';
 import { plainText } from '../terminal/lines.js';

@@ -1,12 +1,12 @@
 import { summarise, type ClusterSummary } from '../../checks/summary.js';
 import type { Config } from '../../config/options.js';
-import { clusterIn } from '../../domain/cluster-name.js';
+import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import { count, date, flag, JsonRecord, list, object, text } from '../../etcd/stores/json-record.js';
-import { findNamespaces } from '../../etcd/stores/namespaces.js';
-import { coordinationStore, entitlementStore, proxyRegistry, topologyStore } from '../parts.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { count, date, flag, JsonRecord, list, object, text } from '../../adapters/etcd/stores/json-record.js';
+import { findNamespaces } from '../../adapters/etcd/stores/namespaces.js';
+import { coordinationStore, entitlementStore, proxyRegistry, topologyStore } from '../../daemons/parts.js';
 
 /** Reads what `pgcm status --all` shows. */
 

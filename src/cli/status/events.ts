@@ -1,5 +1,5 @@
-import type { JournalEntry } from '../../domain/operation.js';
-import type { SwitchoverReport } from '../../domain/switchover.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Line } from '../terminal/lines.js';
 import { age, formatSpan, plain } from '../text/format.js';
 

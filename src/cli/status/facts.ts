@@ -4,7 +4,7 @@ import { age, counted, LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventText, type ClusterEvent } from './events.js';
 import { isServing } from './tables.js';
 import { clientsWaiting, waitText } from './verdict.js';
-import { describeCertificate } from '../../domain/upkeep.js';
+import { describeCertificate } from '../../domain/operations/upkeep.js';
 
 /** The lines with a label below the table of members. */
 

@@ -2,19 +2,19 @@ import { clusterStatus, type ClusterStatus } from '../../checks/status.js';
 import { ask, valueOf } from '../../checks/observe.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Log } from '../../domain/log.js';
-import type { JournalEntry } from '../../domain/operation.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { askVoters } from '../../etcd/voters.js';
-import { etcdAlarms } from '../../etcd/alarms.js';
-import type { Etcd } from '../../etcd/client/client.js';
-import { EtcdHistoryStore } from '../../etcd/stores/history-store.js';
-import { EtcdJournal } from '../../etcd/stores/journal.js';
-import { EtcdLockView } from '../../etcd/stores/lock-view.js';
-import { adviceAfterReturn, describeLostCommits } from '../../domain/recovery.js';
-import { readReturned } from '../../etcd/stores/recovery-records.js';
-import { nodeApi, type ClientIdentity } from '../../grpc/client.js';
-import { monotonic } from '../../util/clock.js';
-import { statusNotices } from '../../vip/state.js';
+import { askVoters } from '../../adapters/etcd/voters.js';
+import { etcdAlarms } from '../../adapters/etcd/alarms.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { adviceAfterReturn, describeLostCommits } from '../../domain/replication/recovery.js';
+import { readReturned } from '../../adapters/etcd/stores/cluster/recovery-records.js';
+import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
+import { monotonic } from '../../util/time/clock.js';
+import { statusNotices } from '../../setup/vip/state.js';
 import {
   apiEndpoints,
   careSources,
@@ -24,7 +24,7 @@ import {
   proxyRegistry,
   routeStore,
   topologyStore,
-} from '../parts.js';
+} from '../../daemons/parts.js';
 import { eventsOf, type ClusterEvent } from './events.js';
 
 export type StatusConfig = Pick<ConfigOf<'status'>, keyof ConfigOf<'status'> & keyof ConfigOf<'report'>>;

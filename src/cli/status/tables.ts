@@ -1,6 +1,6 @@
 import type { MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
-import type { ProxyState } from '../../domain/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Line, Tone } from '../terminal/lines.js';
 import { bytes, columns } from '../text/format.js';
 

@@ -1,8 +1,8 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, manyListeners, sleep, withEither } from '../../util/deadline.js';
-import { interruptStatus } from '../../util/interrupt.js';
+import { monotonic } from '../../util/time/clock.js';
+import { abortError, manyListeners, sleep, withEither } from '../../util/time/deadline.js';
+import { interruptStatus } from '../../util/tasks/interrupt.js';
 import { plainUpTo } from '../text/format.js';
 import type { Size, Terminal } from './device.js';
 import { BLANK, fold, type Line } from './lines.js';

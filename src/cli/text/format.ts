@@ -1,6 +1,6 @@
 import { oneLine } from '../../domain/one-line.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { roundedSize } from '../../util/sizes.js';
+import { roundedSize } from '../../util/text/sizes.js';
 
 /** Aligns rows in columns. */
 export function columns(heads: readonly string[], rows: readonly (readonly string[])[]): readonly string[] {

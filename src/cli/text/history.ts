@@ -1,7 +1,7 @@
-import type { JournalEntry } from '../../domain/operation.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
-import type { Finding, SwitchoverReport } from '../../domain/switchover.js';
-import { describePause } from '../../switchover/report.js';
+import type { Finding, SwitchoverReport } from '../../domain/cluster/switchover.js';
+import { describePause } from '../../operations/switchover/report.js';
 import { formatSpan, plain } from './format.js';
 
 /** The text output of `pgcm history`, newest first. */

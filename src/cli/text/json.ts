@@ -1,9 +1,13 @@
 import { isWell, type ClusterStatus } from '../../checks/status.js';
-import type { JournalEntry } from '../../domain/operation.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
-import type { SwitchoverPlan } from '../../domain/switchover.js';
-import { timeRanges } from '../../etcd/stores/backup-records.js';
-import { exitStatus, finding, switchoverReport } from '../../etcd/stores/history-store.js';
+import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
+import { timeRanges } from '../../adapters/etcd/stores/operations/backup-records.js';
+import {
+  exitStatus,
+  finding,
+  switchoverReport,
+} from '../../adapters/etcd/stores/switchover/history-store.js';
 import {
   choice,
   count,
@@ -15,12 +19,12 @@ import {
   object,
   revision,
   text,
-} from '../../etcd/stores/json-record.js';
-import { lockHolder } from '../../etcd/stores/lock-key.js';
-import { journalEntry } from '../../etcd/stores/operation-records.js';
-import { pauseRequest } from '../../etcd/stores/pause-requests.js';
-import { proxyState, seenProxy } from '../../etcd/stores/proxy-registry.js';
-import { certificateEnd } from '../../etcd/stores/host-reports.js';
+} from '../../adapters/etcd/stores/json-record.js';
+import { lockHolder } from '../../adapters/etcd/stores/switchover/lock-key.js';
+import { journalEntry } from '../../adapters/etcd/stores/operations/operation-records.js';
+import { pauseRequest } from '../../adapters/etcd/stores/switchover/pause-requests.js';
+import { proxyState, seenProxy } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
+import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js';
 
 const member = object({
   name: text(256, 'The name of the member in the cluster manager.'),

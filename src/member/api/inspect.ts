@@ -1,16 +1,16 @@
-import type { Doctor } from '../../domain/checkup.js';
-import type { ClusterManager } from '../../domain/cluster.js';
+import type { Doctor } from '../../domain/checks/checkup.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import { describeError } from '../../domain/errors.js';
-import type { NodeInspection } from '../../domain/inspection.js';
-import type { NodeHealth, PartHealth } from '../../domain/node-api.js';
+import type { NodeInspection } from '../../domain/checks/inspection.js';
+import type { NodeHealth, PartHealth } from '../../domain/cluster/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { RouteStore } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { leadingTo } from '../../pgbouncer/pausing/destination.js';
-import { inspectBouncer, type HeldDatabases } from '../../pgbouncer/pausing/inspect-bouncer.js';
-import { runWithDeadline } from '../../util/deadline.js';
-import type { SharedQuestions } from '../../util/shared-questions.js';
-import type { ClusterWatch } from '../observing/cluster-watch.js';
+import { leadingTo } from '../../adapters/pgbouncer/pausing/destination.js';
+import { inspectBouncer, type HeldDatabases } from '../../adapters/pgbouncer/pausing/inspect-bouncer.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import type { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
 import type { LocalBouncers } from './local-bouncers.js';
 import { requireOperable } from './move-target.js';
 

@@ -1,14 +1,14 @@
-import type { ClusterManager } from '../../domain/cluster.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { LockView } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { runWithDeadline, sleep } from '../../util/deadline.js';
-import { setBy } from '../../util/limits.js';
-import { LogOnce } from '../../util/log-once.js';
-import type { Service } from '../../util/service-group.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
 
 /**
  * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of

@@ -1,7 +1,7 @@
 import type { Address } from '../../domain/address.js';
-import type { Bouncer } from '../../domain/bouncer.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { hasCode } from '../../domain/errors.js';
-import type { NodeApi, PauseOrder } from '../../domain/node-api.js';
+import type { NodeApi, PauseOrder } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 
 /** The part of `pgcm supervise` that pauses PgBouncer on hosts without a `pgcm proxy`. */

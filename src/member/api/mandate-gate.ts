@@ -1,8 +1,8 @@
-import type { MandateCheck, OnBehalfOf } from '../../domain/mandate.js';
+import type { MandateCheck, OnBehalfOf } from '../../domain/cluster/mandate.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { runWithDeadline } from '../../util/deadline.js';
-import { setBy } from '../../util/limits.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
 
 /** How long a check of the failover lock stays valid, measured from the start of the etcd read. */
 const CHECK_VALID_FOR: Milliseconds = 1_000;

@@ -1,8 +1,8 @@
 import type { Address } from '../../domain/address.js';
-import type { RemoteMembers } from '../../domain/cluster.js';
+import type { RemoteMembers } from '../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { PostgresInspection, WalSender } from '../../domain/inspection.js';
-import type { Probe, Terminated } from '../../domain/node-api.js';
+import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
+import type { Probe, Terminated } from '../../domain/cluster/node-api.js';
 import type { Postgres, PostgresState } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 

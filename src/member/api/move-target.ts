@@ -1,8 +1,8 @@
 import type { Address } from '../../domain/address.js';
-import type { Member, Topology } from '../../domain/topology.js';
-import { switchoverTarget } from '../../domain/cluster.js';
+import type { Member, Topology } from '../../domain/cluster/topology.js';
+import { switchoverTarget } from '../../domain/cluster/cluster.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { WalSender } from '../../domain/inspection.js';
+import type { WalSender } from '../../domain/checks/inspection.js';
 
 /** @throws PgcmError if the cluster manager cannot move the primary now */
 export function requireOperable({ quorum, primary }: Topology): void {

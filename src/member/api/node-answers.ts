@@ -1,13 +1,13 @@
-import type { Member, Topology } from '../../domain/topology.js';
-import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../../domain/health.js';
+import type { Member, Topology } from '../../domain/cluster/topology.js';
+import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../../domain/checks/health.js';
 import type { RouteReading } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { formatDuration } from '../../util/durations.js';
-import { formatSize } from '../../util/sizes.js';
-import type { BouncerReading } from '../observing/bouncer-watch.js';
-import type { ClusterWatch } from '../observing/cluster-watch.js';
-import type { ReplicaReading, RoleReading } from '../observing/postgres-monitor.js';
+import { monotonic } from '../../util/time/clock.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { formatSize } from '../../util/text/sizes.js';
+import type { BouncerReading } from '../observe/bouncer-watch.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
+import type { ReplicaReading, RoleReading } from '../observe/postgres-monitor.js';
 
 export interface NodeAnswersParts {
   readonly postgres: { readonly role: RoleReading; readonly replication: ReplicaReading };

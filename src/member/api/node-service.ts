@@ -1,12 +1,12 @@
 import type { Address } from '../../domain/address.js';
-import type { UnloggedTables } from '../../domain/checkup.js';
-import type { Located, Topology } from '../../domain/topology.js';
-import type { SeenRecord } from '../../domain/entitlement.js';
+import type { UnloggedTables } from '../../domain/checks/checkup.js';
+import type { Located, Topology } from '../../domain/cluster/topology.js';
+import type { SeenRecord } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { NodeInspection } from '../../domain/inspection.js';
+import type { NodeInspection } from '../../domain/checks/inspection.js';
 import type { Log } from '../../domain/log.js';
-import type { Mandate } from '../../domain/mandate.js';
+import type { Mandate } from '../../domain/cluster/mandate.js';
 import type {
   NodeHealth,
   NodeService,
@@ -18,19 +18,19 @@ import type {
   RejoinOutcome,
   TargetOrder,
   TargetState,
-} from '../../domain/node-api.js';
+} from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { LogOnce } from '../../util/log-once.js';
-import { SharedQuestions } from '../../util/shared-questions.js';
-import type { ClusterWatch } from '../observing/cluster-watch.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
 import { checkHealth, inspectNode, MAX_VIEW_AGE, type NodeParts } from './inspect.js';
 import { UNNAMED } from './janitor.js';
 import type { MandateGate } from './mandate-gate.js';
 import { Preference, prepareTarget } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
 import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
-import type { BundlePart } from '../../domain/upgrade.js';
-import type { MemberRehearsal } from '../../domain/rehearsal.js';
+import type { BundlePart } from '../../domain/operations/upgrade.js';
+import type { MemberRehearsal } from '../../domain/checks/rehearsal.js';
 
 export interface SuperviseParts extends NodeParts {
   readonly prefer?: (member: string | undefined) => void;

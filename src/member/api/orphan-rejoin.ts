@@ -1,18 +1,18 @@
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Mandate } from '../../domain/mandate.js';
-import type { RejoinOrder, RejoinOutcome } from '../../domain/node-api.js';
+import type { Mandate } from '../../domain/cluster/mandate.js';
+import type { RejoinOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { HistoryStore, LockView } from '../../domain/stores.js';
-import { reportedSteps, type SwitchoverReport } from '../../domain/switchover.js';
+import { reportedSteps, type SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { runWithDeadline, sleep } from '../../util/deadline.js';
-import { setBy } from '../../util/limits.js';
-import { LogOnce } from '../../util/log-once.js';
-import type { Service } from '../../util/service-group.js';
-import type { ClusterWatch } from '../observing/cluster-watch.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
 
 export interface OrphanRejoinOptions {
   readonly lock: Pick<LockView, 'owner'>;

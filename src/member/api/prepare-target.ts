@@ -1,10 +1,10 @@
-import type { ClusterManager } from '../../domain/cluster.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { TargetOrder, TargetState } from '../../domain/node-api.js';
+import type { TargetOrder, TargetState } from '../../domain/cluster/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { until } from '../../util/until.js';
+import { monotonic } from '../../util/time/clock.js';
+import { until } from '../../util/time/until.js';
 import { findTarget } from './move-target.js';
 
 export interface TargetParts {

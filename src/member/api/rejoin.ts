@@ -1,15 +1,19 @@
-import type { Located } from '../../domain/topology.js';
-import type { ClusterManager } from '../../domain/cluster.js';
+import type { Located } from '../../domain/cluster/topology.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { RejoinOrder, RejoinOutcome } from '../../domain/node-api.js';
+import type { RejoinOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { abortError, sleep } from '../../util/deadline.js';
-import { formatDuration } from '../../util/durations.js';
-import { whyRejoinIsUnsafe, type UnsafeRejoin, type Evidence } from '../../postgres/server/divergence.js';
+import { monotonic } from '../../util/time/clock.js';
+import { abortError, sleep } from '../../util/time/deadline.js';
+import { formatDuration } from '../../util/text/durations.js';
+import {
+  whyRejoinIsUnsafe,
+  type UnsafeRejoin,
+  type Evidence,
+} from '../../adapters/postgres/data/divergence.js';
 
 export interface RejoinParts {
   readonly postgres: Pick<Postgres, 'inspect'>;

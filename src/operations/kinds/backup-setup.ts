@@ -1,5 +1,5 @@
-import { describeToolOptions } from '../../domain/backup-options.js';
-import { restartFlag } from '../../domain/operation.js';
+import { describeToolOptions } from '../../domain/backup/backup-options.js';
+import { restartFlag } from '../../domain/operations/operation.js';
 import { active, end, has, named, orders, present, problems, refuseAbsent, step } from '../planning.js';
 import type { Planner, World } from '../planning.js';
 

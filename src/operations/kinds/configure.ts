@@ -1,6 +1,6 @@
-import { restartFlags } from '../../domain/operation.js';
-import { configurationOf, settingsPartOf, type Spec } from '../../domain/spec.js';
-import { isSameConfiguration } from '../../domain/spec-changes.js';
+import { restartFlags } from '../../domain/operations/operation.js';
+import { configurationOf, settingsPartOf, type Spec } from '../../domain/operations/spec.js';
+import { isSameConfiguration } from '../../domain/operations/spec-changes.js';
 import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
 import { step, successors, type Next, type Planner, type World } from '../planning.js';
 import { isAskedFor, pendingSettings, restartAdvice } from '../restart-needs.js';

@@ -1,4 +1,4 @@
-import { memberIn, withMember, type Spec } from '../../domain/spec.js';
+import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, refuseLastStandby, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';

@@ -1,4 +1,4 @@
-import { memberIn } from '../../domain/spec.js';
+import { memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
 import {

@@ -1,6 +1,6 @@
-import { rehearsedFlag, THEN } from '../../domain/operation.js';
-import { isPromotable, memberIn, withWorking } from '../../domain/spec.js';
-import { describeChanges } from '../../domain/spec-changes.js';
+import { rehearsedFlag, THEN } from '../../domain/operations/operation.js';
+import { isPromotable, memberIn, withWorking } from '../../domain/operations/spec.js';
+import { describeChanges } from '../../domain/operations/spec-changes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';

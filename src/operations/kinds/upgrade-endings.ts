@@ -1,7 +1,7 @@
-import type { Progress } from '../../domain/operation.js';
+import type { Progress } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { withSystem } from '../../domain/upgrade.js';
-import { parsePosition } from '../../domain/wal-position.js';
+import { withSystem } from '../../domain/operations/upgrade.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
 import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
 import {
   reportOf,

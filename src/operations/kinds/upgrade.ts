@@ -1,6 +1,6 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { withSystem, type Upgraded } from '../../domain/upgrade.js';
-import { parsePosition } from '../../domain/wal-position.js';
+import { withSystem, type Upgraded } from '../../domain/operations/upgrade.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
 import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
 import { checks, planOf, seconds } from './upgrade-checks.js';

@@ -1,8 +1,8 @@
-import type { Bouncer } from '../../domain/bouncer.js';
-import type { Endpoint, EndpointState, SessionControl } from '../../domain/endpoints.js';
-import type { PublishedTopology } from '../../domain/published-topology.js';
-import type { Latest } from '../../util/latest.js';
-import type { Service } from '../../util/service-group.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { Endpoint, EndpointState, SessionControl } from '../../domain/routing/endpoints.js';
+import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
+import type { Latest } from '../../util/tasks/latest.js';
+import type { Service } from '../../util/tasks/service-group.js';
 import { EndpointApplier, type EndpointApplierOptions } from './endpoint-applier.js';
 import { ReadOnlyEndpoint } from './read-only-endpoint.js';
 import { SessionEndpoint, type SessionEndpointOptions } from './session-endpoint.js';

@@ -1,12 +1,12 @@
-import type { Bouncer } from '../../domain/bouncer.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { hasCode } from '../../domain/errors.js';
-import type { PublishedTopology } from '../../domain/published-topology.js';
+import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline } from '../../util/deadline.js';
-import { anyChanged, type Latest } from '../../util/latest.js';
-import type { Service } from '../../util/service-group.js';
-import type { RouteState } from '../route-applier.js';
-import type { RouteViews } from '../route-views.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { anyChanged, type Latest } from '../../util/tasks/latest.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { RouteState } from '../routing/route-applier.js';
+import type { RouteViews } from '../routing/route-views.js';
 import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
 
 export interface ReadOnlyEndpointOptions {

@@ -1,12 +1,12 @@
-import type { Bouncer } from '../../domain/bouncer.js';
-import type { SessionControl } from '../../domain/endpoints.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { SessionControl } from '../../domain/routing/endpoints.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { anyChanged, Latest } from '../../util/latest.js';
-import type { Service } from '../../util/service-group.js';
-import type { RouteState } from '../route-applier.js';
+import { monotonic } from '../../util/time/clock.js';
+import { anyChanged, Latest } from '../../util/tasks/latest.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { RouteState } from '../routing/route-applier.js';
 import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
 
 export interface SessionEndpointOptions {

@@ -1,18 +1,18 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Output } from '../../domain/output.js';
-import type { Route } from '../../domain/route.js';
+import type { Output } from '../../domain/routing/output.js';
+import type { Route } from '../../domain/routing/route.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { withEither } from '../../util/deadline.js';
-import { formatDuration } from '../../util/durations.js';
-import { Latest } from '../../util/latest.js';
-import { LogOnce } from '../../util/log-once.js';
-import { backoffDelay, type Backoff } from '../../util/retry.js';
-import type { Service } from '../../util/service-group.js';
-import type { RouteState } from '../route-applier.js';
-import { logStaleTemplate, type RouteViews } from '../route-views.js';
+import { monotonic } from '../../util/time/clock.js';
+import { withEither } from '../../util/time/deadline.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { Latest } from '../../util/tasks/latest.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import { backoffDelay, type Backoff } from '../../util/time/retry.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { RouteState } from '../routing/route-applier.js';
+import { logStaleTemplate, type RouteViews } from '../routing/route-views.js';
 
 export interface OutputUpdaterOptions {
   readonly output: Output;

@@ -2,16 +2,16 @@ import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import type { AppliedOutput, Output, OutputSettings } from '../../domain/output.js';
-import type { RouteView } from '../../domain/route-view.js';
+import type { AppliedOutput, Output, OutputSettings } from '../../domain/routing/output.js';
+import type { RouteView } from '../../domain/routing/route-view.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { writeConfigFile, type Attributes } from '../../templates/replace-file.js';
-import type { Template } from '../../templates/template.js';
-import { TemplateFile } from '../../templates/template-file.js';
-import { runWithDeadline } from '../../util/deadline.js';
-import { type Limit } from '../../util/limits.js';
+import { writeConfigFile, type Attributes } from '../../adapters/templates/replace-file.js';
+import type { Template } from '../../adapters/templates/template.js';
+import { TemplateFile } from '../../adapters/templates/template-file.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { type Limit } from '../../util/time/limits.js';
 import { exec, execOk } from '../../util/exec.js';
-import { removeFile } from '../../util/folders.js';
+import { removeFile } from '../../util/files/folders.js';
 
 /** Stands for the path of the generated config file in the user's `check` and `reload` commands. */
 export const FILE_PLACEHOLDER = '{file}';

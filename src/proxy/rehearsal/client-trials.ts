@@ -1,7 +1,7 @@
 import type { Address } from '../../domain/address.js';
-import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/rehearsal.js';
-import { monotonic } from '../../util/clock.js';
-import { Evidence } from '../../util/evidence.js';
+import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/checks/rehearsal.js';
+import { monotonic } from '../../util/time/clock.js';
+import { Evidence } from '../../util/net/evidence.js';
 
 export interface Target {
   readonly name: string;

@@ -1,17 +1,22 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Address } from '../../domain/address.js';
 import type { Log } from '../../domain/log.js';
-import type { PublishedTopology } from '../../domain/published-topology.js';
-import { MOST_FAILURES, proxyPace, type ProxyRehearsal, type ProxyTrials } from '../../domain/rehearsal.js';
-import type { RouteView } from '../../domain/route-view.js';
+import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
+import {
+  MOST_FAILURES,
+  proxyPace,
+  type ProxyRehearsal,
+  type ProxyTrials,
+} from '../../domain/checks/rehearsal.js';
+import type { RouteView } from '../../domain/routing/route-view.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { sleep } from '../../util/deadline.js';
-import { anyChanged, Latest } from '../../util/latest.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { logRehearsal } from '../../util/rehearsal-log.js';
-import { backoffDelay } from '../../util/retry.js';
-import type { Service } from '../../util/service-group.js';
-import type { VerifiedRoute } from '../route-applier.js';
+import { backoffDelay } from '../../util/time/retry.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { VerifiedRoute } from '../routing/route-applier.js';
 import { ClientTrials, type Target } from './client-trials.js';
 
 export interface RehearsalOptions {

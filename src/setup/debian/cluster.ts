@@ -1,4 +1,4 @@
-import type { Place } from '../cluster-secrets.js';
+import type { Place } from '../certificates/cluster-secrets.js';
 
 /** A server that Debian's tools know, such as pg_lsclusters. */
 export interface DebianCluster {

@@ -1,6 +1,6 @@
 import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { Place } from '../cluster-secrets.js';
+import type { Place } from '../certificates/cluster-secrets.js';
 import { worldReadable, type System } from '../system.js';
 import { systemdWord } from './guard.js';
 

@@ -1,8 +1,8 @@
 import { dirname } from 'node:path';
-import { removeFile, removeIfEmpty } from '../../util/folders.js';
-import type { ClusterSecrets } from '../cluster-secrets.js';
+import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
+import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
-import { programOf } from '../postmaster.js';
+import { programOf } from '../programs/postmaster.js';
 import { worldReadable, type System } from '../system.js';
 import { debianClusterOf, type DebianCluster } from './cluster.js';
 

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
-import { removeFile } from '../../util/folders.js';
-import { packageFile } from '../../util/package-root.js';
+import { removeFile } from '../../util/files/folders.js';
+import { packageFile } from '../../util/files/package-root.js';
 import type { System } from '../system.js';
 
 /** Debian's packages ask this program before they restart a service. A host has only one, so the site's own stays. */

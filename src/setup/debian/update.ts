@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
-import { readSecrets } from '../cluster-secrets.js';
-import { configured } from '../postmaster.js';
+import { readSecrets } from '../certificates/cluster-secrets.js';
+import { configured } from '../programs/postmaster.js';
 import type { Step } from '../steps.js';
 import type { System } from '../system.js';
 import { hasOpenRule, OPEN_RULE } from '../takeover/own-lines.js';

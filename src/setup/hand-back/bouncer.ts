@@ -1,6 +1,6 @@
-import { moveTree, removeFile } from '../../util/folders.js';
-import { ifExists } from '../../util/if-exists.js';
-import { extraEndpoints, pooledEndpoint } from '../endpoints.js';
+import { moveTree, removeFile } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { extraEndpoints, pooledEndpoint } from '../programs/endpoints.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 import { copiesOf } from '../takeover/copies.js';

@@ -1,12 +1,12 @@
 import { join } from 'node:path';
 import { describeError, hasCode } from '../../domain/errors.js';
-import { PAUSABLE, Pauses } from '../../postgres/server/archive-pauses.js';
-import { quoteText, readSettings } from '../../postgres/server/settings.js';
-import { standbyUserOf, type ClusterSecrets } from '../cluster-secrets.js';
+import { PAUSABLE, Pauses } from '../../adapters/postgres/archive/archive-pauses.js';
+import { quoteText, readSettings } from '../../adapters/postgres/settings/settings.js';
+import { standbyUserOf, type ClusterSecrets } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
-import { editAsPostgres } from '../postgres-files.js';
-import { sql } from '../postgres.js';
-import { configured } from '../postmaster.js';
+import { editAsPostgres } from '../programs/postgres-files.js';
+import { sql } from '../programs/postgres.js';
+import { configured } from '../programs/postmaster.js';
 import type { System } from '../system.js';
 import { ownRules, withoutInclude, withoutOwnRules } from '../takeover/own-lines.js';
 import { withoutOwnSettings } from '../takeover/own-settings.js';

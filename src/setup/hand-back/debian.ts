@@ -1,11 +1,11 @@
 import { basename, dirname } from 'node:path';
-import { quoteSetting } from '../../postgres/server/settings.js';
-import type { ClusterSecrets } from '../cluster-secrets.js';
+import { quoteSetting } from '../../adapters/postgres/settings/settings.js';
+import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
 import { debianCluster, debianClusterOf, type DebianCluster } from '../debian/cluster.js';
 import { endGuard } from '../debian/guard.js';
-import { editAsPostgres } from '../postgres-files.js';
-import { sql } from '../postgres.js';
-import { configured } from '../postmaster.js';
+import { editAsPostgres } from '../programs/postgres-files.js';
+import { sql } from '../programs/postgres.js';
+import { configured } from '../programs/postmaster.js';
 import { insist } from '../steps.js';
 import type { System } from '../system.js';
 import { configFileOf, type Tidying } from './database.js';

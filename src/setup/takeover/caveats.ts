@@ -7,10 +7,10 @@ import {
   ownInterfaces,
   parseSiteRules,
   type SiteRule,
-} from '../../pgbouncer/hba.js';
+} from '../../adapters/pgbouncer/hba.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
-import { psqlCommand, sql } from '../postgres.js';
+import { psqlCommand, sql } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
 import { SITE_RULES } from './client-rules.js';
 import { itemsOf, type Existing } from './inspect.js';

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path';
 import type { Host } from '../host.js';
-import { readAuthority } from '../identity.js';
+import { readAuthority } from '../certificates/identity.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 import type { Existing } from './inspect.js';

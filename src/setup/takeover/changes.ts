@@ -1,7 +1,7 @@
-import { ENFORCED_SETTINGS } from '../../postgres/server/settings.js';
+import { ENFORCED_SETTINGS } from '../../adapters/postgres/settings/settings.js';
 import { debianClusterOf } from '../debian/cluster.js';
 import { guardFiles } from '../debian/guard.js';
-import { extraEndpoints, pooledEndpoint } from '../endpoints.js';
+import { extraEndpoints, pooledEndpoint } from '../programs/endpoints.js';
 import { places, ports } from '../places.js';
 import type { System } from '../system.js';
 import { certificateFile, whyNotKept } from './certificate.js';

@@ -1,8 +1,8 @@
-import { settingsOf, withSettings } from '../../pgbouncer/endpoints/derive.js';
+import { settingsOf, withSettings } from '../../adapters/pgbouncer/endpoints/derive.js';
 import { places } from '../places.js';
 
 /**
- * Returns the rules of pg_hba.conf as JSON, for src/pgbouncer/hba.ts. Each rule names its roles, even for `all`. So a
+ * Returns the rules of pg_hba.conf as JSON, for src/adapters/pgbouncer/hba.ts. Each rule names its roles, even for `all`. So a
  * role that is newer than PgBouncer's copy of the rules matches none of them. The options of a rule are left out,
  * because they can contain passwords.
  */

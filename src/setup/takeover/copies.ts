@@ -1,5 +1,5 @@
 import { lstat } from 'node:fs/promises';
-import { ifExists } from '../../util/if-exists.js';
+import { ifExists } from '../../util/files/if-exists.js';
 import type { System } from '../system.js';
 
 export const COPY_ENDING = '.before-pgcm';

@@ -3,12 +3,12 @@ import { hostname } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { WITHOUT_LOG } from '../../domain/session-settings.js';
-import { ENFORCED_SETTINGS, readSettings } from '../../postgres/server/settings.js';
-import { ifExists } from '../../util/if-exists.js';
-import type { Place, Takeover } from '../cluster-secrets.js';
-import { psqlCommand, sql } from '../postgres.js';
-import { runningIn, type Postmaster } from '../postmaster.js';
+import { WITHOUT_LOG } from '../../domain/routing/session-settings.js';
+import { ENFORCED_SETTINGS, readSettings } from '../../adapters/postgres/settings/settings.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import type { Place, Takeover } from '../certificates/cluster-secrets.js';
+import { psqlCommand, sql } from '../programs/postgres.js';
+import { runningIn, type Postmaster } from '../programs/postmaster.js';
 import type { System } from '../system.js';
 import { settingsToRestore } from './own-settings.js';
 

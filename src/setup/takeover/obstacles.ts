@@ -3,7 +3,7 @@ import { basename, dirname } from 'node:path';
 import { debianClusterOf } from '../debian/cluster.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
-import { psqlCommand } from '../postgres.js';
+import { psqlCommand } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
 import { certificateFile, whyNotKept, type Certificate } from './certificate.js';
 import { itemsOf, type Existing } from './inspect.js';

@@ -1,14 +1,14 @@
 import { readdir, readFile, readlink, realpath } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { z } from 'zod';
-import { otherManagers } from '../../cluster/registry.js';
+import { otherManagers } from '../../managers/registry.js';
 import { hasCode } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import type { HostProcess, ServerSite } from '../../domain/other-manager.js';
-import { quoteText } from '../../postgres/server/settings.js';
-import { LARGE_FILE, readUserBytes } from '../../util/user-file.js';
+import type { HostProcess, ServerSite } from '../../domain/cluster/other-manager.js';
+import { quoteText } from '../../adapters/postgres/settings/settings.js';
+import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { debianClusterOf } from '../debian/cluster.js';
-import { sql } from '../postgres.js';
+import { sql } from '../programs/postgres.js';
 import type { System } from '../system.js';
 import type { Existing } from './inspect.js';
 

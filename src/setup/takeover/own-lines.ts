@@ -1,5 +1,5 @@
-import { END_OF_OWN_RULES } from '../../domain/spec.js';
-import type { Takeover } from '../cluster-secrets.js';
+import { END_OF_OWN_RULES } from '../../domain/operations/spec.js';
+import type { Takeover } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
 
 /** The lines that pgcm adds to the files of an existing server, and takes out again. */

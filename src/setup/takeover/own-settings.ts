@@ -1,5 +1,5 @@
-import { ENFORCED_SETTINGS, quoteSetting, type Settings } from '../../postgres/server/settings.js';
-import { ownCopySettings } from '../../postgres/server/slot-settings.js';
+import { ENFORCED_SETTINGS, quoteSetting, type Settings } from '../../adapters/postgres/settings/settings.js';
+import { ownCopySettings } from '../../adapters/postgres/slots/slot-settings.js';
 
 /** What `pgcm supervise` writes to postgresql.auto.conf, and how the last host takes it out again. */
 

@@ -1,8 +1,13 @@
 import { z } from 'zod';
-import { CONSOLE, describeShutOut, RESERVED_NAMES, shutOutReasons } from '../../domain/client-names.js';
+import {
+  CONSOLE,
+  describeShutOut,
+  RESERVED_NAMES,
+  shutOutReasons,
+} from '../../domain/routing/client-names.js';
 import { oneLine } from '../../domain/one-line.js';
-import { readSecrets } from '../cluster-secrets.js';
-import { psqlCommand, sql } from '../postgres.js';
+import { readSecrets } from '../certificates/cluster-secrets.js';
+import { psqlCommand, sql } from '../programs/postgres.js';
 import type { System } from '../system.js';
 import type { Existing } from './inspect.js';
 

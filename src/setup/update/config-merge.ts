@@ -1,5 +1,5 @@
 import type { Settings } from '../option-values.js';
-import { toToml } from '../configuration.js';
+import { toToml } from '../programs/configuration.js';
 
 /**
  * Adds options to the text of a configuration file, and changes nothing else. They go above the first option, because

@@ -5,12 +5,17 @@ import { readTomlFile } from '../../config/files.js';
 import { loadConfig } from '../../config/load.js';
 import type { Config } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { PgBouncer } from '../../pgbouncer/console.js';
-import { PgBouncerIni } from '../../pgbouncer/pgbouncer-ini.js';
-import { encodeExactly } from '../../util/editable-text.js';
-import { removeTree } from '../../util/folders.js';
-import { newTemplate } from '../bouncer.js';
-import { extraEndpoints, extraEndpointsIn, pooledEndpoint, type LocalEndpoint } from '../endpoints.js';
+import { PgBouncer } from '../../adapters/pgbouncer/console.js';
+import { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
+import { encodeExactly } from '../../util/files/editable-text.js';
+import { removeTree } from '../../util/files/folders.js';
+import { newTemplate } from '../programs/bouncer.js';
+import {
+  extraEndpoints,
+  extraEndpointsIn,
+  pooledEndpoint,
+  type LocalEndpoint,
+} from '../programs/endpoints.js';
 import { places } from '../places.js';
 import type { System } from '../system.js';
 import { withOptions } from './config-merge.js';

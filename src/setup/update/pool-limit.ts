@@ -1,4 +1,4 @@
-import { iniItems } from '../../pgbouncer/ini-syntax.js';
+import { iniItems } from '../../adapters/pgbouncer/ini-syntax.js';
 
 /** The settings that limit all pools together. */
 export const POOL_LIMITS = ['max_db_connections', 'max_user_connections'];

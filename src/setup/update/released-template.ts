@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { packageFile } from '../../util/package-root.js';
+import { packageFile } from '../../util/files/package-root.js';
 
 const CLIENT_TLS = `
 

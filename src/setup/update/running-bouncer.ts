@@ -1,5 +1,5 @@
 import type { Config } from '../../config/options.js';
-import type { ConsoleOptions } from '../../pgbouncer/console-connection.js';
+import type { ConsoleOptions } from '../../adapters/pgbouncer/console-connection.js';
 import type { System } from '../system.js';
 
 /** LimitNOFILE in the units of PgBouncer. */

@@ -1,9 +1,9 @@
 import { constants, open } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import { editable, type EditableText } from '../../util/editable-text.js';
-import { formatSize } from '../../util/sizes.js';
-import { LARGE_FILE } from '../../util/user-file.js';
+import { editable, type EditableText } from '../../util/files/editable-text.js';
+import { formatSize } from '../../util/text/sizes.js';
+import { LARGE_FILE } from '../../util/files/user-file.js';
 import type { Access, System } from '../system.js';
 
 /** A configuration file that the site may have edited, with any editor. */

@@ -1,12 +1,12 @@
 import { stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { describeError, hasCode } from '../../domain/errors.js';
-import { ConsoleClient, type Row } from '../../pgbouncer/console-connection.js';
-import { ifExists } from '../../util/if-exists.js';
-import { installDropIn, startEndpoint } from '../bouncer.js';
+import { ConsoleClient, type Row } from '../../adapters/pgbouncer/console-connection.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { installDropIn, startEndpoint } from '../programs/bouncer.js';
 import { guardStep } from '../debian/update.js';
-import { pooledEndpoint } from '../endpoints.js';
-import { signLocalCertificate } from '../identity.js';
+import { pooledEndpoint } from '../programs/endpoints.js';
+import { signLocalCertificate } from '../certificates/identity.js';
 import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';

@@ -1,8 +1,8 @@
 import { ask, valueOf, type Sources, type Timeouts } from '../../checks/observe.js';
 import { clusterStatus } from '../../checks/status.js';
-import type { CoordinationStore } from '../../domain/coordination.js';
-import type { NodeApi } from '../../domain/node-api.js';
-import type { Journal } from '../../domain/operation.js';
+import type { CoordinationStore } from '../../domain/cluster/coordination.js';
+import type { NodeApi } from '../../domain/cluster/node-api.js';
+import type { Journal } from '../../domain/operations/operation.js';
 import type {
   FoundLock,
   HistoryFeed,
@@ -15,10 +15,10 @@ import type {
   TopologyStore,
 } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/clock.js';
-import { sleep } from '../../util/deadline.js';
-import type { Service } from '../../util/service-group.js';
-import { WakeUp } from '../../util/wake-up.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
 import type { View } from '../view.js';
 import { composeView, type Checked } from './compose.js';
 import { MOST_EVENTS } from './events.js';

@@ -1,6 +1,6 @@
 import type { ClusterStatus } from '../../checks/status.js';
-import { titleOf, unfinished, type JournalEntry, type Operation } from '../../domain/operation.js';
-import type { SwitchoverReport } from '../../domain/switchover.js';
+import { titleOf, unfinished, type JournalEntry, type Operation } from '../../domain/operations/operation.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { counted } from '../format.js';
 import type { OperationView, Some, View } from '../view.js';
 import { eventsView } from './events.js';

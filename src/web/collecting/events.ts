@@ -1,5 +1,5 @@
-import type { JournalEntry } from '../../domain/operation.js';
-import type { SwitchoverReport } from '../../domain/switchover.js';
+import type { JournalEntry } from '../../domain/operations/operation.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { formatSpan } from '../format.js';
 import type { EventView } from '../view.js';
 import { levelOfOutcome, pauseText } from './switchover-track.js';

@@ -1,7 +1,7 @@
-import type { Coordination } from '../../domain/coordination.js';
-import type { PublishedTopology } from '../../domain/published-topology.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { FoundLock, ProxyListing, RouteReading } from '../../domain/stores.js';
-import type { PauseRequest, ProxyState } from '../../domain/switchover.js';
+import type { PauseRequest, ProxyState } from '../../domain/cluster/switchover.js';
 
 /** What watches on etcd have reported. It is newer than the last checks. */
 export interface Live {

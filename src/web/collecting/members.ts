@@ -1,7 +1,7 @@
 import { answersAsPrimary, type MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
-import { memberIn } from '../../domain/spec.js';
-import { roundedSize } from '../../util/sizes.js';
+import { memberIn } from '../../domain/operations/spec.js';
+import { roundedSize } from '../../util/text/sizes.js';
 import type { Level, MemberView } from '../view.js';
 import type { Live } from './live.js';
 

@@ -1,5 +1,5 @@
 import type { ClusterStatus } from '../../checks/status.js';
-import type { ProxyState } from '../../domain/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { proxyStates, type ProxiesView, type ProxyStateName, type ProxyView } from '../view.js';
 import type { Live } from './live.js';
 

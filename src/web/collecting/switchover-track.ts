@@ -1,11 +1,11 @@
 import { revisionOf } from '../../domain/stores.js';
-import type { SwitchoverReport } from '../../domain/switchover.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { describePause } from '../../switchover/report.js';
+import { describePause } from '../../operations/switchover/report.js';
 import { formatSpan } from '../format.js';
 import type { Level, SwitchoverView } from '../view.js';
 import type { Live } from './live.js';
-import { pauseIn } from '../../domain/switchover.js';
+import { pauseIn } from '../../domain/cluster/switchover.js';
 
 interface Run {
   readonly id: string | undefined;

@@ -1,4 +1,4 @@
-import type { ProxyState } from '../../domain/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { WaitSample } from '../view.js';
 import { makesClientsWait } from './live.js';
 

@@ -1,0 +1,160 @@
+import { describeError } from '../../domain/errors.js';
+import type { Etcd, EtcdCall } from './client/client.js';
+import { Keyspace } from './client/kv.js';
+import type { Right, Rights } from './rights.js';
+import { keys } from './stores/keys.js';
+import { lockPrefix } from './stores/switchover/lock-key.js';
+
+/** A member of the etcd cluster. */
+export interface EtcdMember {
+  readonly id: string;
+  /** Empty until the member has started for the first time. */
+  readonly name: string;
+  readonly peerUrls: readonly string[];
+  readonly clientUrls: readonly string[];
+  /** A learner receives all data, but does not vote. */
+  readonly isLearner: boolean;
+}
+
+interface MemberAnswer {
+  readonly ID: string;
+  readonly name: string;
+  readonly peerURLs: readonly string[];
+  readonly clientURLs: readonly string[];
+  readonly isLearner: boolean;
+}
+
+/**
+ * The permission types, spelled as in the .proto file of the npm package etcd3. The spelling must be exact: gRPC
+ * silently sends any unknown name as `Read`.
+ */
+const rightNames = { read: 'Read', write: 'Write', readwrite: 'Readwrite' } as const satisfies Record<
+  Right,
+  string
+>;
+
+/**
+ * Manages etcd's members, users and roles. On failure, the methods throw a PgcmError with the code `unavailable`,
+ * `timed-out` or `aborted`.
+ */
+export class EtcdAdmin {
+  readonly #etcd: Etcd;
+
+  constructor(etcd: Etcd) {
+    this.#etcd = etcd;
+  }
+
+  async members(signal: AbortSignal): Promise<readonly EtcdMember[]> {
+    const call = { ...cluster('memberList'), what: 'list the members' };
+    const { members } = await this.#etcd.call<{ members: readonly MemberAnswer[] }>(call, signal);
+    return members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => ({
+      ...{ id: ID, name, isLearner },
+      ...{ peerUrls: peerURLs, clientUrls: clientURLs },
+    }));
+  }
+
+  async clusterId(signal: AbortSignal): Promise<string> {
+    const call = { ...cluster('memberList'), what: 'ask for the ID of the cluster' };
+    return (await this.#etcd.call<{ header: { cluster_id: string } }>(call, signal)).header.cluster_id;
+  }
+
+  async voters(signal: AbortSignal): Promise<number> {
+    return (await this.members(signal)).filter(({ isLearner }) => !isLearner).length;
+  }
+
+  async addLearner(peerUrl: string, signal: AbortSignal): Promise<void> {
+    const request = { peerURLs: [peerUrl], isLearner: true };
+    await this.#etcd.call({ ...cluster('memberAdd', request), what: `add the member ${peerUrl}` }, signal);
+  }
+
+  /**
+   * Promotes a learner to a voting member. etcd refuses this until the learner has caught up. The call must go directly
+   * to the etcd leader. A follower would forward the call without the name of the calling etcd user, so the leader
+   * would reject the call.
+   */
+  async promote({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
+    const call = { ...cluster('memberPromote', { ID: id }), what: `make ${name} a voting member` };
+    await this.#etcd.call({ ...call, byLeader: true }, signal);
+  }
+
+  /**
+   * Removes an etcd member. If that member handles the call itself, it may stop before it answers. The call is then
+   * retried on another member, which answers "member not found". That counts as success.
+   */
+  async remove({ id, name }: EtcdMember, signal: AbortSignal): Promise<void> {
+    const call = { ...cluster('memberRemove', { ID: id }), what: `remove the member ${name}` };
+    await this.#callIgnoring('member not found', call, signal);
+  }
+
+  /** Creates a user without a password. The user logs in with a certificate whose common name is the user name. */
+  async addUser(name: string, role: string, signal: AbortSignal): Promise<void> {
+    const user = {
+      ...auth('userAdd', { name, options: { no_password: true } }),
+      what: `add the user ${name}`,
+    };
+    await this.#callIgnoring('user name already exists', user, signal);
+    const grant = auth('userGrantRole', { user: name, role });
+    await this.#etcd.call({ ...grant, what: `give the role ${role} to ${name}` }, signal);
+  }
+
+  async removeUser(name: string, signal: AbortSignal): Promise<void> {
+    const call = { ...auth('userDelete', { name }), what: `delete the user ${name}` };
+    await this.#callIgnoring('user name not found', call, signal);
+  }
+
+  async hasUser(name: string, signal: AbortSignal): Promise<boolean> {
+    const call = { ...auth('userGet', { name }), what: `look up the user ${name}` };
+    return this.#callIgnoring('user name not found', call, signal);
+  }
+
+  async users(signal: AbortSignal): Promise<readonly string[]> {
+    const call = { ...auth('userList'), what: 'list the users' };
+    return (await this.#etcd.call<{ users: readonly string[] }>(call, signal)).users;
+  }
+
+  /** `masterKey` is the etcd key that holds the address of the primary (option etcd-postgres-master-key). */
+  async addRole(name: string, rights: Rights, masterKey: string, signal: AbortSignal): Promise<void> {
+    const role = { ...auth('roleAdd', { name }), what: `add the role ${name}` };
+    await this.#callIgnoring('role name already exists', role, signal);
+    for (const [right, places] of Object.entries(rights)) {
+      for (const place of places) {
+        const key = place === 'route' ? masterKey : place === 'lock' ? lockPrefix(masterKey) : keys[place];
+        const range = new Keyspace('').range(key.endsWith('/') ? { prefix: key } : { key });
+        const perm = { permType: rightNames[right as Right], ...range };
+        const grant = auth('roleGrantPermission', { name, perm });
+        await this.#etcd.call({ ...grant, what: `grant a permission to the role ${name}` }, signal);
+      }
+    }
+  }
+
+  /** The keys and prefixes on which the role has some right. */
+  async keysOf(role: string, signal: AbortSignal): Promise<readonly string[]> {
+    const call = { ...auth('roleGet', { role }), what: `look up the role ${role}` };
+    const { perm } = await this.#etcd.call<{ perm: readonly { key: Buffer }[] }>(call, signal);
+    return perm.map(({ key }) => key.toString());
+  }
+
+  /** After this call, etcd accepts requests only from authenticated users. Create the etcd user `root` first. */
+  async enableAuthentication(signal: AbortSignal): Promise<void> {
+    await this.#etcd.call({ ...auth('authEnable'), what: 'turn on authentication' }, signal);
+  }
+
+  /**
+   * Makes the call. Ignores an error whose message contains the given text, such as "already exists".
+   * @returns false if it has ignored an error
+   */
+  async #callIgnoring(done: string, call: EtcdCall, signal: AbortSignal): Promise<boolean> {
+    try {
+      await this.#etcd.call(call, signal);
+      return true;
+    } catch (error) {
+      if (!describeError(error).includes(done)) throw error;
+      return false;
+    }
+  }
+}
+
+type Request = Pick<EtcdCall, 'service' | 'method' | 'request'>;
+
+const cluster = (method: string, request: object = {}): Request => ({ service: 'Cluster', method, request });
+const auth = (method: string, request: object = {}): Request => ({ service: 'Auth', method, request });

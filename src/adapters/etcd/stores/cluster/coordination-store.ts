@@ -1,0 +1,304 @@
+import type {
+  Coordination,
+  CoordinationStore,
+  ListedMember,
+  MemberReport,
+  MoveRequest,
+} from '../../../../domain/cluster/coordination.js';
+import { quote } from '../../../../domain/address.js';
+import type { BackupNews } from '../../../../domain/backup/backup.js';
+import { slotOf } from '../../../../domain/replication/entitlement.js';
+import { PgcmError } from '../../../../domain/errors.js';
+import { events } from '../../../../domain/events.js';
+import type { Log } from '../../../../domain/log.js';
+import type { Registration } from '../../../../domain/stores.js';
+import type { Milliseconds } from '../../../../domain/time.js';
+import { LogOnce } from '../../../../util/tasks/log-once.js';
+import type { Etcd } from '../../client/client.js';
+import { isFull } from '../../client/failure.js';
+import type { Compare, KeyValue, Operation } from '../../client/kv.js';
+import { LeasedRegistration } from '../../client/registration.js';
+import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
+import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
+import { readMarker } from '../change-marker.js';
+import { RecordReader } from '../json-record.js';
+import { backupKeys, careKeys, keys, memberKeys, movesPrefix, operationKeys } from '../keys.js';
+import { lockPrefix, ownerOf, parseHolder } from '../switchover/lock-key.js';
+import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
+import { clusterSpec, operationRecord } from '../operations/operation-records.js';
+import { refuseNewer, whyNewer } from '../stored-record.js';
+import { sortOrderRecord } from './sort-order-store.js';
+import { turnRecord } from '../hosts/turn-store.js';
+
+export { listedMember, memberReport, moveRequest, serialiseReport };
+
+const folder = {
+  ...memberKeys,
+  reports: `${keys.coordination}reports/`,
+  moves: movesPrefix,
+  movesMarker: `${keys.coordination}changes/moves`,
+  maintenanceMarker: `${keys.coordination}changes/maintenance`,
+} as const;
+
+/** How long etcd keeps the last status report of a dead member. This time does not delay a failover. */
+const REPORT_TTL: Milliseconds = 10_000;
+
+export interface CoordinationStoreOptions extends ReadOptions {
+  /** The option etcd-postgres-master-key. If it is given, a request to move the primary depends on the failover lock. */
+  readonly masterKey?: string | undefined;
+  /** Gets the keys that `follow` has read. */
+  readonly onKeys?: ((kvs: readonly KeyValue[]) => void) | undefined;
+}
+
+export class EtcdCoordinationStore implements CoordinationStore {
+  readonly #etcd: Etcd;
+  readonly #options: CoordinationStoreOptions;
+  readonly #log: Log;
+
+  constructor(etcd: Etcd, options: CoordinationStoreOptions, log: Log) {
+    this.#etcd = etcd;
+    this.#options = options;
+    this.#log = log;
+  }
+
+  async read(signal: AbortSignal): Promise<Coordination> {
+    const range = { prefix: keys.coordination };
+    const { kvs } = await this.#etcd.read(range, signal, this.#options.getTimeout);
+    return new Reader(this.#log).read(kvs);
+  }
+
+  async follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void> {
+    const reader = new Reader(this.#log);
+    const options = { ...this.#options, range: { prefix: keys.coordination }, log: this.#log };
+    const onState = ({ kvs }: Followed): void => {
+      onCoordination(reader.read(kvs));
+      this.#options.onKeys?.(kvs);
+    };
+    await follow(this.#etcd, options, onState, signal);
+  }
+
+  async list(member: ListedMember, signal: AbortSignal): Promise<void> {
+    const key = folder.members + member.name;
+    for (;;) {
+      const { kvs, revision } = await this.#etcd.getPrefix(folder.members, signal);
+      const kv = kvs.find((one) => one.key === key);
+      // Only a new name is checked. An earlier release may have listed two names that collide.
+      if (kv === undefined) requireOwnSlot(member.name, kvs);
+      const known = kv && listedMember.parse(kv.value, key);
+      if (known !== undefined && known.host !== member.host) {
+        throw new PgcmError(
+          'conflict',
+          `the cluster already has a member named ${member.name}, at ${known.address}. Change member-name on ` +
+            `one of the two hosts. If this host replaces the old host, keep the name, and run on another member: pgcm remove ${member.name}`,
+        );
+      }
+      if (known !== undefined && listedMember.serialise(known) === listedMember.serialise(member)) return;
+      const compare: readonly Compare[] = [
+        { key, modRevision: kv?.modRevision ?? 0n },
+        { key: folder.members, noneWrittenAfter: revision },
+      ];
+      const then = [{ put: key, value: listedMember.stored(member, kv) }];
+      if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
+    }
+  }
+
+  async unlist(member: string, signal: AbortSignal): Promise<boolean> {
+    const key = folder.members + member;
+    for (let wasListed = false; ; wasListed = true) {
+      const { kv } = await this.#etcd.get(key, signal);
+      if (kv === undefined) return wasListed;
+      refuseNewer(kv);
+      const txn = { compare: [{ key, modRevision: kv.modRevision }], then: [{ delete: key }] };
+      if ((await this.#etcd.repeatableTxn(txn, signal)).succeeded) return true;
+    }
+  }
+
+  async requestMove(
+    wanted: Omit<MoveRequest, 'lock'>,
+    signal: AbortSignal,
+    ready?: Promise<void>,
+  ): Promise<void> {
+    const key = folder.moves + wanted.id;
+    const [marker, owner] = await Promise.all([
+      readMarker(this.#etcd, folder.movesMarker, signal),
+      this.#lockOwner(signal),
+      ready,
+    ]);
+    // A node can be so slow that the switchover has given up, but has not released the lock yet. Callers without an id
+    // of their own share one id, so a withdrawal does not bind them.
+    if (marker.withdrawn === wanted.id && owner !== undefined && parseHolder(owner.value)?.id === wanted.id) {
+      throw new PgcmError(
+        'refused',
+        `the switchover has already withdrawn its request to move the primary to ${wanted.to}`,
+      );
+    }
+    const move = owner === undefined ? wanted : { ...wanted, lock: owner.key };
+    const lock = owner === undefined ? [] : [{ key: owner.key, createRevision: owner.createRevision }];
+    const compare = [marker.unchanged, ...lock, { key, modRevision: 0n }];
+    const then = [{ put: key, value: moveRequest.stored(move) }, marker.write];
+    if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
+    // An earlier attempt or an earlier call may have stored the request.
+    const { kv } = await this.#etcd.get(key, signal);
+    if (
+      kv !== undefined &&
+      moveRequest.serialise(moveRequest.parse(kv.value, key)) === moveRequest.serialise(move)
+    )
+      return;
+    const why =
+      kv === undefined
+        ? 'meanwhile, a request was made or withdrawn, or the failover lock was released'
+        : 'this switchover has already requested another move';
+    throw new PgcmError(
+      'conflict',
+      `${this.#etcd.name}: the request to move the primary to ${move.to} was not stored, because ${why}. To see the state of the cluster, run: pgcm status`,
+    );
+  }
+
+  async withdrawMoves(switchover: string | undefined, signal: AbortSignal): Promise<readonly string[]> {
+    const withdrawn = new Set<string>();
+    for (;;) {
+      // Read the marker first. A request that arrives after the second read has then changed the marker.
+      const marker = await readMarker(this.#etcd, folder.movesMarker, signal, switchover);
+      const { kvs } = await this.#etcd.getPrefix(folder.moves, signal);
+      const wanted = kvs.filter(({ key }) => switchover === undefined || key === folder.moves + switchover);
+      const known = wanted.filter((kv) => whyNewer(kv) === undefined);
+      for (const { key } of known) withdrawn.add(key.slice(folder.moves.length));
+      // Write the marker even if there is no request, because one may still be on its way to etcd.
+      const deletions = known.map(({ key }) => ({ delete: key }));
+      if (!(await this.#delete(marker.unchanged, deletions, marker.write, signal))) continue;
+      wanted.forEach(refuseNewer);
+      return [...withdrawn];
+    }
+  }
+
+  async setMaintenance(on: boolean, signal: AbortSignal): Promise<void> {
+    const key = folder.maintenance;
+    for (let isRetry = false; ; isRetry = true) {
+      const { unchanged, write } = await readMarker(this.#etcd, folder.maintenanceMarker, signal);
+      const { kv } = await this.#etcd.get(key, signal);
+      if (isRetry && on === (kv !== undefined)) return;
+      refuseNewer(kv);
+      const put = { compare: [unchanged], then: [{ put: key, value: new Date().toISOString() }, write] };
+      const isDone = on
+        ? (await this.#etcd.repeatableTxn(put, signal)).succeeded
+        : await this.#delete(unchanged, [{ delete: key }], write, signal);
+      if (isDone) return;
+    }
+  }
+
+  /** The key of the holder of the failover lock, if there is one. */
+  async #lockOwner(signal: AbortSignal): Promise<KeyValue | undefined> {
+    const { masterKey } = this.#options;
+    if (masterKey === undefined) return undefined;
+    return ownerOf((await this.#etcd.getPrefix(lockPrefix(masterKey), signal)).kvs);
+  }
+
+  /**
+   * Deletes keys and writes their marker. If etcd is full, only deletes the keys, because that still works.
+   * @returns whether the condition was true
+   */
+  async #delete(
+    condition: Compare,
+    deletions: readonly Operation[],
+    marker: Operation,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const apply = async (then: readonly Operation[]): Promise<boolean> =>
+      (await this.#etcd.repeatableTxn({ compare: [condition], then }, signal)).succeeded;
+    try {
+      return await apply([...deletions, marker]);
+    } catch (error) {
+      if (!isFull(error)) throw error;
+      return deletions.length === 0 || (await apply(deletions));
+    }
+  }
+}
+
+/**
+ * Two members with the same replication slot cannot both stream. This also covers names that differ only in case,
+ * which PostgreSQL confuses in synchronous_standby_names.
+ * @throws PgcmError `conflict` if a listed member has the slot of the member `name`
+ */
+function requireOwnSlot(name: string, listed: readonly KeyValue[]): void {
+  const slot = slotOf(name);
+  const other = listed.map(({ key }) => key.slice(folder.members.length)).find((one) => slotOf(one) === slot);
+  if (other === undefined) return;
+  throw new PgcmError(
+    'conflict',
+    `${name} cannot join the cluster, because its name is too similar to that of the member ${quote(other)}: both would use ` +
+      `the replication slot ${slot}. Set another member-name on ${name}, and restart pgcm supervise`,
+  );
+}
+
+/** Writes this member's status report to etcd. The report disappears some seconds after this process has died. */
+export function memberRegistration(
+  etcd: Etcd,
+  member: string,
+  build: string,
+  log: Log,
+): Registration<MemberReport> {
+  const options = {
+    key: folder.reports + member,
+    serialise: (report: MemberReport) => serialiseReport({ ...report, build }),
+    ttl: REPORT_TTL,
+    check: refuseNewer,
+  };
+  return new LeasedRegistration<MemberReport>(etcd, options, log);
+}
+
+class Reader {
+  readonly #log: Log;
+  readonly #members = new RecordReader(listedMember, folder.members, (member) => member.name);
+  readonly #reports = new RecordReader(memberReport, folder.reports, (report) => report.name);
+  readonly #moves = new RecordReader(moveRequest, folder.moves, (move) => move.id);
+  readonly #spec = new RecordReader(clusterSpec, operationKeys.spec);
+  readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
+  readonly #sortOrder = new RecordReader(sortOrderRecord, careKeys.sortOrder);
+  readonly #turn = new RecordReader(turnRecord, careKeys.turn);
+  readonly #backups = new RecordReader(backupState, backupKeys.state);
+  readonly #verified = new RecordReader(verifyState, backupKeys.verified);
+  readonly #requests = new RecordReader(backupRequest, backupKeys.requests, ({ kind }) => kind);
+  readonly #logged = new LogOnce();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  read(kvs: readonly KeyValue[]): Coordination {
+    const [spec] = this.#values(this.#spec, operationKeys.spec, kvs);
+    const operations = this.#values(this.#operations, operationKeys.operations, kvs);
+    const runner = kvs.find(({ key }) => key === operationKeys.runner)?.value.toString('utf8');
+    const [sortOrder] = this.#values(this.#sortOrder, careKeys.sortOrder, kvs);
+    const [turn] = this.#values(this.#turn, careKeys.turn, kvs);
+    const found = {
+      ...(turn && { turn }),
+      ...(sortOrder && { sortOrder }),
+      ...(spec && { spec }),
+      ...(spec?.backup && { backups: this.#news(kvs) }),
+      ...(operations.length > 0 && { operations }),
+      ...(runner !== undefined && { runner }),
+      members: this.#values(this.#members, folder.members, kvs),
+      reports: this.#values(this.#reports, folder.reports, kvs),
+      moves: this.#values(this.#moves, folder.moves, kvs),
+      maintenance: kvs.some(({ key }) => key === folder.maintenance),
+    };
+    const newer = kvs.flatMap((kv) => whyNewer(kv)?.message ?? []);
+    return newer.length === 0 ? found : { ...found, newer };
+  }
+
+  #news(kvs: readonly KeyValue[]): BackupNews {
+    return {
+      state: this.#values(this.#backups, backupKeys.state, kvs)[0],
+      verified: this.#values(this.#verified, backupKeys.verified, kvs)[0],
+      requests: this.#values(this.#requests, backupKeys.requests, kvs),
+    };
+  }
+
+  #values<T>(reader: RecordReader<T>, prefix: string, kvs: readonly KeyValue[]): readonly T[] {
+    const { values, problems } = reader.read(kvs.filter(({ key }) => key.startsWith(prefix)));
+    for (const error of problems) {
+      if (this.#logged.isNew(prefix, error)) this.#log.warn(events.badValue, { error });
+    }
+    return values;
+  }
+}

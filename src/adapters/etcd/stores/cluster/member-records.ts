@@ -1,0 +1,238 @@
+import { z } from 'zod';
+import { parseAddress } from '../../../../domain/address.js';
+import type { ListedMember, MemberReport, MoveRequest } from '../../../../domain/cluster/coordination.js';
+import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
+import { layoutUses, MOST_LIMITS } from '../../../../domain/checks/layout.js';
+import { readerStates } from '../../../../domain/routing/readers.js';
+import { MOST_REFUSAL_LENGTH } from '../../../../domain/checks/serving.js';
+import { MAX_STANDBYS } from '../../../../domain/replication/synchronous-names.js';
+import { formatPosition, parsePosition } from '../../../../domain/replication/wal-position.js';
+import { job } from '../operations/backup-records.js';
+import { count, flag, id, list, object, openChoice, shorten, sparse, text } from '../json-record.js';
+import { settingNames } from '../operations/operation-records.js';
+import { StoredRecord } from '../stored-record.js';
+import { MOST_LINES, upgradeFindings } from '../operations/upgrade-records.js';
+import { exposures } from '../../../../domain/server.js';
+
+const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
+
+export const listedMember = new StoredRecord<ListedMember>(
+  'entry',
+  4_096,
+  object({
+    name: name('The name of the member.'),
+    host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
+    address: z
+      .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
+      .meta({ description: 'The IP address of the host.' }),
+    port: count('The port of PostgreSQL.'),
+    api: text(300, 'The failover API of the member, as HOST:PORT.'),
+  }),
+);
+
+/** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
+const MAX_REPORT_BYTES = 4_096;
+
+export const memberReport = new StoredRecord<MemberReport>(
+  'report',
+  MAX_REPORT_BYTES,
+  sparse(
+    object({
+      name: name('The name of the member.'),
+      state: text(64, 'The state of PostgreSQL on the member.'),
+      primary_of: count(
+        'If the member is a primary, this field is its timeline. The field is 0 if the member is not a primary, if its disk hangs, or if it gives its role away.',
+      ),
+      streams: flag('Whether the member is a standby that receives WAL.'),
+      record: count('The timeline in the newest entitlement record that the member has seen.'),
+      position: z
+        .codec(z.string(), z.bigint(), {
+          decode: (value) => parsePosition(value) ?? 0n,
+          encode: formatPosition,
+        })
+        .meta({
+          description:
+            'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+        }),
+      asks: count(
+        'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
+      ),
+      answers: count(
+        'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
+      ),
+      doing: text(1_000, 'What the member is doing or waiting for.'),
+      build: text(
+        100,
+        'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
+      ).optional(),
+      unfit: text(
+        1_000,
+        'Why the member could not take over as the primary now. Omitted if it could.',
+      ).optional(),
+      problem: text(
+        1_000,
+        'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
+      ).optional(),
+      admission: object({
+        timeline: count('The timeline of that primary.'),
+        recheck: count("The primary's `recheck` when the attempt began, or 0."),
+        refusal: text(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
+        reaches: list(
+          name(''),
+          MAX_STANDBYS,
+          'After a refusal: the other entitled standbys at which the member could log in.',
+        ),
+      })
+        .optional()
+        .meta({
+          description:
+            "What the member found when it last opened a connection to the primary's PostgreSQL. Omitted by earlier builds.",
+        }),
+      recheck: count(
+        'Set by a primary that has lost its last entitled standby. A new number asks the other members to renew `admission` now.',
+      ).optional(),
+      unserved: text(
+        1_000,
+        'Why the primary does not serve as it should, and why it keeps its role. Omitted if there is no such problem.',
+      ).optional(),
+      readers: openChoice(
+        readerStates,
+        'With "leaving" and "gone", the proxies send read-only clients elsewhere, because the member is about to be stopped or promoted. With "leaving", pgcm still waits for them. "none" answers `drain` if there were no readers. Omitted by builds that do not send readers away.',
+      ).optional(),
+      drain: name(
+        'Set by the primary during a switchover: the standby that should send its readers away. Otherwise omitted.',
+      ).optional(),
+      is_old_program: flag(
+        "True if PostgreSQL's program, an extension or a library was replaced since its start. Otherwise omitted.",
+      ).optional(),
+      exposure: openChoice(
+        exposures,
+        'Set if PostgreSQL runs from the files of its package instead of a copy. With "uncopied", pgcm could make no copy. With "mixed", an update has replaced the files.',
+      ).optional(),
+      sorts_otherwise: text(
+        200,
+        'How the libraries that sort text on this member differ from those of the primary. Omitted if they do not.',
+      ).optional(),
+      obeys: flag(
+        'Whether the member follows the spec and carries out orders. Earlier builds omit this field.',
+      ).optional(),
+      overridden: settingNames(
+        'The settings of the spec that ALTER SYSTEM overrides. Omitted if there is none.',
+      ).optional(),
+      answer: sparse(
+        object({
+          order: id('The id of the order.'),
+          problem: text(1_000, 'Why the order has failed. Empty if it has not.'),
+          pending: settingNames('The settings whose new value needs a restart.'),
+          lowered: settingNames('The limits that are configured lower than the value in use.'),
+          is_old_program: flag(
+            'Whether a restart would bring in updated code, or protect PostgreSQL from updates.',
+          ),
+          revision: count("The revision of the spec in the member's files."),
+          warnings: list(
+            text(200, ''),
+            5,
+            'What is valid in a proposal but probably a mistake, or what a restore loses. Otherwise omitted.',
+          ).optional(),
+          obstacle: text(
+            400,
+            'An error in the configuration files that rules out a restart. Otherwise omitted.',
+          ).optional(),
+          upgrade: upgradeFindings.optional().meta({ description: 'Only for an order of a major upgrade.' }),
+        }),
+        'warnings',
+        'obstacle',
+        'upgrade',
+      )
+        .optional()
+        .meta({ description: 'The answer to the current order. Omitted until it is carried out.' }),
+      knows_format: count('The newest format that the build can read. Omitted means 1.').optional(),
+      limits: list(
+        object({
+          prevents: list(openChoice(layoutUses, ''), 10, 'What pgcm refuses because of it.'),
+          text: text(400, 'What does not work, why, and what to do.'),
+        }),
+        MOST_LIMITS,
+        "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",
+      ).optional(),
+      rehearsal: object({
+        failures: count(
+          'How many failures concern this standby as the primary, whichever host has found them.',
+        ),
+        unreached: list(name(''), 10, 'The members to which it cannot open a replication connection.'),
+      })
+        .optional()
+        .meta({
+          description: 'What the rehearsal of a failover has found. Omitted if it has found nothing.',
+        }),
+      job: job.optional().meta({
+        description: 'The backup, verification or restore that runs on the member. Otherwise omitted.',
+      }),
+    }),
+    'job',
+    'rehearsal',
+    'limits',
+    'knowsFormat',
+    'isOldProgram',
+    'exposure',
+    'sortsOtherwise',
+    'overridden',
+    'obeys',
+    'answer',
+    'readers',
+    'drain',
+    'build',
+    'unfit',
+    'problem',
+    'admission',
+    'recheck',
+    'unserved',
+  ),
+);
+
+/** Serialises a report. Shortens its texts if necessary, because one character can take several bytes in JSON. */
+export function serialiseReport(report: MemberReport): string {
+  for (let max = 1_000; ; max = Math.floor(max * 0.8)) {
+    const { doing, unfit, problem, unserved, admission, answer } = report;
+    const lines = answer?.upgrade?.lines;
+    const value = memberReport.stored({
+      ...report,
+      doing: shorten(doing, max),
+      unfit: unfit && shorten(unfit, max),
+      problem: problem && shorten(problem, max),
+      unserved: unserved && shorten(unserved, max),
+      admission: admission && { ...admission, refusal: shorten(admission.refusal, max) },
+      limits: report.limits?.map((limit) => ({ ...limit, text: shorten(limit.text, max) })),
+      answer: answer && {
+        ...answer,
+        problem: shorten(answer.problem, max),
+        ...(lines && {
+          upgrade: { ...answer.upgrade, lines: lines.slice(0, MOST_LINES).map((line) => shorten(line, max)) },
+        }),
+      },
+    });
+    if (Buffer.byteLength(value) <= MAX_REPORT_BYTES || max < 100) return value;
+  }
+}
+
+export const moveRequest = new StoredRecord<MoveRequest>(
+  'switchover request',
+  4_096,
+  sparse(
+    object({
+      id: id('The id of the switchover.'),
+      from: name('The primary at the time of the request.'),
+      timeline: count('The timeline of that primary.'),
+      to: name('The member that should become the primary.'),
+      handover: count(
+        'How long the shutdown of the primary may take, in milliseconds. If this field is omitted, the promotion does not wait for a shutdown.',
+      ).optional(),
+      lock: text(
+        1_000,
+        'The key of the failover lock. Without this key, the request causes no promotion. Omitted if nobody held the lock.',
+      ).optional(),
+    }),
+    'handover',
+    'lock',
+  ),
+);

@@ -1,0 +1,351 @@
+import { z } from 'zod';
+import { quote } from '../../../../domain/address.js';
+import { shutOutReasons } from '../../../../domain/routing/client-names.js';
+import { PgcmError } from '../../../../domain/errors.js';
+import { events } from '../../../../domain/events.js';
+import type { Log } from '../../../../domain/log.js';
+import type { ProxyListing, ProxyRegistry, Registration } from '../../../../domain/stores.js';
+import type { ProxyState, SeenProxy } from '../../../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../../../domain/time.js';
+import { LogOnce } from '../../../../util/tasks/log-once.js';
+import type { Etcd } from '../../client/client.js';
+import { isDenied } from '../../client/failure.js';
+import type { KeyValue } from '../../client/kv.js';
+import { LeasedRegistration } from '../../client/registration.js';
+import { follow, type ReadOptions } from '../../client/watch.js';
+import {
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  ID,
+  list,
+  object,
+  RecordReader,
+  revision,
+  sparse,
+  text,
+} from '../json-record.js';
+import { refuseNewer, StoredRecord, whyNewer } from '../stored-record.js';
+import { keys } from '../keys.js';
+import type { Failure } from '../../../../domain/checks/rehearsal.js';
+import { proxyRehearsal } from './rehearsal-records.js';
+
+const kind = <const K extends string>(value: K, description: string): z.ZodLiteral<K> =>
+  z.literal(value).meta({ description });
+
+const attempt = count('The `attempt` of the pause request, if it has one.').optional();
+
+const pause = z
+  .discriminatedUnion('kind', [
+    z.object({ kind: kind('running', 'This proxy is not paused for a switchover.') }),
+    z.object({
+      kind: kind('paused', 'This proxy has paused all databases that point to the primary.'),
+      request: id('The id of the switchover.'),
+      attempt,
+      closes_sessions: flag('True once this proxy follows `close_sessions`.').optional(),
+    }),
+    z.object({
+      kind: kind('failed', 'The pause failed, so the clients are not paused.'),
+      request: id('The id of the switchover.'),
+      error: text(1_000, 'Why the pause failed.'),
+      attempt,
+      busy: flag('True if PAUSE timed out, so that another attempt may succeed.').optional(),
+    }),
+  ])
+  .meta({ description: 'Whether clients are paused for a switchover.' });
+
+const hold = z
+  .discriminatedUnion('kind', [
+    z.object({ kind: kind('none', 'As far as this proxy knows, the primary accepts clients.') }),
+    z.object({
+      kind: kind('held', 'The primary does not accept clients, so the clients wait.'),
+      why: text(1_000, 'What the probe found.'),
+    }),
+    z.object({
+      kind: kind('over', 'Clients have waited as long as hold-timeout allows. Now they get errors.'),
+      why: text(1_000, 'What the probe found.'),
+    }),
+  ])
+  .default({ kind: 'none' })
+  .meta({
+    description:
+      'Whether clients wait because the primary is lost. Older versions of pgcm do not write this field.',
+  });
+
+export const proxyState = new StoredRecord(
+  'proxy state',
+  1_000_000,
+  sparse(
+    object({
+      id: id('The proxy-id. It stays the same after a restart.'),
+      host: text(256, 'The name of the host.'),
+      instance: id('A new id for every start of the proxy.'),
+      version: text(64, 'The version of pgcm.'),
+      route: object({
+        address: text(64, 'The address of the primary.'),
+        revision: revision('The revision of the route in etcd.'),
+        applied_at: date(
+          'The time at which the proxy verified that all its PgBouncers point to this address.',
+        ),
+      })
+        .optional()
+        .meta({
+          description:
+            'The route that all PgBouncers of this proxy use. Absent until the proxy has applied a route.',
+        }),
+      pause,
+      hold,
+      clients_waiting: count('How many clients were waiting when this record was written.'),
+      longest_wait_ms: duration('The longest wait of a client during the last pause.'),
+      repeats_pauses: flag(
+        'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
+      ).optional(),
+      knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
+      certificate_expires: date(
+        'The end of the certificate with which the proxy logs in to etcd. Absent without one.',
+      ).optional(),
+      waits: object({
+        request: id('The id of the switchover.'),
+        attempt: count('Its last attempt to pause the clients.'),
+        longest_ms: duration('The longest wait of a client in any of the attempts.'),
+      })
+        .optional()
+        .meta({
+          description: 'The waits in the last switchover. Written once the paused clients have been served.',
+        }),
+      bouncers: list(
+        object({
+          name: text(
+            256,
+            'The socket of the admin console. Log messages use it as the name of this PgBouncer.',
+          ),
+          error: text(1_000, 'Why the admin console does not answer. Empty if it answers.'),
+          session_pooled: list(
+            text(128, 'a database'),
+            50,
+            'The databases that point to the primary and use session pooling. A pause waits until the clients of these databases disconnect.',
+          ),
+          query_wait_timeout_ms: duration(
+            'The query_wait_timeout of this PgBouncer (0 means no limit). Absent if the value is unknown.',
+          ).optional(),
+        }),
+        32,
+        'The PgBouncers of this proxy.',
+      ),
+      endpoints: list(
+        sparse(
+          object({
+            name: text(64, '`session` or `read-only`.'),
+            error: text(1_000, 'Why the endpoint does not work. Empty if it works.'),
+            full_at: count(
+              'The limit of clients, if the endpoint has reached it. Otherwise absent.',
+            ).optional(),
+          }),
+          'fullAt',
+        ),
+        8,
+        'The endpoints besides the pooled one. Absent if there are none.',
+      ).optional(),
+      backends: object({
+        pooled: list(count('a process id'), 2_000, 'The backends of the pooled PgBouncers.'),
+        sessions: list(count('a process id'), 2_000, 'The backends of the session endpoint.'),
+      })
+        .optional()
+        .meta({
+          description:
+            'The connections of this host to PostgreSQL. Exact during a pause, and otherwise up to 10 s old. Absent if there are none.',
+        }),
+      pooled_tools: list(
+        object({
+          user: text(256, 'The role.'),
+          database: text(256, 'The name of the database in PgBouncer.'),
+          application: text(256, 'The program, such as `pg_dump`.'),
+        }),
+        10,
+        'The dumps and restores that have used a pooled endpoint in the last hour. Absent if there are none.',
+      ).optional(),
+      most_pooled: count(
+        'How many connections to PostgreSQL the present pools can take. Absent if that is unknown.',
+      ).optional(),
+      shut_out: list(
+        object({
+          name: text(256, 'The role or the database.'),
+          why: z
+            .codec(z.string(), z.enum(shutOutReasons), {
+              decode: (sent) => shutOutReasons.find((known) => known === sent) ?? 'other',
+              encode: (why) => why,
+            })
+            .meta({ description: '`console-user`, `own-prefix`, `too-long` or `console-database`.' }),
+        }),
+        10,
+        'What clients cannot use through PgBouncer, because of its name. Absent if there is nothing.',
+      ).optional(),
+      prepares_statements: flag(
+        'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
+      ).optional(),
+      rehearsal: proxyRehearsal.optional().meta({
+        description: 'The results of the rehearsal. Older versions of pgcm do not write this field.',
+      }),
+      error: text(2_000, 'The current problems of this proxy. Empty if everything works.'),
+    }),
+    'repeatsPauses',
+    'knowsOutage',
+    'certificateExpires',
+    'waits',
+    'endpoints',
+    'backends',
+    'pooledTools',
+    'mostPooled',
+    'shutOut',
+    'preparesStatements',
+    'rehearsal',
+  ),
+);
+
+export const seenProxy = new StoredRecord(
+  'record of a registered proxy',
+  4_096,
+  object({
+    id: id('The proxy-id.'),
+    host: text(256, 'The name of the host.'),
+    since: date('The time at which the proxy last registered.'),
+  }),
+);
+
+/** Lists the proxies that are registered in etcd now, and those that were registered in the past. */
+export class EtcdProxyRegistry implements ProxyRegistry {
+  readonly #etcd: Etcd;
+  readonly #options: ReadOptions;
+  readonly #log: Log;
+
+  constructor(etcd: Etcd, options: ReadOptions, log: Log) {
+    this.#etcd = etcd;
+    this.#options = options;
+    this.#log = log;
+  }
+
+  async list(signal: AbortSignal): Promise<ProxyListing> {
+    const kvs = await this.#read(keys.proxies, signal);
+    return listingOf(stateReader(), kvs);
+  }
+
+  async follow(onListing: (listing: ProxyListing) => void, signal: AbortSignal): Promise<void> {
+    const reader = stateReader();
+    const logged = new LogOnce();
+    await follow(
+      this.#etcd,
+      { ...this.#options, range: { prefix: keys.proxies }, log: this.#log },
+      ({ kvs }) => {
+        const listing = listingOf(reader, byKey(kvs));
+        for (const problem of listing.problems) {
+          if (logged.isNew(keys.proxies, problem)) this.#log.warn(events.badValue, { error: problem });
+        }
+        onListing(listing);
+      },
+      signal,
+    );
+  }
+
+  async seen(signal: AbortSignal): Promise<readonly SeenProxy[]> {
+    const kvs = await this.#read(keys.proxiesSeen, signal);
+    const reader = new RecordReader(seenProxy, keys.proxiesSeen, (seen) => seen.id);
+    // If the value cannot be parsed, take the proxy's id from the key.
+    return kvs.map((kv) => {
+      const [seen] = reader.read([kv]).values;
+      return seen ?? { id: kv.key.slice(keys.proxiesSeen.length), host: '', since: '' };
+    });
+  }
+
+  async forget(proxy: string, signal: AbortSignal): Promise<boolean> {
+    const key = keys.proxiesSeen + proxy;
+    const { kv } = await this.#etcd.get(key, signal);
+    if (kv === undefined) return false;
+    refuseNewer(kv);
+    // Do not delete the key if the proxy has registered again since we read it.
+    const compare = [{ key, modRevision: kv.modRevision }];
+    await this.#etcd.repeatableTxn({ compare, then: [{ delete: key }] }, signal);
+    return true;
+  }
+
+  async #read(prefix: string, signal: AbortSignal): Promise<readonly KeyValue[]> {
+    return (await this.#etcd.read({ prefix }, signal, this.#options.getTimeout)).kvs;
+  }
+}
+
+export async function countProxies(etcd: Etcd, signal: AbortSignal): Promise<number> {
+  return (await etcd.read({ prefix: keys.proxies, keysOnly: true }, signal)).kvs.length;
+}
+
+/** See `MemberTrials.ofProxies`. Parses only the records that have a failure, because there can be thousands. */
+export async function proxyFailures(
+  etcd: Etcd,
+  signal: AbortSignal,
+): Promise<{ readonly proxies: number; readonly failures: readonly Failure[] }> {
+  const { kvs } = await etcd.getPrefix(keys.proxies, signal);
+  const { values } = stateReader().read(kvs.filter(({ value }) => value.includes('"failures":[{')));
+  return { proxies: kvs.length, failures: values.flatMap(({ rehearsal }) => rehearsal?.failures ?? []) };
+}
+
+export interface ProxyIdentity {
+  /** The value of the option proxy-id. */
+  readonly id: string;
+  readonly host: string;
+}
+
+/**
+ * Creates this proxy's registration, an etcd key with a lease. The registration also writes a second key, under
+ * `keys.proxiesSeen`. That key has no lease, so pgcm still knows the proxy after the proxy has stopped.
+ * @throws PgcmError with the code `usage` if proxy-id is not valid as part of an etcd key
+ */
+export function proxyRegistration(
+  etcd: Etcd,
+  { id: proxy, host }: ProxyIdentity,
+  log: Log,
+  ttl?: Milliseconds,
+): Registration<ProxyState> {
+  if (!ID.test(proxy)) {
+    throw new PgcmError(
+      'usage',
+      `proxy-id ${quote(proxy)} is not valid: use only letters, digits and ._:@-, at most 128 characters, ` +
+        'and begin with a letter or a digit',
+    );
+  }
+  return new LeasedRegistration<ProxyState>(
+    etcd,
+    {
+      key: keys.proxies + proxy,
+      serialise: (state) => proxyState.stored(state),
+      check: refuseNewer,
+      also: async (signal) => {
+        const key = keys.proxiesSeen + proxy;
+        // Some etcd roles may write this key, but not read it.
+        const { kv } = await etcd.get(key, signal).catch((error: unknown) => {
+          if (isDenied(error)) return { kv: undefined };
+          throw error;
+        });
+        if (whyNewer(kv) !== undefined) return [];
+        return [
+          { put: key, value: seenProxy.stored({ id: proxy, host, since: new Date().toISOString() }, kv) },
+        ];
+      },
+      ...(ttl === undefined ? {} : { ttl }),
+    },
+    log,
+  );
+}
+
+function stateReader(): RecordReader<ProxyState> {
+  return new RecordReader<ProxyState>(proxyState, keys.proxies, (state) => state.id);
+}
+
+function listingOf(reader: RecordReader<ProxyState>, kvs: readonly KeyValue[]): ProxyListing {
+  const { values, problems } = reader.read(kvs);
+  return { proxies: values, problems };
+}
+
+/** Sorts the keys by name. A plain read from etcd is already sorted, but `follow()` appends new keys at the end. */
+function byKey(kvs: readonly KeyValue[]): readonly KeyValue[] {
+  return [...kvs].sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
+}

@@ -1,0 +1,127 @@
+import type {
+  BackupRequest,
+  BackupState,
+  BackupStore,
+  Repository,
+  VerifyState,
+} from '../../../../domain/backup/backup.js';
+import { PgcmError } from '../../../../domain/errors.js';
+import type { Spec } from '../../../../domain/operations/spec.js';
+import type { Etcd } from '../../client/client.js';
+import { backupRequest, backupState, MOST_BACKUPS, repositoryRecord, verifyState } from './backup-records.js';
+import { backupKeys, keys, operationKeys } from '../keys.js';
+import { clusterSpec } from './operation-records.js';
+import type { StoredRecord } from '../stored-record.js';
+import { hostname } from 'node:os';
+import { keyId, seal, unseal } from '../../../../util/crypto/seal.js';
+import { repositoryOptions, type StoredRepository } from './backup-records.js';
+import { EtcdHostReports } from '../hosts/host-reports.js';
+import { changeRecord } from '../put-record.js';
+
+/** This host's keys for the record of a repository. The newest comes first. */
+export type RepositoryKeys = () => Promise<readonly Buffer[]>;
+
+export class EtcdBackupStore implements BackupStore {
+  readonly #etcd: Etcd;
+  readonly #keys: RepositoryKeys;
+
+  constructor(etcd: Etcd, ownKeys: RepositoryKeys = () => Promise.resolve([])) {
+    this.#etcd = etcd;
+    this.#keys = ownKeys;
+  }
+
+  async putRepository(repository: Repository, signal: AbortSignal): Promise<void> {
+    const stored = sealedWith(await this.#commonKey(signal), repository);
+    await this.#put(keys.repositories + repository.id, repositoryRecord, stored, signal);
+  }
+
+  async repository(id: string, signal: AbortSignal): Promise<Repository> {
+    const key = keys.repositories + id;
+    const { kv } = await this.#etcd.get(key, signal);
+    if (kv !== undefined) return opened(repositoryRecord.parse(kv.value, key), await this.#keys());
+    throw new PgcmError(
+      'conflict',
+      `etcd has no key ${key}, which says how to reach the backups. Run pgcm backup setup again`,
+    );
+  }
+
+  /** Encrypts the records that are plain text, or that have an older key than all members have now. */
+  async sealRepositories(signal: AbortSignal): Promise<void> {
+    const { kvs } = await this.#etcd.read({ prefix: keys.repositories, keysOnly: true }, signal);
+    const key = kvs.length === 0 ? undefined : await this.#commonKey(signal);
+    if (key === undefined) return;
+    const own = await this.#keys();
+    const change = (read: () => StoredRepository | undefined): StoredRepository | undefined => {
+      const stored = read();
+      const age = own.findIndex((one) => keyId(one) === stored?.sealed?.key);
+      const isDue =
+        stored !== undefined &&
+        (stored.sealed === undefined || age > own.findIndex((one) => one.equals(key)));
+      return isDue ? sealedWith(key, opened(stored, own)) : undefined;
+    };
+    for (const kv of kvs) await changeRecord(this.#etcd, kv.key, repositoryRecord, change, signal);
+  }
+
+  /** The newest key that every member has. A member with an earlier release has none. */
+  async #commonKey(signal: AbortSignal): Promise<Buffer | undefined> {
+    const own = await this.#keys();
+    if (own.length === 0) return undefined;
+    const prefix = `${keys.coordination}members/`;
+    const { kvs } = await this.#etcd.read({ prefix, keysOnly: true }, signal);
+    const reports = await new EtcdHostReports(this.#etcd).list(signal);
+    const held = kvs.map(({ key }) => reports.find(({ name }) => prefix + name === key)?.keys ?? []);
+    return own.find((key) => held.every((ids) => ids.includes(keyId(key))));
+  }
+
+  async keepOnly(ids: readonly string[], signal: AbortSignal): Promise<void> {
+    const { kvs } = await this.#etcd.read({ prefix: keys.repositories, keysOnly: true }, signal);
+    const then = kvs
+      .filter(({ key }) => !ids.includes(key.slice(keys.repositories.length)))
+      .map(({ key }) => ({ delete: key }));
+    if (then.length > 0) await this.#etcd.repeatableTxn({ compare: [], then }, signal);
+  }
+
+  request(request: BackupRequest, signal: AbortSignal): Promise<void> {
+    return this.#put(backupKeys.requests + request.kind, backupRequest, request, signal);
+  }
+
+  putState(state: BackupState, signal: AbortSignal): Promise<void> {
+    const shortened = <T>(all: readonly T[]): readonly T[] =>
+      all.filter((_, i) => i === 0 || i > all.length - MOST_BACKUPS);
+    const [backups, ranges] = [shortened(state.backups), state.ranges && shortened(state.ranges)];
+    return this.#put(backupKeys.state, backupState, { ...state, backups, ranges }, signal);
+  }
+
+  putVerified(state: VerifyState, signal: AbortSignal): Promise<void> {
+    return this.#put(backupKeys.verified, verifyState, state, signal);
+  }
+
+  /** Only before the cluster exists. Afterwards, only an operation writes the spec. */
+  putFirstSpec(spec: Spec, signal: AbortSignal): Promise<void> {
+    return this.#put(operationKeys.spec, clusterSpec, spec, signal);
+  }
+
+  async #put<T>(key: string, record: StoredRecord<T>, value: T, signal: AbortSignal): Promise<void> {
+    const { kv } = await this.#etcd.get(key, signal);
+    await this.#etcd.repeatableTxn(
+      { compare: [], then: [{ put: key, value: record.stored(value, kv) }] },
+      signal,
+    );
+  }
+}
+
+function sealedWith(key: Buffer | undefined, repository: Repository): StoredRepository {
+  if (key === undefined) return repository;
+  const options = seal(JSON.stringify(repositoryOptions.parse(repository.options)), key);
+  return { ...repository, options: {}, sealed: { key: keyId(key), options } };
+}
+
+function opened({ sealed, ...repository }: StoredRepository, own: readonly Buffer[]): Repository {
+  if (sealed === undefined) return repository;
+  const [text] = own.flatMap((key) => unseal(sealed.options, key) ?? []);
+  if (text !== undefined) return { ...repository, options: repositoryOptions.parse(JSON.parse(text)) };
+  throw new PgcmError(
+    'refused',
+    `${hostname()} cannot decrypt how to reach the backups, because it lacks the key ${sealed.key}. Copy /etc/pgcm/repository.keys from another database host, or run pgcm backup setup again`,
+  );
+}

@@ -1,0 +1,175 @@
+import { z } from 'zod';
+import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
+import { orderKinds, results } from '../../../../domain/operations/operation.js';
+import type { JournalEntry, Operation, SpecVersion } from '../../../../domain/operations/operation.js';
+import { SETTING_NAME } from '../../../../domain/operations/spec-rules.js';
+import { MAX_PRIORITY, type Spec } from '../../../../domain/operations/spec.js';
+import { backupPolicy, restored } from './backup-records.js';
+import {
+  choice,
+  count,
+  date,
+  duration,
+  flag,
+  id,
+  list,
+  object,
+  openChoice,
+  sparse,
+  text,
+} from '../json-record.js';
+import { StoredRecord } from '../stored-record.js';
+import { upgraded, upgradePlan } from './upgrade-records.js';
+
+/** Every member reads the spec at each change in etcd, so it must stay small. */
+export const MAX_SPEC_BYTES = 100_000;
+
+const name = z.string().regex(MEMBER_NAME);
+const names = (description: string): z.ZodType<readonly string[], readonly string[]> =>
+  list(name, 100, description);
+const nameOrNone = (description: string): z.ZodType<string, string> =>
+  z.union([name, z.literal('')]).meta({ description });
+const line = z.string().regex(/^[^\0\n\r]*$/);
+const settings = (description: string): z.ZodType<Spec['settings'], Spec['settings']> =>
+  z.record(z.string().regex(SETTING_NAME), line).meta({ description });
+
+export const settingNames = (description: string): z.ZodType<readonly string[], readonly string[]> =>
+  list(z.string().regex(SETTING_NAME), 30, description);
+
+const memberName = name.meta({ description: 'The name of the member.' });
+
+export const clusterSpec = new StoredRecord<Spec>(
+  'spec',
+  MAX_SPEC_BYTES,
+  sparse(
+    object({
+      revision: count('Rises by one with each change.'),
+      settings: settings("PostgreSQL's settings for all members."),
+      hba: z
+        .array(line)
+        .readonly()
+        .meta({ description: "The rules that come first in each member's pg_hba.conf." }),
+      sync_mode: choice(
+        ['async', 'strict'],
+        'Overrides the option sync-mode. Omitted if not set.',
+      ).optional(),
+      sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
+      members: list(
+        sparse(
+          object({
+            name: memberName,
+            settings: settings('The settings for this member only.'),
+            priority: count('With 0, the member is never promoted.').max(MAX_PRIORITY),
+            zone: text(64, 'Empty if not set.'),
+            readers: flag('Whether read-only clients may use this member.'),
+            maintenance: flag('Whether pgcm leaves this member alone.'),
+            may_differ_from: text(
+              100,
+              'With `sort-order=any`: the libraries of the primary at that time. Otherwise omitted.',
+            ).optional(),
+          }),
+          'mayDifferFrom',
+        ),
+        100,
+        'The members that differ from the defaults.',
+      ),
+      working: object({
+        settings: settings('The settings for all members.'),
+        members: list(
+          object({ name: memberName, settings: settings('Its own settings.') }),
+          100,
+          'The members.',
+        ),
+      })
+        .optional()
+        .meta({ description: 'The last settings with which no member needed a restart. Omitted at first.' }),
+      backup: backupPolicy.optional().meta({ description: 'Omitted until `pgcm backup setup`.' }),
+      restored: restored
+        .optional()
+        .meta({ description: 'The last restore of the cluster. Omitted once its old data is discarded.' }),
+      upgraded: upgraded
+        .optional()
+        .meta({ description: 'The last major upgrade. Omitted once it is finished.' }),
+    }),
+    'backup',
+    'restored',
+    'upgraded',
+  ),
+);
+
+const outcome = object({
+  result: openChoice(results, 'How the operation has ended.'),
+  message: text(4_000, 'The result in words.'),
+});
+
+export const operationRecord = new StoredRecord<Operation>(
+  'operation',
+  2 * MAX_SPEC_BYTES,
+  sparse(
+    object({
+      id: id('The id of the operation.'),
+      kind: id('The kind of the operation, such as restart.'),
+      summary: text(500, 'The request in words.'),
+      by: text(200, 'Who asked for it, as USER@HOST.'),
+      requested_at: date('When it was requested.'),
+      at: date('When it should begin. Omitted for "at once".').optional(),
+      members: names('The members that the command has named.'),
+      flags: list(id(''), 20, 'The options of the command, such as dry-run.'),
+      proposal: clusterSpec.schema.optional().meta({
+        description:
+          'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
+      }),
+      target: text(200, 'Where a restore ends. Otherwise omitted.').optional(),
+      upgrade: upgradePlan.optional().meta({ description: 'Only for a major upgrade.' }),
+      phase: text(64, 'Empty until the operation begins.'),
+      orders: list(
+        object({
+          id: id('The id of the order.'),
+          member: memberName,
+          kind: openChoice(orderKinds, 'What the member must do.'),
+        }),
+        100,
+        'The current orders.',
+      ),
+      todo: names('The members that the operation has yet to deal with.'),
+      trying: names('The members that use the proposal instead of the spec.'),
+      spared: nameOrNone('The standby that is about to be stopped.'),
+      from: nameOrNone('The primary that the operation moves away.'),
+      to: nameOrNone('Its successor.'),
+      lowers: flag('Whether the promotion lowers limits such as max_connections.'),
+      settings: settingNames('The settings that wait for a restart.'),
+      failure: text(4_000, 'Why the last switchover has failed.'),
+      steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
+      waits_for: text(500, 'What the operation waits for.'),
+      is_cancelled: flag('Set by `pgcm cancel`.'),
+      outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
+    }),
+    'target',
+    'upgrade',
+  ),
+);
+
+export const journalEntry = new StoredRecord<JournalEntry>(
+  'entry of the history',
+  20_000,
+  object({
+    id: id('The id of the entry.'),
+    at: date('When it began.'),
+    kind: id('failover, needless-failover, promotion, repair, or the kind of an operation.'),
+    by: text(200, 'Who asked for it. Empty if pgcm has acted by itself.'),
+    text: text(2_000, 'What happened, and why.'),
+    elapsed_ms: duration('How long it took. Omitted if not known.').optional(),
+    outcome: outcome.optional().meta({ description: 'Only for an operation.' }),
+  }),
+);
+
+export const specVersion = new StoredRecord<SpecVersion>(
+  'version of the spec',
+  MAX_SPEC_BYTES + 2_000,
+  object({
+    at: date('When it was stored.'),
+    by: text(200, 'Who asked for it.'),
+    summary: text(500, 'The request in words.'),
+    spec: clusterSpec.schema.meta({ description: 'The whole spec.' }),
+  }),
+);

@@ -1,0 +1,83 @@
+import { once } from 'node:events';
+import { connect } from 'node:tls';
+import { describeError } from '../../domain/errors.js';
+import { isHostOf, type Failure, type Voter } from '../../domain/checks/rehearsal.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { Pem } from '../../util/crypto/certificates.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { hangUp, openSocket } from '../../util/net/sockets.js';
+import { EtcdAdmin, type EtcdMember } from './admin.js';
+import type { Etcd } from './client/client.js';
+
+/** Whether etcd would survive the loss of a host. Its list of members does not say that: it also has the dead ones. */
+
+const ANSWER_LIMIT: Milliseconds = 1_500;
+
+const hostIn = (url: string): string => new URL(url).hostname.replace(/^\[|\]$/g, '');
+
+async function listVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly EtcdMember[]> {
+  return (await new EtcdAdmin(etcd).members(signal)).filter(({ isLearner }) => !isLearner);
+}
+
+/**
+ * Asks each voting member.
+ * @returns undefined if this host reaches etcd only through a proxy, and so cannot ask them
+ */
+export async function askVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly Voter[] | undefined> {
+  const voters = await listVoters(etcd, signal);
+  const urls = voters.flatMap(({ clientUrls }) => clientUrls);
+  const answers = await etcd.standings(urls, ANSWER_LIMIT, signal);
+  const found = voters.map(({ id, name, peerUrls, clientUrls }) => ({
+    name: name || (peerUrls[0] ?? id),
+    hosts: [...new Set([...peerUrls, ...clientUrls].map(hostIn))],
+    // A member that is cut off from the others still answers, but knows no leader.
+    works: answers.some((answer) => answer.id === id && answer.leader !== '0'),
+  }));
+  return found.every(({ works }) => works) || answers.some(({ url }) => urls.includes(url))
+    ? found
+    : undefined;
+}
+
+/** Fails if this host reaches no member of etcd but the one on the host of the primary. */
+export async function tryOtherEtcd(
+  etcd: Etcd,
+  primary: string | undefined,
+  signal: AbortSignal,
+): Promise<readonly Failure[]> {
+  const isAtPrimary = (url: string): boolean => isHostOf([hostIn(url)], { address: primary });
+  if (!isAtPrimary(etcd.url)) return [];
+  const answers = await etcd.standings([], ANSWER_LIMIT, signal);
+  if (answers.length === 0 || answers.some(({ url }) => !isAtPrimary(url))) return [];
+  return [{ part: 'etcd', member: '', about: '', why: `only ${etcd.url} answers` }];
+}
+
+/**
+ * Connects from this host's member of etcd to the others. While the leader reaches both, two members that cannot reach
+ * each other seem to work.
+ * @param pem the certificate of this host's member. etcd would log a connection without it.
+ */
+export async function tryEtcdLinks(
+  etcd: Etcd,
+  { address, pem }: { readonly address: string; readonly pem: Pem },
+  signal: AbortSignal,
+): Promise<readonly Failure[]> {
+  const voters = await listVoters(etcd, signal).catch(() => []);
+  const others = voters.filter(({ peerUrls }) => !peerUrls.some((url) => hostIn(url) === address));
+  if (others.length === voters.length) return [];
+  const failures = others.map(async ({ name, peerUrls: [url = ''] }): Promise<readonly Failure[]> => {
+    try {
+      const socket = await openSocket(hostIn(url), Number(new URL(url).port), signal);
+      // Only the network is in question. A member with a wrong certificate would have lost the leader too.
+      const secure = connect({ socket, cert: pem.cert, key: pem.key, ca: pem.ca, host: hostIn(url) });
+      secure.on('error', () => undefined);
+      await runWithDeadline(url, ANSWER_LIMIT, signal, (on) => once(secure, 'secureConnect', { signal: on }))
+        .catch(() => undefined)
+        .finally(() => hangUp(secure));
+      return [];
+    } catch (error) {
+      signal.throwIfAborted();
+      return [{ part: 'etcd-link', member: '', about: name, why: describeError(error) }];
+    }
+  });
+  return (await Promise.all(failures)).flat();
+}

@@ -1,0 +1,98 @@
+import { z } from 'zod';
+import type { Checkup, UnloggedTables } from '../../domain/checks/checkup.js';
+import { sessionFeatures } from '../../domain/routing/session-use.js';
+import { object } from '../../util/text/wire-object.js';
+import { integer, many, optional, optionalText } from './fields.js';
+import { rehearsalParts, type MemberRehearsal } from '../../domain/checks/rehearsal.js';
+
+/** Converts the messages about checkups, unlogged tables and rehearsals in proto/failover.proto to their types and back. */
+
+/** Long texts are cut, not refused: one odd line in a configuration file must not fail the whole inspection. */
+const text = z.string().overwrite((value) => value.slice(0, 1_000));
+const flag = z.boolean();
+
+const setting = object({ name: text, value: text });
+const queue = optional(object({ files: integer, age_ms: integer, error: optionalText }));
+
+/** A later build may send a value that this build does not know. */
+function oneOf<const T extends string>(known: readonly T[], otherwise: T): z.ZodType<T, string> {
+  return z.codec(z.string(), z.custom<T>(), {
+    decode: (sent) => known.find((one) => one === sent) ?? otherwise,
+    encode: (value) => value,
+  });
+}
+
+const server = object({
+  config_errors: many(
+    object({
+      file: text,
+      line: integer,
+      message: text,
+      prevents: oneOf(['reload', 'start', 'serving', 'none'], 'start'),
+    }),
+  ),
+  pending_restart: many(object({ name: text, overridden: flag })),
+  settings: many(setting),
+  uncompared: many(text),
+  read_only: flag,
+  commits_wait: optionalText,
+  weak_commits: many(text),
+  replay_paused: flag,
+  replays: many(object({ name: text, address: text, backlog_bytes: integer, delay_ms: integer })),
+  archive: queue,
+  slots: many(
+    object({
+      ...{ name: text, logical: flag, active: flag, synced: flag, copied: flag },
+      ...{ xmin_age: integer, retained_bytes: integer, oversized: flag },
+    }),
+  ),
+  connections: optional(object({ used: integer, total: integer, reserved: integer })),
+  denied: many(text),
+  access_rules: many(
+    object({
+      type: text,
+      databases: many(text),
+      users: many(text),
+      address: text,
+      netmask: text,
+      method: text,
+    }),
+  ),
+  logins: many(object({ user: text, database: text, address: text })),
+  session_uses: many(
+    object({
+      pid: integer,
+      user: text,
+      database: text,
+      application: text,
+      feature: oneOf(sessionFeatures, 'other'),
+    }),
+  ),
+});
+
+export const checkupMessage: z.ZodType<Checkup> = object({
+  build: text,
+  runs_postgres: flag,
+  options: many(setting),
+  disks: many(
+    object({ holds: oneOf(['data', 'wal'], 'data'), path: text, free_bytes: integer, size_bytes: integer }),
+  ),
+  spool: queue,
+  server: optional(server),
+  failure: optionalText,
+});
+
+export const unloggedTablesResponse: z.ZodType<UnloggedTables> = object({
+  names: many(text),
+  count: integer,
+  skipped: many(text),
+});
+
+export const rehearseRequest = object({ max_age_ms: integer });
+
+export const rehearseResponse: z.ZodType<MemberRehearsal> = object({
+  failures: many(
+    object({ part: oneOf([...rehearsalParts, 'unknown'], 'unknown'), member: text, about: text, why: text }),
+  ),
+  untried: integer,
+});

@@ -1,0 +1,262 @@
+import * as grpc from '@grpc/grpc-js';
+import type { z } from 'zod';
+import { parseAddress } from '../../domain/address.js';
+import type { NodeApi, PauseOrder } from '../../domain/cluster/node-api.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { Pem } from '../../util/crypto/certificates.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { growsWith, type TimeoutOption } from '../../util/time/limits.js';
+import { tlsHost } from '../../util/net/tls-host.js';
+import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
+import { optionalInt64Text } from './fields.js';
+import { inspectResponse } from './inspection.js';
+import {
+  anyMessage,
+  healthCheckResponse,
+  mandateMessage,
+  MEMBER,
+  migrateResponse,
+  parseMessage,
+  prepareTargetResponse,
+  probeResponse,
+  recordSeenResponse,
+  recoveryMessage,
+  rejoinResponse,
+  terminateResponse,
+  upgradeFileResponse,
+} from './messages.js';
+import { timeoutMetadata } from './caller-timeout.js';
+import { failoverService } from './proto.js';
+import { fromServiceError } from './status.js';
+import { setToken } from './access.js';
+import { clientCredentials } from './access.js';
+
+/**
+ * When a call times out on the server, the server replies with the reason. To receive that reply, the client waits for
+ * the timeout plus this extra time.
+ */
+const ANSWER_GRACE: Milliseconds = 1_000;
+
+const CHANNEL_OPTIONS = {
+  // Turn off automatic retries. Only the calling code knows whether a call is safe to retry.
+  'grpc.enable_retries': 0,
+  // Reconnect quickly after a restart of the server. By default, gRPC waits up to two minutes.
+  'grpc.initial_reconnect_backoff_ms': 100,
+  'grpc.min_reconnect_backoff_ms': 100,
+  'grpc.max_reconnect_backoff_ms': 1_000,
+} as const;
+
+/** The option of `pgcm failover` or `pgcm status` that changes the time limit of each call. */
+const OPTIONS: Readonly<Record<string, TimeoutOption>> = {
+  health_check: 'health-check-timeout',
+  inspect: 'health-check-timeout',
+  unlogged_tables: 'health-check-timeout',
+  terminate: 'health-check-timeout',
+  checkpoint: 'checkpoint-timeout',
+  prepare_target: 'catch-up-timeout',
+  pause: 'pause-timeout',
+  migrate: 'pacemaker-timeout',
+  unmigrate: 'pacemaker-timeout',
+  resume: 'resume-timeout',
+  rejoin: 'rejoin-timeout',
+};
+
+type Call = <S extends z.ZodType>(
+  rpc: string,
+  request: object,
+  schema: S,
+  timeout: Milliseconds,
+  signal: AbortSignal,
+) => Promise<z.output<S>>;
+
+/** How a client proves who it is. */
+export interface ClientIdentity {
+  readonly tls?: Pem | undefined;
+  readonly token?: string | undefined;
+}
+
+/**
+ * A client for the failover API of a node. The node may run pgcm or its predecessor pgsql-cluster-manager.
+ * @param endpoint host:port or unix:/path
+ */
+export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): NodeApi {
+  const host = tlsHost(endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''));
+  const options = { ...CHANNEL_OPTIONS, ...(tls && host.channel) };
+  const client = new grpc.Client(endpoint, clientCredentials(tls, host), options);
+  const service = failoverService();
+  const apiFor = (member: string | undefined): NodeApi => {
+    const call = caller(client, service, { endpoint, token, member });
+    const own = { endpoint, certificateExpires: host.expires, on: apiFor, close: () => client.close() };
+    return { ...own, ...observers(call), ...changers(call) };
+  };
+  return apiFor(undefined);
+}
+
+interface Callee {
+  readonly endpoint: string;
+  readonly token: string | undefined;
+  /** The cluster member that the calls are about. Defaults to the member on the endpoint's own host. */
+  readonly member: string | undefined;
+}
+
+function caller(
+  client: grpc.Client,
+  service: grpc.ServiceDefinition,
+  { endpoint, token, member }: Callee,
+): Call {
+  return async (rpc, request, schema, timeout, signal) => {
+    const what = member === undefined ? `${rpc} on ${endpoint}` : `${rpc} for ${member} on ${endpoint}`;
+    const metadata = timeoutMetadata(timeout);
+    if (token !== undefined) setToken(metadata, token);
+    if (member !== undefined) metadata.set(MEMBER, encodeURIComponent(member));
+    const response = await runWithDeadline(what, growsWith(timeout, OPTIONS[rpc]), signal, (on) =>
+      unary(client, service, rpc, { request, metadata }, on, what),
+    );
+    return parseMessage(schema, response, `${what}: the answer is not valid`);
+  };
+}
+
+type Observer =
+  | 'healthCheck'
+  | 'inspect'
+  | 'unloggedTables'
+  | 'rehearse'
+  | 'recordSeen'
+  | 'recovery'
+  | 'upgradeFile'
+  | 'probe';
+
+/** Calls that return the state of the node. */
+function observers(call: Call): Pick<NodeApi, Observer> {
+  return {
+    async healthCheck(timeout, signal) {
+      const health = await call('health_check', {}, healthCheckResponse, timeout, signal);
+      return {
+        healthy: health.status === 'HEALTHY',
+        node: health.node,
+        parts: health.parts.map(({ name, status, message }) => ({
+          part: name,
+          healthy: status === 'HEALTHY',
+          message,
+        })),
+      };
+    },
+    async inspect(timeout, signal) {
+      return await call('inspect', {}, inspectResponse, timeout, signal);
+    },
+    async unloggedTables(timeout, signal) {
+      return await call('unlogged_tables', {}, unloggedTablesResponse, timeout, signal);
+    },
+    rehearse: (maxAge, timeout, signal) =>
+      call('rehearse', rehearseRequest.encode({ maxAge }), rehearseResponse, timeout, signal),
+    async recordSeen(timeout, signal) {
+      const seen = await call('record_seen', {}, recordSeenResponse, timeout, signal);
+      return seen.system === '' ? undefined : seen;
+    },
+    async recovery(notice, timeout, signal) {
+      return (await call('recovery', { notice }, recoveryMessage, timeout, signal)).notice;
+    },
+    async upgradeFile(part, timeout, signal) {
+      const { exists, data } = await call('upgrade_file', part, upgradeFileResponse, timeout, signal);
+      return exists ? data : undefined;
+    },
+    async probe(wait, timeout, signal) {
+      const answer = await call('probe', { wait_ms: wait }, probeResponse, wait + timeout, signal);
+      return { inRecovery: answer.in_recovery, timeline: answer.timeline, takesWrites: answer.takes_writes };
+    },
+  };
+}
+
+/** Calls that change something. */
+function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Observer> {
+  return {
+    async pause(order, mandate, signal) {
+      const request = { ...pauseMessage(order), ...mandateMessage(mandate) };
+      await call('pause', request, anyMessage, order.timeout + ANSWER_GRACE, signal);
+    },
+    async resume(target, timeout, mandate, signal) {
+      const request = { address: target ?? '', timeout_ms: span(timeout), ...mandateMessage(mandate) };
+      await call('resume', request, anyMessage, timeout + ANSWER_GRACE, signal);
+    },
+    async migrate(member, mandate, timeout, signal) {
+      const request = { member: member ?? '', ...mandateMessage(mandate) };
+      const answer = await call('migrate', request, migrateResponse, timeout, signal);
+      return { name: answer.migrating_to, address: parseAddress(answer.address) };
+    },
+    async unmigrate(mandate, timeout, signal) {
+      await call('unmigrate', mandateMessage(mandate), anyMessage, timeout, signal);
+    },
+    async checkpoint(mandate, timeout, signal) {
+      await call('checkpoint', mandateMessage(mandate), anyMessage, timeout, signal);
+    },
+    async prepareTarget({ member, timeout }, mandate, signal) {
+      const request = { member, timeout_ms: span(timeout), ...mandateMessage(mandate) };
+      return (await call('prepare_target', request, prepareTargetResponse, timeout + ANSWER_GRACE, signal))
+        .state;
+    },
+    async terminate({ olderThan }, mandate, timeout, signal) {
+      const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };
+      const { backends } = await call('terminate', request, terminateResponse, timeout, signal);
+      return backends.map(({ pid, user, age_ms: age }) => ({ pid, user, age }));
+    },
+    async rejoin({ primary, timeout, timeline = 0 }, mandate, signal) {
+      const request = {
+        primary: primary.name,
+        address: primary.address,
+        timeline,
+        timeout_ms: span(timeout),
+        ...mandateMessage(mandate),
+      };
+      const answer = await call('rejoin', request, rejoinResponse, timeout + ANSWER_GRACE, signal);
+      return answer.streaming
+        ? { kind: 'streaming', already: answer.already, ...(answer.was_clean && { wasClean: true }) }
+        : { kind: 'refused', why: answer.why, commands: answer.commands };
+    },
+  };
+}
+
+function pauseMessage({ timeout, expiry }: PauseOrder): object {
+  const expiryMs = expiry === 'never' ? 0 : expiry;
+  return {
+    // Older servers read only `timeout` and `expiry`, which are in whole seconds. On these servers, the pause fails at
+    // once if `timeout` is 0, and never ends if `expiry` is 0. So round up: a fraction of a second must not become 0.
+    timeout: Math.ceil(timeout / 1_000),
+    expiry: Math.ceil(expiryMs / 1_000),
+    timeout_ms: span(timeout),
+    expiry_ms: span(expiryMs),
+    endless: expiry === 'never',
+  };
+}
+
+/** Rounds up to whole milliseconds. Rounding down could give 0, which the server treats as a missing value. */
+function span(ms: Milliseconds): string {
+  return String(Math.ceil(ms));
+}
+
+function unary(
+  client: grpc.Client,
+  service: grpc.ServiceDefinition,
+  rpc: string,
+  { request, metadata }: { readonly request: object; readonly metadata: grpc.Metadata },
+  signal: AbortSignal,
+  what: string,
+): Promise<unknown> {
+  const method = service[rpc];
+  if (method === undefined) throw new Error(`proto/failover.proto has no rpc ${rpc}`);
+  return new Promise((resolve, reject) => {
+    const underWay = client.makeUnaryRequest(
+      method.path,
+      method.requestSerialize,
+      method.responseDeserialize,
+      request,
+      metadata,
+      (error, response) => {
+        signal.removeEventListener('abort', onAbort);
+        if (error) reject(fromServiceError(error, what));
+        else resolve(response);
+      },
+    );
+    const onAbort = (): void => underWay.cancel();
+    signal.addEventListener('abort', onAbort, { once: true });
+  });
+}

@@ -1,0 +1,148 @@
+import { z } from 'zod';
+import type { PrimaryFinding } from '../../domain/cluster/topology.js';
+import type { ManagerInspection, NodeInspection } from '../../domain/checks/inspection.js';
+import { object, sparse } from '../../util/text/wire-object.js';
+import { checkupMessage } from './checkup.js';
+import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
+import { name } from './messages.js';
+
+/** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
+
+/**
+ * The severity of a problem in the cluster manager. On the wire, an empty string stands for the highest severity: the
+ * problem always blocks a switchover.
+ */
+const weight = z.codec(z.enum(['', 'overridable', 'notice']), z.enum(['overridable', 'notice']).optional(), {
+  decode: (sent) => (sent === '' ? undefined : sent),
+  encode: (value) => value ?? '',
+});
+
+const managerMessage = object({
+  quorum: z.boolean(),
+  primaries: many(name),
+  no_primary: text,
+  members: many(
+    sparse(
+      object({
+        name: name.min(1),
+        role: z.enum(['primary', 'standby', 'stopped', 'unknown']),
+        sync_state: z.enum(['sync', 'potential', 'async', 'unknown']),
+        online: z.boolean(),
+        unclean: z.boolean(),
+        barred: optionalText,
+      }),
+      'barred',
+    ),
+  ),
+  obstacles: many(
+    sparse(object({ kind: z.string().regex(/^[a-z][a-z-]{0,39}$/), text, way_out: text, weight }), 'weight'),
+  ),
+  moves: many(name),
+  async_targets: z.boolean(),
+  proven_routes: z.boolean(),
+  hands_over: z.boolean(),
+});
+
+const manager = z.codec(managerMessage, z.custom<ManagerInspection>(), {
+  decode: ({
+    quorum,
+    primaries,
+    noPrimary,
+    members,
+    obstacles,
+    moves,
+    asyncTargets,
+    provenRoutes,
+    handsOver,
+  }) => ({
+    topology: {
+      ...{ quorum, primary: primaryOf(primaries, noPrimary), members },
+      ...(asyncTargets ? { asyncTargets } : {}),
+      ...(provenRoutes ? { provenRoutes } : {}),
+      ...(handsOver ? { handsOver } : {}),
+    },
+    obstacles,
+    moves,
+  }),
+  encode: ({
+    topology: { primary, asyncTargets = false, provenRoutes = false, handsOver = false, ...topology },
+    obstacles,
+    moves,
+  }) => ({
+    quorum: topology.quorum,
+    primaries: primary.kind === 'one' ? [primary.name] : primary.kind === 'several' ? primary.names : [],
+    noPrimary: primary.kind === 'none' ? primary.why : '',
+    members: topology.members,
+    obstacles,
+    moves,
+    asyncTargets,
+    provenRoutes,
+    handsOver,
+  }),
+});
+
+function primaryOf(primaries: readonly string[], why: string): PrimaryFinding {
+  const [first, second] = primaries;
+  if (first === undefined) return { kind: 'none', why };
+  return second === undefined ? { kind: 'one', name: first } : { kind: 'several', names: primaries };
+}
+
+const postgres = object({
+  system_identifier: z.string().regex(/^\d{1,20}$/),
+  in_recovery: z.boolean(),
+  timeline: z.number().int().min(0),
+  receiving: z.boolean(),
+  senders: many(
+    object({
+      name,
+      address: optionalText,
+      state: name,
+      sync_state: z.enum(['sync', 'quorum', 'potential', 'async']),
+      lag: optionalInteger,
+      stale: optionalText,
+    }),
+  ),
+  transactions: many(
+    object({
+      pid: z.number().int(),
+      user: name,
+      database: name,
+      application: name,
+      address: name,
+      age_ms: integer,
+      state: name,
+      query: text,
+    }),
+  ),
+  without_role: optionalText,
+  written_lately_bytes: optionalInteger,
+});
+
+/**
+ * One `pgcm supervise` can also handle requests for members on other hosts. This field lists those members. If the list
+ * is empty, `pgcm supervise` handles requests only for its own host.
+ */
+const members = z.codec(many(name), z.custom<readonly string[] | undefined>(), {
+  decode: (sent) => (sent.length === 0 ? undefined : sent),
+  encode: (value) => value ?? [],
+});
+
+const inspectMessage = object({
+  node: name,
+  proxy: name,
+  manager: optional(manager),
+  postgres: optional(sparse(postgres, 'withoutRole', 'writtenLately')),
+  bouncers: many(
+    object({
+      name,
+      error: text,
+      session_pooled: many(name),
+      query_wait_timeout_ms: optionalInteger,
+    }),
+  ),
+  problems: many(text),
+  members,
+  checkup: optional(checkupMessage),
+});
+
+export const inspectResponse: z.ZodType<NodeInspection> = sparse(inspectMessage, 'members', 'checkup');

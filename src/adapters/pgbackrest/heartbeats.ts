@@ -1,0 +1,72 @@
+import { randomUUID } from 'node:crypto';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { until } from '../../util/time/until.js';
+import type { PgBackRest } from './pgbackrest.js';
+
+/**
+ * Each member of a cluster keeps rewriting a file of its own in the repository. The sign of life is that the file
+ * changes, so no clocks are compared.
+ */
+
+export const BEAT_INTERVAL: Milliseconds = 20_000;
+
+/** Long enough for a slow or a lost beat. */
+const SILENCE: Milliseconds = 3 * BEAT_INTERVAL;
+const POLL_INTERVAL: Milliseconds = 2_000;
+
+const PREFIX = 'pgcm-heartbeat-';
+
+/** @param host the id of a host. Two clusters can have the same names for their members. */
+export const heartbeatName = (host: string): string => PREFIX + host.replace(/[^\w-]/g, '_');
+
+export const isHeartbeat = (name: string): boolean => name.startsWith(PREFIX) && !name.includes('.');
+
+export const heartbeatText = (member: string): string =>
+  `${JSON.stringify({ pgcm_heartbeat: 1, member, at: new Date().toISOString(), beat: randomUUID() })}\n`;
+
+export type HeartbeatFiles = Pick<PgBackRest, 'list' | 'readText' | 'writeText' | 'remove' | 'inventory'>;
+
+/**
+ * Watches the repository for new heartbeats and new WAL.
+ * @param member the host that wants to take the repository over
+ * @throws PgcmError `refused` if a cluster may be using it
+ */
+export async function requireSilence(
+  files: HeartbeatFiles,
+  member: string,
+  signal: AbortSignal,
+  { limit, every } = { limit: SILENCE, every: POLL_INTERVAL },
+): Promise<void> {
+  const probe = `pgcm-probe-${randomUUID()}`;
+  try {
+    await files.writeText(probe, 'pgcm\n', signal);
+    await files.remove(probe, signal);
+  } catch (error) {
+    signal.throwIfAborted();
+    throw mayStillRun(
+      member,
+      `could leave no heartbeat in a repository that takes no files (${describeError(error)})`,
+    );
+  }
+  const first = await signsIn(files, signal);
+  const hasChanged = async (): Promise<boolean> => (await signsIn(files, signal)) !== first;
+  if (await until(hasChanged, { what: 'watching the repository', limit, every }, signal))
+    throw mayStillRun(member, 'has just written to the repository');
+}
+
+/** This reads the files, because NFS caches their times for up to a minute. */
+async function signsIn(files: HeartbeatFiles, signal: AbortSignal): Promise<string> {
+  const signs = [(await files.inventory(signal)).archive?.last];
+  for (const name of [...(await files.list('', signal)).keys()].filter(isHeartbeat).sort())
+    signs.push(await files.readText(name, signal));
+  return JSON.stringify(signs);
+}
+
+export function mayStillRun(member: string, sign: string): PgcmError {
+  return new PgcmError(
+    'refused',
+    `nothing was restored on ${member}: the old cluster ${sign}, so it may still run, and two clusters would ruin the ` +
+      'repository. If it is gone for good, add --force. For a drill, use: pgcm restore --into',
+  );
+}

@@ -1,0 +1,93 @@
+import { readFile } from 'node:fs/promises';
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
+import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
+import { without } from '../../domain/operations/spec.js';
+import { acknowledgementsIn } from '../postgres/archive/backup-archive.js';
+import { makeFolder, replaceDurably } from '../postgres/files.js';
+import type { ServerOptions } from '../postgres/options.js';
+import { ifExists } from '../../util/files/if-exists.js';
+
+/** The part of the policy that pgBackRest needs. */
+export interface ToolPolicy extends Pick<BackupPolicy, 'keep'> {
+  /** The administrator's options for pgBackRest. They replace pgcm's defaults. */
+  readonly toolOptions?: Readonly<Record<string, string>> | undefined;
+}
+
+/** How many seconds a backup waits for its WAL. pgBackRest's idle processes give up soon after this time. */
+const BACKLOG_PATIENCE = '1800';
+
+/** Half of the processors stay free for PostgreSQL. Each batch of WAL starts all processes, so there is a limit. */
+export function processesFor(processors: number): number {
+  return Math.min(8, Math.max(2, Math.floor(processors / 2)));
+}
+
+const spoolOf = (folder: string, repository: string): string =>
+  join(acknowledgementsIn(folder), repository.replace(/[^\w-]/g, '_'));
+
+const markOf = (repository: string): string => `# Repository ${JSON.stringify(repository)}`;
+
+/** Whether this member's configuration already leads to the repository with this id. */
+export async function isConfiguredFor(
+  { stateDirectory }: ServerOptions,
+  repository: string,
+): Promise<boolean> {
+  const text = await ifExists(readFile(join(stateDirectory, 'pgbackrest.conf'), 'utf8'));
+  return text?.includes(markOf(repository)) === true;
+}
+
+/** Writes pgBackRest's configuration. It has secrets, so only the owner can read it. */
+export async function writeConfig(
+  file: string,
+  server: ServerOptions,
+  { id, options, authority }: Repository,
+  { keep, toolOptions }: ToolPolicy,
+): Promise<void> {
+  const { dataDirectory, local } = server;
+  const folder = join(file, '..');
+  const caFile = join(folder, 'pgbackrest-ca.crt');
+  await makeFolder(folder);
+  if (authority !== '') await replaceDurably(caFile, authority);
+  const repository = {
+    ...options,
+    ...(authority !== '' && { 'storage-ca-file': caFile }),
+    bundle: 'y',
+    'retention-full': String(Number.parseInt(keep, 10)),
+    'retention-full-type': keep.endsWith('d') ? 'time' : 'count',
+  };
+  // Without archive-push-queue-max, pgBackRest never drops WAL.
+  const global = {
+    ...Object.fromEntries(Object.entries(repository).map(([name, value]) => [`repo1-${name}`, value])),
+    'compress-type': 'zst',
+    'process-max': String(processesFor(availableParallelism())),
+    'start-fast': 'y',
+    'log-level-file': 'off',
+    'log-level-console': 'off',
+    'log-level-stderr': 'warn',
+    'lock-path': join(folder, 'pgbackrest-lock'),
+    // pgBackRest refuses a file that has an option twice.
+    ...toolOptions,
+  };
+  const lines = [
+    '# Written by pgcm. To change it, run: pgcm backup setup',
+    markOf(id),
+    ...section('global', global),
+    // With a lock of its own, a new repository does not wait for a process that hangs on the old one.
+    ...section('global:archive-push', {
+      'spool-path': spoolOf(folder, id),
+      'lock-path': spoolOf(folder, id),
+    }),
+    ...section('global:backup', without({ 'archive-timeout': BACKLOG_PATIENCE }, Object.keys(global))),
+    ...section('pgcm', {
+      'pg1-path': dataDirectory,
+      'pg1-socket-path': local.socketDir,
+      'pg1-port': String(local.port),
+      'pg1-user': local.user,
+    }),
+  ];
+  await replaceDurably(file, `${lines.join('\n')}\n`, 0o600);
+}
+
+function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {
+  return [`[${name}]`, ...Object.entries(options).map(([option, value]) => `${option}=${value}`)];
+}

@@ -1,0 +1,342 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { env } from 'node:process';
+import { z } from 'zod';
+import type { Backup, Repository } from '../../domain/backup/backup.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
+import type { Tablespace } from '../postgres/disk/tablespaces.js';
+import type { ServerOptions } from '../postgres/options.js';
+import { DATA_DIRECTORY_VARIABLE } from '../postgres/process/processes.js';
+import { timelineOf } from '../postgres/wal/wal-segment.js';
+import { exec, type ExecOptions, type ExecResult } from '../../util/exec.js';
+import { shellWord } from '../../util/text/shell-word.js';
+import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
+
+const STANZA = '--stanza=pgcm';
+export const BACKUP_FOLDER = 'backup/pgcm';
+
+/** These belong to root if a disk is mounted there. */
+const UNREADABLE = ['--exclude=lost+found', '--exclude=pg_wal/lost+found'];
+
+/** For a command that reads or writes a few small files. */
+const SHORT: Milliseconds = 45_000;
+/** pgBackRest names the cause only after its last attempt, and by default it tries for longer than SHORT. */
+const GIVE_UP_SOON = '--io-timeout=8';
+const LONG: Milliseconds = 7 * 24 * 3_600_000;
+
+/** A backup, with the place in the WAL from which it is consistent. */
+export interface Stored extends Backup {
+  readonly timeline: number;
+  readonly end: bigint;
+}
+
+/** What the repository has of the database that it serves now. */
+export interface Inventory {
+  /** Undefined if no cluster uses the repository yet. */
+  readonly database: { readonly system: string; readonly version: string } | undefined;
+  /** The oldest comes first. */
+  readonly backups: readonly Stored[];
+  /** The folder with the WAL, and the name of its last segment. */
+  readonly archive: { readonly folder: string; readonly last: string } | undefined;
+}
+
+export interface Contents extends Inventory {
+  /** `begin` is the position at which a replay begins. */
+  readonly backups: readonly (Stored & { readonly begin: bigint })[];
+  /** All folders with WAL of this database, the oldest first. The way back from an upgrade adds one. */
+  readonly archives: readonly string[];
+  /** With those from before a major upgrade. */
+  readonly allBackups: readonly Backup[];
+}
+
+export type OnPercent = (percent: number) => void;
+
+/** Runs pgBackRest. Its secrets are only in its configuration file, which only the owner can read. */
+export class PgBackRest {
+  readonly #options: ServerOptions;
+  readonly #file: string;
+
+  /** @param folder has the configuration file */
+  constructor(options: ServerOptions, folder: string = options.stateDirectory) {
+    this.#options = options;
+    this.#file = join(folder, 'pgbackrest.conf');
+  }
+
+  configure(repository: Repository, policy: ToolPolicy): Promise<void> {
+    return writeConfig(this.#file, this.#options, repository, policy);
+  }
+
+  /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */
+  restoreCommand(data: string): string {
+    const words = [`--config=${this.#file}`, `--pg1-path=${data}`].map((word) =>
+      shellWord(word).replaceAll('%', '%%'),
+    );
+    return `pgbackrest ${words.join(' ')} ${STANZA} archive-get %f "%p" || exit $(($? == 1 ? 1 : 255))`;
+  }
+
+  async inventory(signal: AbortSignal): Promise<Contents> {
+    const { stdout } = await this.#run('read the repository', [STANZA, 'info', '--output=json'], { signal });
+    // The system identifier has more digits than a number can hold.
+    const [info] = infoSchema.parse(JSON.parse(stdout.replace(/("system-id":)(\d+)/g, '$1"$2"')));
+    const failure = info.repo.find(({ status }) => status.code === 99)?.status.message;
+    if (failure !== undefined) throw this.#error('read the repository', failure);
+    const database = info.db.at(-1);
+    const ids = info.db
+      .filter((one) => one['system-id'] === database?.['system-id'] && one.version === database.version)
+      .map(({ id }) => id);
+    const { id, max } = info.archive.findLast((one) => ids.includes(one.database.id) && one.max) ?? {};
+    return {
+      database: database && { system: database['system-id'], version: database.version },
+      archive:
+        id === undefined || !max ? undefined : { folder: `archive/pgcm/${id}`, last: max.slice(0, 24) },
+      archives: ids.map((one) => `archive/pgcm/${database?.version ?? ''}-${one}`),
+      backups: info.backup.filter((one) => ids.includes(one.database.id)).map(backupIn),
+      allBackups: info.backup.map(backupIn),
+    };
+  }
+
+  /** pgBackRest checks a value only for a command that uses it, and merely warns about an unknown option. */
+  async checkOptions(signal: AbortSignal): Promise<void> {
+    const what = 'accept the options from --pgbackrest-option';
+    for (const command of ['archive-push', 'archive-get', 'backup', 'expire', 'restore']) {
+      // With a timeout of its own, the call leaves the file's io-timeout in effect.
+      const { stdout, stderr } = await this.#run(what, [STANZA, 'help', command], { signal, timeout: SHORT });
+      const warning = /WARN: (configuration file contains .*)/.exec(stderr + stdout)?.[1];
+      if (warning !== undefined) throw this.#error(what, `${warning}. Does it need a newer pgBackRest?`);
+    }
+  }
+
+  /** The entries of a folder in the repository, with the times at which they were stored. */
+  async list(folder: string, signal: AbortSignal): Promise<ReadonlyMap<string, Date>> {
+    const args = ['repo-ls', '--output=json', ...(folder === '' ? [] : [folder])];
+    const { stdout } = await this.#run('read the repository', args, { signal });
+    const entries = z.record(z.string(), z.object({ time: z.number().default(0) })).parse(JSON.parse(stdout));
+    return new Map(Object.entries(entries).map(([name, { time }]) => [name, new Date(time * 1_000)]));
+  }
+
+  /** @returns undefined if the archive has no such history file */
+  async history(archive: string, name: string, signal: AbortSignal): Promise<string | undefined> {
+    const args = ['repo-get', '--ignore-missing', `${archive}/${name}`];
+    const { status, stdout } = await this.#run('read the archive', args, { signal }, [1]);
+    return status === 0 ? stdout : undefined;
+  }
+
+  async put(name: string, input: string, signal: AbortSignal): Promise<void> {
+    await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input });
+  }
+
+  /** Stores a file of pgcm's own. It is encrypted if the repository is. */
+  async writeText(name: string, text: string, signal: AbortSignal): Promise<void> {
+    await this.#run('write to the repository', ['repo-put', name], { signal, input: text });
+  }
+
+  /** @returns undefined if the repository has no such file */
+  async readText(name: string, signal: AbortSignal): Promise<string | undefined> {
+    // pgBackRest finds the passphrase by itself only for its own files.
+    const passphrase = /^repo1-cipher-pass=(.*)$/m.exec(await readFile(this.#file, 'utf8'))?.[1]?.trim();
+    const how = { signal, environment: { PGBACKREST_CIPHER_PASS: passphrase } };
+    const { status, stdout } = await this.#run(
+      'read the repository',
+      ['repo-get', '--ignore-missing', name],
+      how,
+      [1],
+    );
+    return status === 0 ? stdout : undefined;
+  }
+
+  async remove(name: string, signal: AbortSignal): Promise<void> {
+    await this.#run('delete in the repository', ['repo-rm', name], { signal });
+  }
+
+  async createStanza(signal: AbortSignal): Promise<void> {
+    await this.#run('prepare the repository', [STANZA, 'stanza-create'], { signal });
+  }
+
+  async upgradeStanza(signal: AbortSignal): Promise<void> {
+    await this.#run('prepare the repository for another version', [STANZA, 'stanza-upgrade'], { signal });
+  }
+
+  async push(path: string, signal: AbortSignal): Promise<void> {
+    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: 10 * SHORT });
+  }
+
+  /** @param zone the value of TZ, from which pgBackRest makes the label */
+  async backUp(isFull: boolean, zone: string, onPercent: OnPercent, signal: AbortSignal): Promise<void> {
+    const args = ['backup', `--type=${isFull ? 'full' : 'diff'}`, '--no-expire-auto', ...UNREADABLE];
+    await this.#runLong('make a backup', args, '', onPercent, signal, { TZ: zone });
+  }
+
+  /** Deletes all that is older than the last `kept` full backups. */
+  async expire(kept: number, signal: AbortSignal): Promise<void> {
+    const args = [STANZA, 'expire', '--repo1-retention-full-type=count', `--repo1-retention-full=${kept}`];
+    await this.#run('delete old backups', args, { signal, timeout: LONG });
+  }
+
+  /** The manifest goes first: without it, the next expiry or backup takes the backup off the list. */
+  async removeBackup(label: string, signal: AbortSignal): Promise<void> {
+    const folder = `${BACKUP_FOLDER}/${label}`;
+    await this.remove(`${folder}/backup.manifest`, signal);
+    await this.#run(`delete the backup ${label}`, ['repo-rm', '--recurse', folder], {
+      signal,
+      timeout: LONG,
+    });
+  }
+
+  /** Copies the files of a backup. The caller replays the WAL. */
+  async restore(
+    label: string,
+    { data, places }: { readonly data: string; readonly places: readonly string[] },
+    onPercent: OnPercent,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const args = [
+      'restore',
+      `--set=${label}`,
+      `--pg1-path=${data}`,
+      '--type=standby',
+      '--target-timeline=current',
+    ];
+    await this.#runLong(`restore the backup ${label}`, [...args, ...places], data, onPercent, signal);
+  }
+
+  /** Copies a WAL file from the archive. @param data a data directory of the same system */
+  async fetch(name: string, path: string, data: string, signal: AbortSignal): Promise<void> {
+    const args = [STANZA, `--pg1-path=${data}`, 'archive-get', name, path];
+    await this.#run(`read the WAL file ${name}`, args, { signal, timeout: 10 * SHORT });
+  }
+
+  async tablespaces(label: string, signal: AbortSignal): Promise<readonly Tablespace[]> {
+    const args = [STANZA, 'info', '--output=json', `--set=${label}`];
+    const { stdout } = await this.#run('read the repository', args, { signal });
+    const tablespace = z.array(z.object({ oid: z.coerce.number(), destination: z.string() })).nullish();
+    const [info] = z
+      .tuple([z.object({ backup: z.array(z.object({ tablespace })) })])
+      .parse(JSON.parse(stdout));
+    const found = info.backup.flatMap((one) => one.tablespace ?? []);
+    if (found.length === 0) return [];
+    // Only the manifest has the sizes, in one line for each file.
+    const sizes = new Map<number, number>();
+    const onLine = (line: string): void => {
+      const [, oid, size] = (/^pg_tblspc\/(\d+)\/.*[{,]"size":(\d+)/.exec(line) ?? []).map(Number);
+      if (oid !== undefined) sizes.set(oid, (sizes.get(oid) ?? 0) + (size ?? 0));
+    };
+    const manifest = ['repo-get', `backup/pgcm/${label}/backup.manifest`];
+    await this.#run('read the repository', manifest, { signal, timeout: 10 * SHORT, onLine });
+    return found.map(({ oid, destination }) => ({
+      part: `pg_tblspc/${oid}`,
+      location: destination,
+      size: sizes.get(oid) ?? 0,
+    }));
+  }
+
+  async #runLong(
+    what: string,
+    args: readonly string[],
+    data: string,
+    onPercent: OnPercent,
+    signal: AbortSignal,
+    environment: Readonly<Record<string, string>> = {},
+  ): Promise<void> {
+    const onError = (text: string): void => {
+      const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
+      if (percent !== undefined) onPercent(Number(percent));
+    };
+    // There is one line for each file, so only the end is kept.
+    const how = { signal, timeout: LONG, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
+    await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);
+  }
+
+  async #run(
+    what: string,
+    args: readonly string[],
+    { data = '', ...how }: Partial<ExecOptions> & { readonly signal: AbortSignal; readonly data?: string },
+    accepted: readonly number[] = [],
+  ): Promise<ExecResult> {
+    // Variables such as PGBACKREST_REPO1_PATH would override the file.
+    const environment = {
+      LC_ALL: 'C',
+      PATH: env['PATH'] ?? '/usr/bin',
+      [DATA_DIRECTORY_VARIABLE]: data,
+      ...how.environment,
+    };
+    const program = [
+      'pgbackrest',
+      `--config=${this.#file}`,
+      ...(how.timeout === undefined ? [GIVE_UP_SOON] : []),
+    ];
+    const result = await exec('env', [...program, ...args], {
+      timeout: SHORT,
+      what: `pgBackRest on ${this.#options.member} tried to ${what}`,
+      ...how,
+      environment,
+    });
+    if (result.status === 0 || accepted.includes(result.status)) return result;
+    if (result.status === 127)
+      throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
+    throw this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
+  }
+
+  #error(what: string, output: string): PgcmError {
+    return new PgcmError(
+      'unavailable',
+      `pgBackRest on ${this.#options.member} could not ${what}: ${reasonIn(output)}`,
+    );
+  }
+}
+
+const ADVICE: readonly (readonly [RegExp, string])[] = [
+  [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
+  [/unable to verify certificate/, '. For a private CA, add --s3-ca-file to pgcm backup setup'],
+];
+
+/** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
+export function reasonIn(output: string): string {
+  if (/found outside of section|cipher header invalid|unable to flush/.test(output))
+    return 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
+  const [first = ''] = output.trim().split('\n');
+  const [, advice = ''] = ADVICE.find(([pattern]) => pattern.test(first)) ?? [];
+  const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];
+  return `${first
+    .replace(/^ERROR: \[\d+\]: /, '')
+    .replace(/:$/, '')
+    .slice(0, 400)}${code === undefined ? '' : ` (${code})`}${advice}`;
+}
+
+const database = z.object({ id: z.number() });
+
+const infoSchema = z.tuple([
+  z.object({
+    repo: z.array(z.object({ status: z.object({ code: z.number(), message: z.string() }) })),
+    db: z.array(z.object({ id: z.number(), 'system-id': z.string(), version: z.string() })),
+    archive: z.array(z.object({ database, id: z.string(), max: z.string().nullable() })),
+    backup: z.array(
+      z.object({
+        database,
+        label: z.string().regex(/^[\w-]+$/),
+        type: z.string(),
+        timestamp: z.object({ start: z.number(), stop: z.number() }),
+        info: z.object({ size: z.number(), repository: z.object({ delta: z.number() }) }),
+        archive: z.object({ stop: z.string() }),
+        lsn: z.object({ start: z.string(), stop: z.string() }),
+      }),
+    ),
+  }),
+]);
+
+function backupIn(found: z.output<typeof infoSchema>[0]['backup'][number]): Contents['backups'][number] {
+  const { label, type, timestamp, info, archive, lsn } = found;
+  const time = (seconds: number): string => new Date(seconds * 1_000).toISOString();
+  return {
+    label,
+    isFull: type === 'full',
+    startedAt: time(timestamp.start),
+    endedAt: time(timestamp.stop + 1),
+    size: info.size,
+    storedSize: info.repository.delta,
+    timeline: timelineOf(archive.stop),
+    begin: parsePosition(lsn.start) ?? 0n,
+    end: parsePosition(lsn.stop) ?? 0n,
+  };
+}

@@ -1,0 +1,324 @@
+import type {
+  Bouncer,
+  BouncerDatabase,
+  BouncerPool,
+  PauseScope,
+  PoolMode,
+} from '../../domain/routing/bouncer.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
+import { inLanes } from '../../util/tasks/lanes.js';
+import { until } from '../../util/time/until.js';
+import { PgBouncerConnections } from './connections.js';
+import {
+  ALREADY_PAUSED,
+  ConsoleClient,
+  errorContains,
+  quoted,
+  socketPath,
+  type ConsoleOptions,
+  type Row,
+} from './console-connection.js';
+import type { Dialect } from './dialect.js';
+import type { ClientWay } from '../../domain/checks/rehearsal.js';
+import { waysTo } from './client-ways.js';
+import { PgBouncerPools } from './pool-reader.js';
+
+/** The answer to RESUME if nothing is paused. */
+const NOT_PAUSED = 'pooler is not paused/suspended';
+/** The answer to RESUME of a single database that is not paused. */
+const DATABASE_NOT_PAUSED = 'is not paused';
+/** The answer to PAUSE or RESUME of a database that does not exist. */
+const NO_DATABASE = 'no such database';
+
+const DRAIN_CHECK_INTERVAL = 5;
+const LOGIN_CHECK_INTERVAL = 2;
+const LOGIN_WAIT = 250;
+
+/**
+ * PgBouncer normally answers within a few milliseconds. If a PAUSE has no answer after this time (in ms), pgcm assumes
+ * that the PAUSE has arrived and is waiting for open transactions.
+ */
+const RECEIVED_AFTER = 100;
+
+/**
+ * The maximum number of `PAUSE <database>` commands that run at the same time. Each command needs its own admin
+ * connection, because PAUSE blocks until the open transactions have ended.
+ */
+const PAUSES_AT_ONCE = 8;
+
+/**
+ * Controls a PgBouncer through its admin console, see "Admin console" in https://www.pgbouncer.org/usage.html. Tested
+ * with PgBouncer 1.18 and 1.24.
+ */
+export class PgBouncer implements Bouncer {
+  readonly name: string;
+  readonly connections: PgBouncerConnections;
+  readonly poolReader: PgBouncerPools;
+  readonly #options: ConsoleOptions;
+  readonly #console: ConsoleClient;
+  /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
+  #paused: PauseScope = [];
+  /** Resolves when a failed PAUSE has been undone. */
+  #undoing: Promise<unknown> = Promise.resolve();
+
+  constructor(options: ConsoleOptions) {
+    this.#options = options;
+    this.#console = new ConsoleClient(options);
+    this.name = socketPath(options);
+    this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
+    this.poolReader = new PgBouncerPools(this.#console, options.database);
+  }
+
+  async databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]> {
+    const rows = await this.#console.ask('SHOW DATABASES', signal);
+    return rows.map((row) => this.#database(row)).filter(({ name }) => name !== this.#options.database);
+  }
+
+  async pools(signal: AbortSignal): Promise<readonly BouncerPool[]> {
+    const rows = await this.#console.ask('SHOW POOLS', signal);
+    return rows.map((row) => this.#pool(row)).filter(({ database }) => database !== this.#options.database);
+  }
+
+  /** See `waysTo`. */
+  ways(primary: string, usualPort: number | undefined, signal: AbortSignal): Promise<readonly ClientWay[]> {
+    return waysTo(this.#console, primary, usualPort, signal);
+  }
+
+  async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME for that earlier PAUSE could also end
+    // this new pause.
+    await this.#undoing;
+    await this.#untilNoLogins(scope, signal);
+    this.#paused = scope;
+    const commands = pauseCommands(scope);
+    const progress = { sent: false, answered: false };
+    try {
+      await inLanes(commands, PAUSES_AT_ONCE, signal, (command, on) =>
+        this.#pauseOne(command, on, () => (progress.sent = true)),
+      );
+      progress.answered = true;
+      await this.#untilDrained(scope, signal);
+    } catch (error) {
+      // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
+      const isRefused = commands.length === 1 && !progress.answered && hasCode(error, 'refused');
+      if (!progress.sent || isRefused) throw error;
+      const undoing = this.#undo(error);
+      this.#undoing = undoing;
+      throw await undoing;
+    }
+  }
+
+  /**
+   * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt these logins, and
+   * PgBouncer would then reject queries after the pause. See docs/architecture.md.
+   */
+  async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    const isLoggingIn = (pool: Row): boolean => this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
+    await this.#untilNone('SHOW POOLS', isLoggingIn, signal);
+  }
+
+  async #untilNone(command: string, isLogin: (row: Row) => boolean, signal: AbortSignal): Promise<void> {
+    try {
+      await runWithDeadline(
+        'waiting for logins',
+        this.#options.loginWait ?? LOGIN_WAIT,
+        signal,
+        async (on) => {
+          while ((await this.#console.ask(command, on)).some(isLogin)) await sleep(LOGIN_CHECK_INTERVAL, on);
+        },
+      );
+    } catch (error) {
+      // A slow login must not prevent the command that follows. If the admin console is down, that command will fail
+      // and report the error.
+      if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
+    }
+  }
+
+  async #pauseOne(command: string, signal: AbortSignal, onSent: () => void): Promise<void> {
+    try {
+      await this.#console.askPatiently(command, signal, onSent);
+    } catch (error) {
+      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
+    }
+  }
+
+  async hold(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    await this.#undoing;
+    this.#paused = scope;
+    await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
+      this.#pauseWithoutWaiting(command, on),
+    );
+  }
+
+  /**
+   * Sends a PAUSE, but does not wait for open transactions. The PAUSE stays in effect after the admin connection is
+   * closed.
+   */
+  async #pauseWithoutWaiting(command: string, signal: AbortSignal): Promise<void> {
+    const enough = new AbortController();
+    let timer: NodeJS.Timeout | undefined;
+    const onSent = (): void => void (timer ??= setTimeout(() => enough.abort(), RECEIVED_AFTER));
+    try {
+      await withEither(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
+    } catch (error) {
+      if (enough.signal.aborted && !signal.aborted) return;
+      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  async resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
+    const lifted: string[] = [];
+    const lift = async (command: string): Promise<void> => {
+      if (await this.#lift(command, signal)) lifted.push(command);
+    };
+    if (this.#paused !== 'all') for (const name of this.#paused) await lift(`RESUME ${quoted(name)}`);
+    await lift('RESUME');
+    for (const { name, paused } of await this.databases(signal)) {
+      if (paused) await lift(`RESUME ${quoted(name)}`);
+    }
+    this.#paused = [];
+    return lifted.length > 0 ? 'resumed' : 'was-not-paused';
+  }
+
+  /** Sends a RESUME command. Returns false if there was nothing to resume. */
+  async #lift(command: string, signal: AbortSignal): Promise<boolean> {
+    try {
+      await this.#console.ask(command, signal);
+      return true;
+    } catch (error) {
+      if ([NOT_PAUSED, DATABASE_NOT_PAUSED, NO_DATABASE].some((text) => errorContains(error, text)))
+        return false;
+      throw error;
+    }
+  }
+
+  async reload(signal: AbortSignal): Promise<void> {
+    // RELOAD frees the TLS settings that a handshake with PostgreSQL still reads, and PgBouncer can then crash. A login
+    // to a lost primary has no TLS yet, so it does not delay a failover.
+    const isShakingHands = (server: Row): boolean => server['state'] === 'new' && Boolean(server['tls']);
+    await this.#untilNone('SHOW SERVERS', isShakingHands, signal);
+    await this.#console.ask('RELOAD', signal);
+  }
+
+  async setting(name: string, signal: AbortSignal): Promise<string> {
+    const rows = await this.#console.ask('SHOW CONFIG', signal);
+    const row = rows.find((candidate) => candidate['key'] === name);
+    const value = row === undefined ? undefined : this.#text(row, 'value');
+    if (value === undefined) throw this.#invalid(`the answer to SHOW CONFIG does not contain ${name}`);
+    return value;
+  }
+
+  async dialect(signal: AbortSignal): Promise<Dialect> {
+    const [row = {}] = await this.#console.ask('SHOW VERSION', signal);
+    const settings = await this.#console.ask('SHOW CONFIG', signal);
+    return {
+      version: /\d+\.[\d.]+/.exec(this.#text(row, 'version') ?? '')?.[0] ?? 'of this host',
+      defaults: new Map(
+        settings.map((one) => [String(one['key']), typeof one['default'] === 'string' ? one['default'] : '']),
+      ),
+    };
+  }
+
+  async set(name: string, value: string, signal: AbortSignal): Promise<void> {
+    // Guard against injection: allow only the characters that pgcm needs in setting names and values.
+    if (!/^[a-z_]+$/.test(name) || !/^[\w.:, -]*$/.test(value)) {
+      throw new PgcmError('internal', `PgBouncer at ${this.name}: cannot SET ${name} to ${value}`);
+    }
+    await this.#console.ask(`SET ${name}='${value}'`, signal);
+  }
+
+  /**
+   * Waits until no server connection of the paused databases is in use. PgBouncer's answer to PAUSE does not prove that:
+   * - "Already paused" may refer to a PAUSE that is still waiting for transactions.
+   * - Once anybody has run WAIT_CLOSE, PgBouncer 1.18 and 1.24 answer every PAUSE at once.
+   */
+  async #untilDrained(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    const inUse = (row: Row): number => this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
+    const isDrained = async (): Promise<boolean> =>
+      !(await this.#console.ask('SHOW POOLS', signal)).some(
+        (row) => this.#isIn(scope, row) && inUse(row) > 0,
+      );
+    const what = `PgBouncer at ${this.name}: waiting for open transactions`;
+    await until(isDrained, { what, every: DRAIN_CHECK_INTERVAL }, signal);
+  }
+
+  /**
+   * Sends RESUME after a failed PAUSE, because PgBouncer would otherwise keep its clients waiting. Never throws.
+   * @returns the error that the caller should throw
+   */
+  async #undo(error: unknown): Promise<unknown> {
+    try {
+      await this.resume(new AbortController().signal);
+      return error;
+    } catch (failure) {
+      return new PgcmError(
+        error instanceof PgcmError ? error.code : 'unavailable',
+        `${describeError(error)}. The RESUME after this error failed, too: ${describeError(failure)}. ` +
+          `If this PgBouncer still runs, its clients wait until its admin console receives RESUME`,
+        { cause: error },
+      );
+    }
+  }
+
+  #isIn(scope: PauseScope, pool: Row): boolean {
+    return scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '');
+  }
+
+  #database(row: Row): BouncerDatabase {
+    return {
+      name: this.#text(row, 'name') ?? '',
+      host: this.#text(row, 'host'),
+      port: this.#number(row, 'port'),
+      paused: this.#number(row, 'paused') !== 0,
+      poolMode: this.#poolMode(row),
+    };
+  }
+
+  #pool(row: Row): BouncerPool {
+    return {
+      database: this.#text(row, 'database') ?? '',
+      user: this.#text(row, 'user') ?? '',
+      clientsWaiting: this.#number(row, 'cl_waiting'),
+      servers: ['sv_active', 'sv_idle', 'sv_used', 'sv_tested'].reduce(
+        (sum, column) => sum + this.#number(row, column),
+        0,
+      ),
+      longestWait: this.#number(row, 'maxwait') * 1_000 + this.#number(row, 'maxwait_us') / 1_000,
+      poolMode: this.#poolMode(row),
+    };
+  }
+
+  /** @throws PgcmError `invalid-answer` */
+  #text(row: Row, column: string): string | undefined {
+    const value = row[column];
+    if (value === null) return undefined;
+    if (typeof value === 'string' || typeof value === 'number') return String(value);
+    throw this.#invalid(
+      `the answer has no valid column ${column}; check that this socket belongs to a PgBouncer`,
+    );
+  }
+
+  /** @throws PgcmError `invalid-answer` */
+  #number(row: Row, column: string): number {
+    const text = this.#text(row, column) ?? '';
+    if (/^\d+$/.test(text)) return Number(text);
+    throw this.#invalid(`the answer should contain a number in the column ${column}, but contains "${text}"`);
+  }
+
+  /** Returns undefined if the default pool mode applies. */
+  #poolMode(row: Row): PoolMode | undefined {
+    const text = this.#text(row, 'pool_mode');
+    return text === 'session' || text === 'transaction' || text === 'statement' ? text : undefined;
+  }
+
+  #invalid(why: string): PgcmError {
+    return new PgcmError('invalid-answer', `PgBouncer at ${this.name}: ${why}`);
+  }
+}
+
+function pauseCommands(scope: PauseScope): readonly string[] {
+  return scope === 'all' ? ['PAUSE'] : scope.map((name) => `PAUSE ${quoted(name)}`);
+}

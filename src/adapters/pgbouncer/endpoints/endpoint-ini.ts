@@ -1,0 +1,132 @@
+import { dirname, join } from 'node:path';
+import type { WrittenConfig } from '../../../domain/routing/bouncer-config.js';
+import type { EndpointConfig, EndpointName } from '../../../domain/routing/endpoints.js';
+import { PgcmError } from '../../../domain/errors.js';
+import type { RouteView } from '../../../domain/routing/route-view.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { writeConfigFile } from '../../templates/replace-file.js';
+import { templateText } from '../../templates/template-text.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { setBy } from '../../../util/time/limits.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { LARGE_FILE, readUserBytes } from '../../../util/files/user-file.js';
+import type { BouncerAbilities } from '../abilities.js';
+import { settingProblem } from '../dialect.js';
+import { leadsTo } from '../ini.js';
+import type { PgBouncerIni } from '../pgbouncer-ini.js';
+import { linesOf, ownPlaces, withSettings, type Settings } from './derive.js';
+
+export interface Derivation {
+  /** The text of pgbouncer.ini. */
+  readonly ini: string;
+  readonly view: RouteView;
+  /** Whether PgBouncer is 1.21 or later. An older one does not start with a setting that it does not know. */
+  readonly isRecent: boolean;
+  /** The settings in NAME.local.ini. */
+  readonly local?: Settings;
+}
+
+export interface Derived {
+  readonly ini: string;
+  /** The site can change these in the file NAME.local.ini. */
+  readonly defaults: Settings;
+  readonly fixed: Settings;
+  /** The address by which pgcm recognises that PgBouncer has read the file. */
+  readonly address: string;
+}
+
+export interface EndpointIniOptions {
+  readonly endpoint: EndpointName;
+  readonly port: number;
+  readonly derive: (from: Derivation) => Derived;
+  readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
+  readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
+  readonly timeout: Milliseconds;
+}
+
+/** How soon pgcm notices a change of NAME.local.ini. */
+const LOOK_INTERVAL: Milliseconds = 5_000;
+
+/**
+ * The file session.ini or read-only.ini, beside pgbouncer.ini. It is derived from the same template, so that a site's
+ * databases and rules for logins apply to all endpoints.
+ */
+export class EndpointIni implements EndpointConfig {
+  readonly name: string;
+  readonly #options: EndpointIniOptions;
+  readonly #localFile: string;
+  #text: string | undefined;
+  #local: Settings = {};
+  #lookedAt: Milliseconds | undefined;
+  /** The local settings, as JSON, that PgBouncer is known to accept. */
+  #accepted = '{}';
+
+  constructor(options: EndpointIniOptions) {
+    const folder = dirname(options.pooled.name);
+    this.name = join(folder, `${options.endpoint}.ini`);
+    this.#localFile = join(folder, `${options.endpoint}.local.ini`);
+    this.#options = options;
+  }
+
+  async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
+    if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= LOOK_INTERVAL)
+      await this.#look(signal);
+    return this.#text === this.#derive(view).ini;
+  }
+
+  async write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>> {
+    if (this.#lookedAt === undefined) await this.#look(signal).catch(() => undefined);
+    const { ini, address } = this.#derive(view);
+    this.#text = undefined;
+    const outcome = await runWithDeadline(
+      `writing ${this.name}`,
+      setBy(this.#options.timeout, 'pgbouncer-timeout'),
+      signal,
+      (on) => writeConfigFile(this.name, ini, on),
+    );
+    this.#text = ini;
+    return { outcome, leads: leadsTo(ini, address) };
+  }
+
+  #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {
+    const { endpoint, port, derive, pooled, abilities } = this.#options;
+    const { ini, defaults, fixed, address } = derive({
+      ini: pooled.render(view),
+      view,
+      isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
+      local: this.#local,
+    });
+    const settings = { ...defaults, ...this.#local, ...fixed, ...ownPlaces(ini, endpoint, port) };
+    const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
+    return { ini: header + withSettings(ini, settings), address };
+  }
+
+  /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */
+  async #look(signal: AbortSignal): Promise<void> {
+    const local = await readLocal(this.#localFile, this.#options.timeout, signal);
+    const isNew = JSON.stringify(local) !== this.#accepted;
+    const dialect = isNew ? await this.#options.pooled.dialect?.(signal) : undefined;
+    for (const [name, value] of Object.entries(local)) {
+      const why = settingProblem(name, String(value), dialect);
+      if (why !== undefined) throw new PgcmError('bad-template', `${this.#localFile}: ${why}`);
+    }
+    if (dialect !== undefined) this.#accepted = JSON.stringify(local);
+    this.#local = local;
+    this.#lookedAt = monotonic();
+  }
+}
+
+async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<Settings> {
+  const bytes = await ifExists(readUserBytes(path, { limit: LARGE_FILE, timeout, signal }));
+  const entries = linesOf(bytes === undefined ? '' : templateText(bytes, path)).flatMap(
+    ({ section, text: line, entry }, at) => {
+      const isSetting = section === '' || section === 'pgbouncer';
+      if (isSetting && entry !== undefined) return [[entry.key, entry.value] as const];
+      if (isSetting && /^\s*([;#[]|$)/.test(line)) return [];
+      const why = 'this file can only contain settings of the section [pgbouncer], as NAME = VALUE';
+      throw new PgcmError('bad-template', `${path}:${at + 1}: ${why}`);
+    },
+  );
+  return Object.fromEntries(entries);
+}

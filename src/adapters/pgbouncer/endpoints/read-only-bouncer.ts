@@ -1,0 +1,32 @@
+import type { Milliseconds } from '../../../domain/time.js';
+import { until } from '../../../util/time/until.js';
+import { PgBouncer } from '../console.js';
+import { ConsoleClient, type ConsoleOptions } from '../console-connection.js';
+
+/** A login to a standby without power never ends, and must not delay the RELOAD that avoids this standby. */
+const LONGEST_LOGIN: Milliseconds = 500;
+const CHECK_INTERVAL: Milliseconds = 5;
+
+/**
+ * The PgBouncer of the read-only endpoint, whose hosts change while its clients are not paused. A RELOAD that interrupts
+ * a login makes PgBouncer refuse statements until the next login: see docs/architecture.md.
+ */
+export class ReadOnlyBouncer extends PgBouncer {
+  readonly #console: ConsoleClient;
+
+  constructor(options: ConsoleOptions) {
+    super(options);
+    this.#console = new ConsoleClient(options);
+  }
+
+  override async reload(signal: AbortSignal): Promise<void> {
+    const areLoggedIn = async (): Promise<boolean> =>
+      !(await this.#console.ask('SHOW POOLS', signal)).some((pool) => Number(pool['sv_login']) > 0);
+    await until(
+      areLoggedIn,
+      { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_LOGIN },
+      signal,
+    );
+    await this.#console.ask('RELOAD', signal);
+  }
+}

@@ -1,0 +1,147 @@
+import type { PauseScope } from '../../domain/routing/bouncer.js';
+import type { BouncerConfig, PrimaryDatabases, WrittenConfig } from '../../domain/routing/bouncer-config.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { RouteView } from '../../domain/routing/route-view.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { writeConfigFile } from '../templates/replace-file.js';
+import type { Template } from '../templates/template.js';
+import { TemplateFile } from '../templates/template-file.js';
+import { sampleView, sampleViews } from '../templates/template-names.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
+import type { BouncerAbilities } from './abilities.js';
+import type { Dialect } from './dialect.js';
+import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
+import { leadsTo, withoutHost } from './ini.js';
+import { dialectOf, type Speaker } from './ini-check.js';
+import { LoadCheck } from './load-check.js';
+
+export interface PgBouncerIniOptions {
+  /** The path from the option `pgbouncer-config-file`. */
+  readonly configFile: string;
+  /** The path from the option `pgbouncer-config-template-file`. */
+  readonly templateFile: string;
+  /** The time limit for reading the template, and for writing pgbouncer.ini. */
+  readonly timeout: Milliseconds;
+  readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
+  /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
+  readonly readers?: readonly Speaker[];
+}
+
+/** The file pgbouncer.ini. `write` creates it from the administrator's template and the address of the primary. */
+export class PgBouncerIni implements BouncerConfig {
+  readonly name: string;
+  readonly #options: PgBouncerIniOptions;
+  readonly #file: TemplateFile;
+  readonly #check: LoadCheck | undefined;
+  /** The content of pgbouncer.ini, or undefined if it is not known. */
+  #text: string | undefined;
+  #leads: PrimaryDatabases | undefined;
+  /** Serializes the calls to `write`. */
+  #queue: Promise<unknown> = Promise.resolve();
+
+  private constructor(options: PgBouncerIniOptions, file: TemplateFile, check: LoadCheck | undefined) {
+    this.name = options.configFile;
+    this.#options = options;
+    this.#file = file;
+    this.#check = check;
+  }
+
+  /** @throws PgcmError `bad-template` */
+  static async open(options: PgBouncerIniOptions, signal: AbortSignal): Promise<PgBouncerIni> {
+    const { templateFile: path, configFile, timeout, readers } = options;
+    const check = readers && new LoadCheck(readers, path, configFile);
+    const vet = async (template: Template, text: string, on: AbortSignal): Promise<void> => {
+      checkTemplate(template, path);
+      await check?.vet(template, text, on);
+    };
+    const template = { path, timeout, option: 'pgbouncer-config-template-file', vet };
+    return new PgBouncerIni(options, await TemplateFile.open(template, signal), check);
+  }
+
+  get follows(): PauseScope {
+    return this.#leads === undefined ? guessScope(this.#file.template) : scopeOf([this.#leads]);
+  }
+
+  render(view: RouteView): string {
+    const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
+    return withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
+  }
+
+  isCurrent(view: RouteView): boolean {
+    if (this.#check?.isComplete(this.#file.template) === false) return false;
+    return this.#text !== undefined && this.#text === this.render(view);
+  }
+
+  /** What the running PgBouncer understands. Undefined if it does not answer. */
+  dialect(signal: AbortSignal): Promise<Dialect | undefined> {
+    return dialectOf(this.#options.readers ?? [], signal);
+  }
+
+  write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig> {
+    const what = `writing ${this.name}`;
+    const write = this.#queue.then(() => this.#write(view, what, signal));
+    this.#queue = write.catch(() => undefined);
+    return write;
+  }
+
+  async #write(view: RouteView, what: string, signal: AbortSignal): Promise<WrittenConfig> {
+    const staleTemplate = await this.#file.refresh(signal);
+    const { template, text: source } = this.#file;
+    if (this.#check?.isComplete(template) === false) await this.#check.vet(template, source, signal);
+    const text = this.render(view);
+    checkHosts(text, this.#options.templateFile);
+    this.#text = undefined;
+    const outcome = await runWithDeadline(
+      what,
+      setBy(this.#options.timeout, 'pgbouncer-timeout'),
+      signal,
+      (within) => writeConfigFile(this.name, text, within),
+    );
+    const leads = leadsTo(text, view.host);
+    this.#text = text;
+    this.#leads = leads;
+    return { outcome, leads, staleTemplate };
+  }
+}
+
+/** @throws PgcmError `bad-template` */
+function checkTemplate(template: Template, file: string): void {
+  if (!template.usesHost) {
+    const why = 'the template does not use {{.Host}}, so no database would point to the primary';
+    throw new PgcmError('bad-template', `${file}:1:1: ${why}`);
+  }
+  for (const text of new Set([...sampleViews()].map((view) => template.render(view)))) checkHosts(text, file);
+}
+
+/** @throws PgcmError `bad-template` */
+function checkHosts(text: string, file: string): void {
+  const [database] = withoutHost(text);
+  if (database === undefined) return;
+  const why =
+    `the database ${database} can end up with an empty host=, for example while no standby is healthy. ` +
+    'Put the line of this database between {{#if NAME}} and {{/if}}. NAME is the template variable in that line, for ' +
+    'example Replicas';
+  throw new PgcmError('bad-template', `${file}: ${why}`);
+}
+
+/**
+ * Guesses from the template which databases might point to the primary. The guess is needed only between the start of
+ * pgcm and its first write of pgbouncer.ini. A database that normally points to a standby can fall back to the primary
+ * when there is no standby. So the guess includes such databases too.
+ */
+function guessScope(template: Template): PauseScope {
+  const { host, members } = sampleView();
+  const primary = members.filter((member) => member.address === host);
+  const views = [...sampleViews(), sampleView({ sync: undefined, standbys: [], replicas: primary })];
+  const texts = new Set(views.map((view) => template.render(view)));
+  return scopeOf([...texts].map((text) => leadsTo(text, host)));
+}
+
+function scopeOf(all: readonly PrimaryDatabases[]): PauseScope {
+  if (all.some(({ otherwise }) => otherwise !== undefined)) return 'all';
+  const names = new Set(all.flatMap(({ databases }) => [...databases.keys()]));
+  // If no database in pgbouncer.ini points to the primary, the primary's databases are probably in an %include file.
+  // pgcm does not read included files, so it cannot tell which databases to pause. It pauses all of them.
+  return names.size === 0 ? 'all' : [...names];
+}

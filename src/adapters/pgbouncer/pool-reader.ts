@@ -1,0 +1,45 @@
+import type { PoolReader, PoolSettings, PoolUse } from '../../domain/routing/pool-limit.js';
+import type { ConsoleClient } from './console-connection.js';
+
+/** Reads the sizes and the use of the pools from PgBouncer's admin console. */
+export class PgBouncerPools implements PoolReader {
+  readonly #console: ConsoleClient;
+  readonly #adminDatabase: string;
+
+  constructor(console: ConsoleClient, adminDatabase: string) {
+    this.#console = console;
+    this.#adminDatabase = adminDatabase;
+  }
+
+  async countServers(signal: AbortSignal): Promise<number> {
+    const rows = await this.#console.ask('SHOW LISTS', signal);
+    return Number(rows.find((row) => row['list'] === 'used_servers')?.['items']);
+  }
+
+  async read(signal: AbortSignal): ReturnType<PoolReader['read']> {
+    const config = await this.#console.ask('SHOW CONFIG', signal);
+    const valueOf = (name: string): number => Number(config.find(({ key }) => key === name)?.['value']);
+    const settings: PoolSettings = {
+      default_pool_size: valueOf('default_pool_size'),
+      min_pool_size: valueOf('min_pool_size'),
+      server_idle_timeout: valueOf('server_idle_timeout'),
+      server_lifetime: valueOf('server_lifetime'),
+      max_db_connections: valueOf('max_db_connections'),
+      max_user_connections: valueOf('max_user_connections'),
+    };
+    const databases = await this.#console.ask('SHOW DATABASES', signal);
+    const sizes = new Map(databases.map(({ name, pool_size }) => [name, Number(pool_size)]));
+    const pools = (await this.#console.ask('SHOW POOLS', signal))
+      .filter(({ database }) => database !== this.#adminDatabase)
+      .map((row): PoolUse => {
+        const size = sizes.get(row['database']);
+        return {
+          ownSize: size === settings.default_pool_size ? undefined : size,
+          active: Number(row['sv_active']) + Number(row['sv_tested']),
+          idle: Number(row['sv_idle']) + Number(row['sv_used']),
+          waiting: Number(row['cl_waiting']),
+        };
+      });
+    return { settings, pools };
+  }
+}

@@ -1,0 +1,53 @@
+import { readdir, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { moveTree, removeFile } from '../../../util/files/folders.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { syncFolder } from '../files.js';
+import { ARCHIVED_NAME } from './wal-spool.js';
+
+/**
+ * PostgreSQL's record of what to archive. A WAL file waits for the archiver if it has the status `ready`, and may be
+ * removed once it is `done`.
+ */
+export class ArchiveStatus {
+  /** The folder with the WAL files. */
+  readonly wal: string;
+  readonly #folder: string;
+
+  constructor(dataDirectory: string) {
+    this.wal = join(dataDirectory, 'pg_wal');
+    this.#folder = join(this.wal, 'archive_status');
+  }
+
+  /** The names of the WAL files with this status, sorted. */
+  async names(status: 'ready' | 'done'): Promise<readonly string[]> {
+    const entries = (await ifExists(readdir(this.#folder))) ?? [];
+    const names = entries.filter((one) => one.endsWith(`.${status}`)).map((one) => one.replace(/\.\w+$/, ''));
+    return names.filter((name) => ARCHIVED_NAME.test(name)).sort();
+  }
+
+  /** The names of the WAL files that have no status, sorted. */
+  async unmarked(): Promise<readonly string[]> {
+    const files = (await ifExists(readdir(this.wal))) ?? [];
+    const marked = new Set([...(await this.names('ready')), ...(await this.names('done'))]);
+    return files.filter((name) => ARCHIVED_NAME.test(name) && !marked.has(name)).sort();
+  }
+
+  async mark(names: readonly string[], status: 'ready' | 'done'): Promise<void> {
+    if (names.length === 0) return;
+    for (const name of names) {
+      const path = this.#path(name, status);
+      await ifExists(moveTree(this.#path(name, status === 'done' ? 'ready' : 'done'), path));
+      await writeFile(path, '', { mode: 0o600 });
+    }
+    await syncFolder(this.#folder);
+  }
+
+  async unmark(name: string): Promise<void> {
+    for (const status of ['ready', 'done']) await removeFile(this.#path(name, status));
+  }
+
+  #path(name: string, status: string): string {
+    return join(this.#folder, `${name}.${status}`);
+  }
+}

@@ -1,0 +1,117 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Milliseconds } from '../../../domain/time.js';
+import { encodeExactly, FOREIGN_BYTE } from '../../../util/files/editable-text.js';
+import { exec, execOk, type ExecOptions } from '../../../util/exec.js';
+import { removeFile } from '../../../util/files/folders.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { directCommand, fetchCommand } from './backup-archive.js';
+import type { ServerOptions } from '../options.js';
+import { PAUSED_COMMAND } from '../settings/settings.js';
+import { configuredValue } from '../process/start-settings.js';
+
+/** The time limit for the call of restore_command that a rewind waits for. */
+const LIMIT: Milliseconds = 10_000;
+
+/** The time limit for one background call of archive_command or restore_command. Only a call that hangs reaches it. */
+const COMMAND_LIMIT: Milliseconds = 3_600_000;
+
+/** The characters that mean nothing to a shell. Users expect %p to consist of them, and seldom quote it. */
+const PLAIN_PATH = /^[\w./+-]+$/;
+
+/**
+ * Runs archive_command for the file `name` in `folder`.
+ * @throws PgcmError if the command fails
+ */
+export async function runArchiveCommand(
+  options: ServerOptions,
+  command: string,
+  { folder, name }: { readonly folder: string; readonly name: string },
+  signal: AbortSignal,
+): Promise<void> {
+  // The error message leaves the command out, because a command can contain a password.
+  const how = { signal, timeout: COMMAND_LIMIT, what: 'archive_command' };
+  const direct = directCommand(options, command, join(folder, name));
+  await execOk('env', inShell(options, direct, name, folder, name), how);
+}
+
+/** Fetches a file from the archive. Returns undefined if restore_command fails. */
+export type Fetch = (name: string, signal: AbortSignal) => Promise<Buffer | undefined>;
+
+/**
+ * Returns undefined if restore_command is not set, or is paused.
+ * @param purpose names the temporary file, so that different tasks can fetch files at the same time
+ * @param onTrouble gets the last words of a command that has failed otherwise than for a missing file
+ */
+export async function archiveReader(
+  options: ServerOptions,
+  purpose: string,
+  signal: AbortSignal,
+  timeout: Milliseconds = COMMAND_LIMIT,
+  onTrouble?: (why: string) => void,
+): Promise<Fetch | undefined> {
+  const own = async (): Promise<string | undefined> =>
+    purpose === 'for-rewind'
+      ? undefined
+      : fetchCommand(options, await configuredValue(options, 'archive_command', signal));
+  const command = (await configuredValue(options, 'restore_command', signal)) || (await own());
+  if (command === undefined || command.startsWith(PAUSED_COMMAND)) return undefined;
+  const [folder, file] = [options.stateDirectory, `restored-${purpose}`];
+  const path = join(folder, file);
+  return async (name, on) => {
+    const how: ExecOptions = { signal: on, timeout, what: 'restore_command' };
+    try {
+      await removeFile(path);
+      const { status, stdout, stderr } = await exec(
+        'env',
+        inShell(options, command, name, folder, file),
+        how,
+      );
+      if (status > 1) onTrouble?.((stderr.trim() || stdout.trim()).split('\n')[0] || `exit status ${status}`);
+      return status === 0 ? await ifExists(readFile(path)) : undefined;
+    } finally {
+      await removeFile(path);
+    }
+  };
+}
+
+/** Whether restore_command can fetch this WAL file from the archive. */
+export async function isInArchive(
+  options: ServerOptions,
+  name: string,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const fetch = await archiveReader(options, 'for-rewind', signal, LIMIT);
+  return (await fetch?.(name, signal)) !== undefined;
+}
+
+/**
+ * Returns the arguments for `env` that run a command as PostgreSQL would: in a shell in the data directory, with %p, %f
+ * and %r replaced. If a shell would misread the path of `folder`, the command runs in that folder instead.
+ */
+function inShell(
+  { dataDirectory }: ServerOptions,
+  command: string,
+  name: string,
+  folder: string,
+  file: string,
+): readonly string[] {
+  const [cwd, path] = PLAIN_PATH.test(folder) ? [dataDirectory, join(folder, file)] : [folder, file];
+  // With this value of %r, a command that cleans up the archive removes nothing.
+  const values: Readonly<Record<string, string>> = {
+    '%p': path,
+    '%f': name,
+    '%r': '0'.repeat(24),
+    '%%': '%',
+  };
+  return ['-C', cwd, ...shellFor(command.replace(/%[pfr%]/g, (key) => values[key] ?? key))];
+}
+
+/** Node.js passes arguments only as UTF-8. So other bytes, such as a path in Latin-1, travel as escapes for printf. */
+function shellFor(command: string): readonly string[] {
+  if (!FOREIGN_BYTE.test(command)) return ['sh', '-c', command];
+  const escaped = encodeExactly(command)
+    .toString('latin1')
+    .replace(/[\\\x80-\xFF]/g, (byte) => `\\0${byte.charCodeAt(0).toString(8)}`);
+  return ['sh', '-c', 'exec sh -c "$(printf %b "$1")"', 'sh', escaped];
+}

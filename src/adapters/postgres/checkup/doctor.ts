@@ -1,0 +1,79 @@
+import { statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { ArchiveQueue, Checkup, Disk, Doctor, UnloggedTables } from '../../../domain/checks/checkup.js';
+import { describeError } from '../../../domain/errors.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { setBy } from '../../../util/time/limits.js';
+import { SharedQuestions } from '../../../util/tasks/shared-questions.js';
+import type { PostgresOptions } from '../client/connection.js';
+import { checkServer } from './server-checkup.js';
+import { unloggedTables } from './unlogged.js';
+
+export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 'options'> {
+  readonly login: (signal: AbortSignal) => Promise<PostgresOptions>;
+  /** The time limit for each part of a checkup. */
+  readonly timeout: Milliseconds;
+  /** The option postgres-data-dir. If it is empty, PostgreSQL is asked. Undefined for a server on another host. */
+  readonly dataDirectory: string | undefined;
+  readonly spool?: ((signal: AbortSignal) => Promise<ArchiveQueue>) | undefined;
+}
+
+/** Does the checkups of one member. */
+export class PostgresDoctor implements Doctor {
+  readonly #options: DoctorOptions;
+  /** A call to a hanging disk blocks one of Node's few threads. So no call begins before the last one has ended. */
+  readonly #questions = new SharedQuestions();
+
+  constructor(options: DoctorOptions) {
+    this.#options = options;
+  }
+
+  async checkup(signal: AbortSignal): Promise<Checkup> {
+    const { build, runsPostgres, options, login, timeout, dataDirectory, spool } = this.#options;
+    const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
+      runWithDeadline(what, setBy(timeout, 'postgres-timeout'), signal, (on) =>
+        this.#questions.ask(what, on, work),
+      );
+    const asking = ask('the checkup of PostgreSQL', async (on) =>
+      checkServer(await login(on), runsPostgres, on),
+    );
+    const measure = async (): Promise<readonly Disk[]> => {
+      if (dataDirectory === undefined) return [];
+      const data = dataDirectory || (await asking).dataDirectory;
+      return ask('the disks', () => disksOf(data));
+    };
+    const [answer, disks, queue] = await Promise.allSettled([
+      asking,
+      measure(),
+      spool && ask('the WAL files that wait for the archive', spool),
+    ]);
+    return {
+      ...{ build, runsPostgres, options },
+      disks: disks.status === 'fulfilled' ? disks.value : [],
+      spool: queue.status === 'fulfilled' ? queue.value : undefined,
+      server: answer.status === 'fulfilled' ? answer.value.server : undefined,
+      failure: answer.status === 'rejected' ? describeError(answer.reason).slice(0, 1_000) : undefined,
+    };
+  }
+
+  unloggedTables(signal: AbortSignal): Promise<UnloggedTables> {
+    return this.#questions.ask('the unlogged tables', signal, async (on) =>
+      unloggedTables(await this.#options.login(on), on),
+    );
+  }
+}
+
+/** Leaves out a folder that is missing, or that pgcm may not enter. */
+async function disksOf(data: string): Promise<readonly Disk[]> {
+  const disks: Disk[] = [];
+  for (const [holds, path] of [
+    ['data', data],
+    ['wal', join(data, 'pg_wal')],
+  ] as const) {
+    const found = await statfs(path).catch(() => undefined);
+    if (found === undefined || found.blocks === 0) continue;
+    disks.push({ holds, path, free: found.bavail * found.bsize, size: found.blocks * found.bsize });
+  }
+  return disks;
+}

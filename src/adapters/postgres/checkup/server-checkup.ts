@@ -1,0 +1,134 @@
+import type { ConfigError, ServerCheckup } from '../../../domain/checks/checkup.js';
+import {
+  INSUFFICIENT_PRIVILEGE,
+  sqlState,
+  textOf,
+  withConnection,
+  type Connection,
+  type PostgresOptions,
+} from '../client/connection.js';
+import { accessRules, remoteLogins } from './access.js';
+import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
+import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
+import { connectionSlots } from './connection-slots.js';
+import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
+import { sessionUses } from './session-uses.js';
+import { comparableSettings } from './settings.js';
+import { nextLibraries } from '../process/program-copy.js';
+
+const STATE = `
+  SELECT current_setting('server_version_num')::int AS version,
+         current_setting('data_directory') AS data, current_setting('hba_file') AS hba,
+         current_setting('ident_file') AS ident,
+         current_setting('archive_mode') = 'always'
+           OR current_setting('archive_mode') = 'on' AND NOT pg_is_in_recovery() AS archives,
+         CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END AS paused,
+         (SELECT setting = 'on' AND source IN ('configuration file', 'command line', 'global')
+          FROM pg_settings WHERE name = 'default_transaction_read_only') AS read_only`;
+
+/** A broken file can have an error on every line. */
+const MOST_ERRORS = 20;
+
+export interface ServerAnswer {
+  readonly server: ServerCheckup;
+  readonly dataDirectory: string;
+}
+
+/**
+ * Checks a running PostgreSQL, and changes nothing. The role needs pg_monitor. The configuration files are checked only
+ * if the role may also read their views.
+ * @param isChild whether pgcm has started this PostgreSQL, and so sees the same files
+ */
+export function checkServer(
+  options: PostgresOptions,
+  isChild: boolean,
+  signal: AbortSignal,
+): Promise<ServerAnswer> {
+  return withConnection(options, options.timeout, signal, async (connection) => {
+    const denied: string[] = [];
+    const ifAllowed = <T>(what: string, work: Promise<T>): Promise<T | undefined> =>
+      work.catch((error: unknown) => {
+        if (sqlState(error) !== INSUFFICIENT_PRIVILEGE) throw error;
+        denied.push(what);
+        return undefined;
+      });
+    const [state = {}] = await connection.query(STATE);
+    const dataDirectory = textOf(state['data']);
+    const files = await ifAllowed('pg_file_settings', readFileSettings(connection));
+    const atStart =
+      files &&
+      (await ifAllowed('pg_config', startErrors(connection, files, isChild ? dataDirectory : undefined)));
+    const hba = await ifAllowed('pg_hba_file_rules', hbaErrors(connection, textOf(state['hba'])));
+    const ident =
+      Number(state['version']) < 150_000
+        ? []
+        : await ifAllowed('pg_ident_file_mappings', identErrors(connection, textOf(state['ident'])));
+    const server: ServerCheckup = {
+      configErrors: [files?.errors, atStart, hba, ident].flatMap(
+        (found) => found?.slice(0, MOST_ERRORS) ?? [],
+      ),
+      pendingRestart: files?.pending ?? (await pendingSinceReload(connection)),
+      ...(await comparableSettings(connection, files?.errors.length === 0 ? files.values : undefined)),
+      readOnly: state['read_only'] === true,
+      commitsWait: await whyCommitsWait(connection),
+      weakCommits: await weakCommits(connection),
+      replayPaused: state['paused'] === true,
+      replays: await replays(connection),
+      archive:
+        state['archives'] === true
+          ? await ifAllowed('pg_ls_archive_statusdir', archiveQueue(connection))
+          : undefined,
+      slots: await slots(connection),
+      connections: await connectionSlots(connection),
+      denied,
+      accessRules: hba?.length === 0 ? await accessRules(connection) : [],
+      logins: await remoteLogins(connection),
+      sessionUses: await sessionUses(connection),
+    };
+    return { server, dataDirectory };
+  });
+}
+
+/** The errors that rule out a restart of a PostgreSQL that pgcm runs. None if the role may not read the files. */
+export async function errorsAtStart(connection: Connection): Promise<readonly ConfigError[]> {
+  try {
+    const [state = {}] = await connection.query(STATE);
+    const files = await readFileSettings(connection);
+    return [
+      ...files.errors,
+      ...(await startErrors(connection, files, textOf(state['data']))),
+      ...(await hbaErrors(connection, textOf(state['hba']))),
+    ];
+  } catch (error) {
+    if (sqlState(error) === INSUFFICIENT_PRIVILEGE) return [];
+    throw error;
+  }
+}
+
+async function startErrors(
+  connection: Connection,
+  { values, errors }: FileSettings,
+  data: string | undefined,
+): Promise<readonly ConfigError[]> {
+  // After a syntax error, `values` can lack the rest of the file.
+  if (errors.length > 0) return [];
+  const next = await nextSettings(connection, values);
+  const known = [
+    ...contradictions(next, data !== undefined),
+    ...(await slotConflicts(next, connection)),
+    ...(await closedAddresses(next, connection)),
+  ];
+  if (data === undefined) return known;
+  const [row] = await connection.query(`SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'`);
+  const libraries = await nextLibraries(textOf(row?.['setting']));
+  return [...known, ...(await missingFiles(next, data, libraries))];
+}
+
+/** Without pg_file_settings, pgcm sees only the changes that a reload has already found. */
+async function pendingSinceReload(connection: Connection): Promise<ServerCheckup['pendingRestart']> {
+  const rows = await connection.query(
+    `SELECT name FROM pg_settings
+     WHERE pending_restart AND (name, source) <> ('hot_standby', 'command line') ORDER BY 1`,
+  );
+  return rows.map(({ name }) => ({ name: textOf(name), overridden: false }));
+}

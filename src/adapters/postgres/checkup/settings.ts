@@ -1,0 +1,74 @@
+import { createHash } from 'node:crypto';
+import type { ServerCheckup, Setting } from '../../../domain/checks/checkup.js';
+import { textOf, type Connection } from '../client/connection.js';
+import { IS_COPYING } from '../client/slot-conditions.js';
+import { PAUSED_COMMAND } from '../settings/settings.js';
+import { SWITCHES } from '../slots/slot-settings.js';
+import type { FileSetting } from './config-errors.js';
+
+/** Settings that name the host, depend on the member's role, or are written by a cluster manager. */
+const PER_MEMBER = new RegExp(
+  `^(${[
+    ...['data_directory', 'config_file', 'hba_file', 'ident_file', 'external_pid_file', 'cluster_name'],
+    ...['listen_addresses', 'port', 'unix_socket_directories', 'stats_temp_directory', 'log_directory'],
+    ...['log_filename', 'syslog_ident', 'ssl_(cert|key|ca|crl)_file', 'krb_server_keyfile'],
+    ...[
+      'primary_slot_name',
+      'synchronous_standby_names',
+      'synchronized_standby_slots',
+      'promote_trigger_file',
+    ],
+    ...['recovery_target.*', 'wal_(sender|receiver)_timeout', 'hot_standby', 'restart_after_crash'],
+    ...['fsync', 'full_page_writes', 'wal_log_hints', 'max_slot_wal_keep_size'],
+  ].join('|')})$`,
+);
+
+/** These never leave the host, not even as a checksum. */
+const SECRET = /conninfo|passphrase|secret|token|password(?!_encryption)|key$/;
+
+/** The text settings that are shown. Any other, such as a shell command, might contain a password. */
+const HARMLESS_TEXT =
+  /^(\w+_libraries|archive_library|search_path|datestyle|timezone|log_timezone|lc_\w+|log_line_prefix|log_destination|default_\w+|temp_tablespaces)$/;
+
+const SETTINGS = `
+  SELECT lower(name) AS name, current_setting(name) AS value, vartype, source, boot_val,
+         setting = boot_val AS is_default, current_setting('pgcm.paused_' || name, true) <> '' AS has_note,
+         ${IS_COPYING} AS is_copying
+  FROM pg_settings WHERE source NOT IN ('default', 'override', 'environment variable') ORDER BY 1`;
+
+/**
+ * Reads the settings that should be the same on all members.
+ * @param inFiles undefined if pgcm's role may not read the configuration files
+ */
+export async function comparableSettings(
+  connection: Connection,
+  inFiles: ReadonlyMap<string, FileSetting> | undefined,
+): Promise<Pick<ServerCheckup, 'settings' | 'uncompared'>> {
+  const rows = (await connection.query(SETTINGS)).filter(({ name }) => {
+    return !PER_MEMBER.test(textOf(name)) && !SECRET.test(textOf(name));
+  });
+  const settings: Setting[] = [];
+  const uncompared: string[] = [];
+  for (const row of rows) {
+    const name = textOf(row['name']);
+    // With any other source, pgcm's own session, its role or the command line hides the configured value.
+    const isHidden = row['source'] !== 'configuration file';
+    // pgcm pauses some settings for a while, to protect the WAL archive: see ../server/archive-pauses.ts.
+    const isPaused = row['has_note'] === true || textOf(row['value']).startsWith(PAUSED_COMMAND);
+    const isForSlots = row['is_copying'] === true && SWITCHES.includes(name);
+    if (isPaused || isForSlots || (isHidden && inFiles === undefined)) {
+      uncompared.push(name);
+      continue;
+    }
+    const value = isHidden ? inFiles?.get(name)?.value : textOf(row['value']);
+    if (value === undefined || (isHidden ? value === row['boot_val'] : row['is_default'] === true)) continue;
+    const isShown = row['vartype'] !== 'string' || HARMLESS_TEXT.test(name);
+    settings.push({ name, value: isShown ? value.slice(0, 200) : checksumOf(value) });
+  }
+  return { settings, uncompared };
+}
+
+/** Only 16 bits, so that the checksum is of little use for guessing a password. */
+function checksumOf(value: string): string {
+  return `(hidden, checksum ${createHash('sha256').update(value).digest('hex').slice(0, 4)})`;
+}

@@ -1,0 +1,114 @@
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import {
+  Connection,
+  PAUSE_WHILE_FULL,
+  sqlState,
+  TOO_MANY_CONNECTIONS,
+  withConnection,
+  type PostgresOptions,
+  type Row,
+} from './connection.js';
+
+/** How long a connection may occupy a slot of max_wal_senders before pgcm tries an ordinary one again. */
+const BORROW_TIME: Milliseconds = 30_000;
+
+/**
+ * A connection that stays open for the next query. After an error, the next query opens a new connection.
+ *
+ * If clients have taken all slots of max_connections, it uses a replication connection. Those have slots of their own,
+ * and accept SQL too.
+ */
+export class KeptConnection {
+  readonly #options: PostgresOptions;
+  readonly #onEnd: () => void;
+  #connection: Connection | undefined;
+  /** When to give up the present connection. Infinity unless it is a replication connection. */
+  #keepUntil: Milliseconds = Infinity;
+  /** Set if there was no slot of either kind. Until the given time, queries fail without a new attempt. */
+  #full: { readonly error: unknown; readonly until: Milliseconds } | undefined;
+
+  constructor(options: PostgresOptions, onEnd: () => void) {
+    this.#options = options;
+    this.#onEnd = onEnd;
+  }
+
+  /** @param limit the time limit for the query, and for the login if the query needs a new connection */
+  async query(sql: string, signal: AbortSignal, limit = this.#options.timeout): Promise<readonly Row[]> {
+    if (this.#full !== undefined && monotonic() < this.#full.until) throw this.#full.error;
+    if (monotonic() > this.#keepUntil) this.close();
+    try {
+      return await this.#ask(this.#connection ?? this.#open(limit, false), sql, signal, limit);
+    } catch (error) {
+      if (causeOf(error) !== TOO_MANY_CONNECTIONS) throw error;
+      // No member has a space in its name, so nothing mistakes this connection for a standby.
+      const named = `SET application_name = 'pgcm check'; ${sql}`;
+      return this.#ask(this.#open(limit, true), named, signal, limit).catch((second: unknown) => {
+        // A role that may not replicate gets another error than TOO_MANY_CONNECTIONS. The server is full all the same.
+        if (causeOf(second) === undefined) throw second;
+        this.#full = { error, until: monotonic() + PAUSE_WHILE_FULL };
+        throw error;
+      });
+    }
+  }
+
+  close(): void {
+    this.#connection?.destroy();
+    this.#connection = undefined;
+  }
+
+  #open(timeout: Milliseconds, isReplication: boolean): Connection {
+    const connection = Connection.start({ ...this.#options, timeout, isReplication }, () =>
+      this.#forget(connection),
+    );
+    this.#connection = connection;
+    this.#keepUntil = isReplication ? monotonic() + BORROW_TIME : Infinity;
+    return connection;
+  }
+
+  async #ask(
+    connection: Connection,
+    sql: string,
+    signal: AbortSignal,
+    limit: Milliseconds,
+  ): Promise<readonly Row[]> {
+    const ask = async (): Promise<readonly Row[]> => {
+      await connection.ready();
+      return connection.query(sql);
+    };
+    try {
+      return await connection.withTimeout(signal, ask, limit);
+    } catch (error) {
+      this.#connection = undefined;
+      throw error;
+    }
+  }
+
+  #forget(connection: Connection): void {
+    if (this.#connection !== connection) return;
+    this.#connection = undefined;
+    this.#onEnd();
+  }
+}
+
+/**
+ * Like `withConnection`, but uses a replication connection if all other slots are taken. Such a connection accepts no
+ * query with parameters.
+ */
+export async function withAnyConnection<T>(
+  options: PostgresOptions,
+  signal: AbortSignal,
+  work: (connection: Connection) => Promise<T>,
+): Promise<T> {
+  try {
+    return await withConnection(options, options.timeout, signal, work);
+  } catch (error) {
+    if (causeOf(error) !== TOO_MANY_CONNECTIONS) throw error;
+    return withConnection({ ...options, isReplication: true }, options.timeout, signal, work);
+  }
+}
+
+/** The SQLSTATE with which PostgreSQL has caused this error, if any. */
+function causeOf(error: unknown): string | undefined {
+  return sqlState(error instanceof Error ? error.cause : undefined);
+}

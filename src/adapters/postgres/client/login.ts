@@ -1,0 +1,149 @@
+import { Socket } from 'node:net';
+import type { ConnectionOptions } from 'node:tls';
+import { Client, DatabaseError, type ClientConfig } from 'pg';
+import { describeError, PgcmError } from '../../../domain/errors.js';
+import {
+  NO_TRANSACTION_TIMEOUT,
+  SESSION_OPTIONS,
+  TRANSACTION_TIMEOUT_MIN_VERSION,
+} from '../../../domain/routing/session-settings.js';
+import type { Milliseconds } from '../../../domain/time.js';
+
+/** Like sslmode and sslrootcert of libpq. */
+export interface PostgresTls {
+  readonly mode: 'require' | 'verify-ca' | 'verify-full';
+  /** The trusted CA, in PEM format. Needed for verify-ca and verify-full. */
+  readonly ca: Buffer | undefined;
+}
+
+export interface Login {
+  /** The folder of the unix socket, or the host for a TCP connection. */
+  readonly host: string;
+  readonly port: number;
+  readonly user: string;
+  readonly database: string;
+  /** Undefined if PostgreSQL asks for no password. */
+  readonly password: string | undefined;
+  /** Applies only to TCP connections. If undefined, the connection is not encrypted. */
+  readonly tls?: PostgresTls | undefined;
+  /**
+   * True if the port may belong to PgBouncer, which refuses settings at login. The session then lacks SESSION_OPTIONS,
+   * so its statements must not depend on the search path.
+   */
+  readonly mayBePooled?: boolean;
+}
+
+/** The application_name of every connection of pgcm. */
+const APPLICATION = 'pgcm';
+
+/** How long the server may take to close its side of a connection. */
+const GOODBYE_LIMIT: Milliseconds = 1_000;
+
+export interface NewClient {
+  readonly client: Client;
+  readonly socket: Socket;
+  /**
+   * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text. Other errors
+   * from the `pg` library are passed through.
+   */
+  connect(): Promise<void>;
+  /**
+   * Ends the connection at any stage, and never waits, because the server may be frozen. An idle session says goodbye.
+   * Otherwise PostgreSQL would log "Connection reset by peer".
+   */
+  close(): void;
+}
+
+/** Creates a client that never sends a password in clear text over a network. */
+export function newClient(login: Login, more: ClientConfig = {}): NewClient {
+  const { host, port, user, database, password, tls, mayBePooled = false } = login;
+  // Always set `ssl`. Otherwise the `pg` library would use PGSSLMODE, even for a unix socket, which has no TLS.
+  const isLocal = host.startsWith('/');
+  const ssl = !isLocal && tls !== undefined && tlsOptions(tls);
+  const socket = new Socket();
+  const client = new Client({
+    ...more,
+    host,
+    port,
+    user,
+    database,
+    // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
+    password: () => password ?? '',
+    application_name: APPLICATION,
+    ...(mayBePooled ? {} : { options: SESSION_OPTIONS }),
+    ssl,
+    stream: () => socket,
+  });
+  if (!isLocal && ssl === false) {
+    const refuse = (): never => {
+      throw clearText(login);
+    };
+    // If the server asks for a clear-text password, `pg` sends it by default. The listener below prevents this. It runs
+    // before the listener of `pg`, and replaces the password with a function that throws. This also works if the server
+    // has first asked for a password hash, and `pg` has therefore already cached the password.
+    client.connection.on('authenticationCleartextPassword', () =>
+      Object.assign(client, { password: refuse }),
+    );
+  }
+  let version = 0;
+  client.connection.on('parameterStatus', (status: { parameterName: string; parameterValue: string }) => {
+    if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);
+  });
+  let isLoggedIn = false;
+  let isClosed = false;
+  const connect = async (): Promise<void> => {
+    try {
+      await client.connect();
+    } catch (error) {
+      throw isTlsTrouble(error) ? noTls(login, error) : error;
+    }
+    isLoggedIn = true;
+    if (!mayBePooled && version >= TRANSACTION_TIMEOUT_MIN_VERSION)
+      await client.query(NO_TRANSACTION_TIMEOUT);
+  };
+  const close = (): void => {
+    if (isClosed) return;
+    isClosed = true;
+    if (!isLoggedIn || socket.destroyed) return void socket.destroy();
+    const timer = setTimeout(() => socket.destroy(), GOODBYE_LIMIT).unref();
+    // If a statement is running, `end` destroys the socket.
+    client.end(() => clearTimeout(timer));
+  };
+  return { client, socket, connect, close };
+}
+
+function tlsOptions({ mode, ca }: PostgresTls): ConnectionOptions {
+  switch (mode) {
+    case 'require':
+      return { rejectUnauthorized: false };
+    case 'verify-ca':
+      return { ca, checkServerIdentity: () => undefined };
+    case 'verify-full':
+      return { ca };
+  }
+}
+
+function clearText({ host, port, user }: Login): PgcmError {
+  return new PgcmError(
+    'refused',
+    `PostgreSQL at ${host}, port ${port}, asks for the password of ${user} in clear text. pgcm did not send the password, ` +
+      'because the connection is not encrypted. Set postgres-tls, or replace the method "password" by "scram-sha-256" ' +
+      'in the pg_hba.conf of that server',
+  );
+}
+
+/**
+ * True if the server does not support TLS, or if its certificate is not trusted. False for a broken connection.
+ */
+function isTlsTrouble(error: unknown): boolean {
+  if (!(error instanceof Error) || error instanceof DatabaseError || error instanceof PgcmError) return false;
+  if (!('code' in error)) return error.message.includes('does not support SSL');
+  return !('syscall' in error) && error.code !== 'ECONNRESET';
+}
+
+function noTls({ host, port }: Login, cause: unknown): PgcmError {
+  return new PgcmError(
+    'refused',
+    `PostgreSQL at ${host}, port ${port}: TLS failed: ${describeError(cause)}. Check postgres-tls and postgres-tls-ca`,
+  );
+}

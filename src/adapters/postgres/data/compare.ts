@@ -1,0 +1,311 @@
+import { open, readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
+import type { TimelineSwitch } from '../../../domain/postgres.js';
+import type { Comparison, Upstream } from '../../../domain/server.js';
+import { formatPosition, parsePosition } from '../../../domain/replication/wal-position.js';
+import { textOf, withConnection } from '../client/connection.js';
+import { readControlFile, type DataControlFile } from './control-file.js';
+import { LocalWal } from '../wal/local-wal.js';
+import type { ServerOptions } from '../options.js';
+import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from '../wal/primary-wal.js';
+import { configuredValue } from '../process/start-settings.js';
+import { readLocalHistory, walFileName } from '../wal/timeline-history.js';
+
+/** The timeline and WAL position up to which this member has applied WAL to its data files. */
+export interface DataEnd {
+  readonly systemIdentifier: string;
+  readonly timeline: number;
+  readonly position: bigint;
+  /** The size of a WAL file. */
+  readonly segmentSize: number;
+  /** Whether pg_wal or an archive might hold more WAL that this member has not replayed yet. */
+  readonly mayHaveMore: boolean;
+  /** True if this member does not have the WAL before `position` yet, as after a copy or a rewind. */
+  readonly isIncomplete?: boolean;
+}
+
+/**
+ * To detect divergence, pgcm compares the end of this member's replayed WAL with the primary's WAL. It compares only
+ * this many bytes. That is enough, because every WAL record contains a checksum and the position of the previous
+ * record. So the records of two diverged servers are practically never equal.
+ */
+const COMPARED_BYTES = 8192n;
+
+/**
+ * Checks whether the local standby has diverged from a running primary. The standby must be running.
+ *
+ * It would not be enough to check that the walreceiver status is "streaming". A diverged standby keeps reconnecting,
+ * and shows this status for a few milliseconds each time.
+ * @param waits true if the standby accepts no connections, and has replayed all WAL that it could get
+ * @throws PgcmError with the code `aborted`, or `refused` (the two members belong to different clusters)
+ */
+export async function compare(
+  options: ServerOptions,
+  primary: Upstream,
+  signal: AbortSignal,
+  waits = false,
+): Promise<Comparison> {
+  try {
+    // Read the standby's WAL position before the primary's. In the opposite order, a healthy standby could seem to be
+    // ahead of the primary.
+    const end = await endOfStandby(options, signal).catch((error: unknown) => {
+      if (hasCode(error, 'unavailable', 'timed-out')) return error;
+      throw error;
+    });
+    if (!(end instanceof PgcmError)) return await compareEnd(options, end, primary, signal);
+    // The standby did not answer. Perhaps it cannot start because its last checkpoint is not in the primary's history.
+    // To find out, read the checkpoint's position from the control file.
+    const { dataDirectory, binDir, local } = options;
+    const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+    const known = { ...endOf(control), isIncomplete: control.isIncomplete };
+    const found =
+      waits && !control.isIncomplete ? await endOfLocalWal(options, known, primary, signal) : known;
+    const comparison = await compareEnd(options, found, primary, signal);
+    return comparison.kind === 'fits' ? { kind: 'unknown', why: describeError(end) } : comparison;
+  } catch (error) {
+    if (!hasCode(error, 'unavailable', 'timed-out', 'invalid-answer')) throw error;
+    return { kind: 'unknown', why: describeError(error) };
+  }
+}
+
+/**
+ * Checks whether the local data, which ends at `end`, has diverged from a primary. The local PostgreSQL may be running
+ * or stopped.
+ * @throws the same errors as `readPrimaryWal` and `checkSameCluster`
+ */
+export async function compareEnd(
+  options: ServerOptions,
+  end: DataEnd,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<Comparison> {
+  const wal = await readPrimaryWal(options, primary, signal);
+  checkSameCluster(options, end.systemIdentifier, wal.systemIdentifier, primary);
+  const why =
+    whyNotInHistory(end, wal, primary.name) ??
+    (await whyHistoriesDiffer(options, end, wal, primary.name, signal));
+  if (why !== undefined) return { kind: 'differs', why };
+  return compareWal(options, end, wal, primary, signal);
+}
+
+/**
+ * Throws a PgcmError with the code `refused` if the system identifier of the local data differs from the primary's.
+ * This keeps pgcm from overwriting the data of another cluster.
+ */
+export function checkSameCluster(
+  { dataDirectory }: ServerOptions,
+  own: string,
+  ofPrimary: string,
+  primary: Upstream,
+): void {
+  if (own === ofPrimary) return;
+  throw new PgcmError(
+    'refused',
+    `${dataDirectory} is not from the same cluster as ${primary.name} (system identifier ${own} instead of ${ofPrimary}). ` +
+      'pgcm never deletes the data of another cluster: move this folder away if you do not need it here',
+  );
+}
+
+/** Checks that the local timeline and position are in the primary's history. If they are not, returns the reason. */
+function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
+  const at = `the data is on timeline ${timeline} at ${formatPosition(position)}`;
+  if (timeline === wal.timeline) {
+    if (position <= wal.flushed) return undefined;
+    return `${at}, and ${name} has written this timeline only up to ${formatPosition(wal.flushed)}`;
+  }
+  const left = wal.history.find((one) => one.timeline === timeline);
+  if (left === undefined) {
+    return `${at}, and timeline ${wal.timeline} of ${name} does not descend from timeline ${timeline}`;
+  }
+  if (position <= left.position) return undefined;
+  return `${at}, and ${name} left this timeline at ${formatPosition(left.position)}`;
+}
+
+/**
+ * Two separate promotions can create two different timelines with the same number. This function checks whether that
+ * has happened to this member and the primary. The two timelines usually begin at different positions, so the function
+ * compares the history files of both members.
+ *
+ * The two files can differ even though a standby fetches history files from its primary. The standby never overwrites a
+ * history file that it already has.
+ * @returns a description of the difference, or undefined if none was found
+ */
+async function whyHistoriesDiffer(
+  { dataDirectory, local }: ServerOptions,
+  { timeline }: DataEnd,
+  wal: PrimaryWal,
+  name: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
+    (error: unknown) => {
+      // `invalid-answer` means that the history file has no valid entries, so there is nothing to compare. The file may
+      // be a placeholder that pgcm wrote to reserve a timeline number (see histories.ts).
+      if (hasCode(error, 'invalid-answer')) return undefined;
+      throw error;
+    },
+  );
+  const theirs = wal.history.filter((one) => one.timeline < timeline);
+  if (own === undefined || isDeepStrictEqual(own, theirs)) return undefined;
+  return `timeline ${timeline} is not the same here as on ${name}: two timelines have this number, and they began at different positions`;
+}
+
+/**
+ * Compares the last WAL that this member has replayed with the same part of the primary's WAL. This detects divergence
+ * even between two timelines with the same number and the same start position. Also checks whether the primary still
+ * has the WAL that this member needs next.
+ */
+async function compareWal(
+  options: ServerOptions,
+  end: DataEnd,
+  wal: PrimaryWal,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<Comparison> {
+  const { position, segmentSize } = end;
+  const size = BigInt(segmentSize);
+  const begin = ((position - 1n) / size) * size;
+  const from = position - begin > COMPARED_BYTES ? position - COMPARED_BYTES : begin;
+  const offset = Number(from - begin);
+  const length = Number(position - from);
+  const before = filesWith(position - 1n, end, wal).map((file) => ({ file, offset, length }));
+  const next = filesWith(position, end, wal).map((file) => ({ file, offset: 0, length: 1 }));
+  const parts = await readWalParts(options, primary, [...before, ...next], signal);
+
+  const theirs = parts.slice(0, before.length).find((part) => part !== undefined);
+  const own =
+    theirs && (await readOwnWal(options, end, { file: walFileName(0, begin, size), offset, length }));
+  if (theirs !== undefined && own !== undefined && end.isIncomplete !== true && !own.equals(theirs)) {
+    const why = `the local WAL before ${formatPosition(position)} is not the same as on ${primary.name}: both members have a timeline ${end.timeline}, with different content`;
+    return { kind: 'differs', why };
+  }
+  const isRemoved = position < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
+  if (!isRemoved) return { kind: 'fits' };
+  const missing = `${primary.name} has removed the WAL that follows ${formatPosition(position)}`;
+  if (end.mayHaveMore)
+    return {
+      kind: 'unknown',
+      why: `${missing}, but this member may still find that WAL in its own pg_wal or in the archive`,
+      lacksWalAfter: position,
+    };
+  return { kind: 'differs', why: missing, needsCopy: true };
+}
+
+/**
+ * Lists the WAL files of the primary that may contain `position`. There can be several: if a timeline begins in the
+ * middle of a WAL file, PostgreSQL creates a second file for the new timeline. That file begins with a copy of the WAL
+ * before the timeline switch. The list ends with the file of the newest timeline, which is the most complete file.
+ */
+export function filesWith(
+  position: bigint,
+  { segmentSize }: Pick<DataEnd, 'segmentSize'>,
+  wal: PrimaryWal,
+): readonly string[] {
+  const size = BigInt(segmentSize);
+  const fileEnd = (position / size + 1n) * size;
+  const timelines: readonly Partial<TimelineSwitch>[] = [...wal.history, { timeline: wal.timeline }];
+  return timelines.flatMap(({ timeline = wal.timeline, position: end }, i) => {
+    const begin = wal.history[i - 1]?.position ?? 0n;
+    const contains = (end === undefined || position < end) && begin < fileEnd;
+    return contains ? [walFileName(timeline, position, size)] : [];
+  });
+}
+
+/** Reads a part of a local WAL file. Returns undefined if the file is gone or too short. */
+async function readOwnWal(
+  { dataDirectory }: ServerOptions,
+  { timeline }: DataEnd,
+  { file: name, offset, length }: WalPart,
+): Promise<Buffer | undefined> {
+  const folder = join(dataDirectory, 'pg_wal');
+  const number = name.slice(8);
+  // Ignore files whose timeline is higher than `timeline`. They may be left over from a promotion that pgcm abandoned.
+  const found = (await readdir(folder))
+    .filter((entry) => /^[0-9A-F]{24}$/.test(entry) && entry.endsWith(number))
+    .filter((entry) => Number.parseInt(entry.slice(0, 8), 16) <= timeline)
+    .sort()
+    .at(-1);
+  if (found === undefined) return undefined;
+  const file = await open(join(folder, found), 'r').catch(() => undefined);
+  try {
+    const part = Buffer.alloc(length);
+    const read = await file?.read(part, 0, length, offset);
+    return read?.bytesRead === length ? part : undefined;
+  } finally {
+    await file?.close();
+  }
+}
+
+/**
+ * The size of a WAL record's header. Comparing the headers is enough to tell two records apart, because a header
+ * contains the record's checksum and the position of the previous record.
+ */
+const RECORD_HEADER = 24n;
+
+/**
+ * Computes from the control file where the data of a stopped PostgreSQL ends. The result is the later of two positions:
+ * - The end of the header of the latest checkpoint record. On a primary that was shut down, this checkpoint is the last
+ *   record in the WAL.
+ * - The minimum recovery point. It shows how far a standby has applied WAL to its data files.
+ */
+export function endOf({ recovered, checkpoint, state, ...control }: DataControlFile): DataEnd {
+  const { systemIdentifier, segmentSize } = control;
+  const last = checkpoint + RECORD_HEADER;
+  return {
+    ...{ systemIdentifier, segmentSize, mayHaveMore: !state.startsWith('shut down') },
+    timeline: Math.max(control.timeline, recovered.timeline),
+    position: recovered.position > last ? recovered.position : last,
+  };
+}
+
+/**
+ * The control file lags behind the replay. For a standby that has replayed all its WAL but accepts no connections,
+ * this function moves `known` forward, as far as the WAL files show.
+ */
+async function endOfLocalWal(
+  options: ServerOptions,
+  known: DataEnd,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<DataEnd> {
+  const wal = new LocalWal(options.dataDirectory, known.segmentSize);
+  const { history } = await readPrimaryWal(options, primary, signal);
+  const timeline = Math.max(known.timeline, ...(await wal.timelines()));
+  // The standby is changing timelines. It does so only if its data fit.
+  if (timeline !== known.timeline) return known;
+  const fork = history.find((one) => one.timeline === timeline)?.position;
+  const beyond = fork && (await wal.endOfNextRecord(timeline, fork));
+  const position = beyond || (await wal.lastFileFrom(timeline, known.position));
+  const mayHaveMore = ((await configuredValue(options, 'restore_command', signal)) ?? '') !== '';
+  return { ...known, position: position > known.position ? position : known.position, mayHaveMore };
+}
+
+/** How far this running standby has replayed WAL. */
+async function endOfStandby({ local }: ServerOptions, signal: AbortSignal): Promise<DataEnd> {
+  // Use a replication connection, because only its command IDENTIFY_SYSTEM reports the timeline of the last replayed
+  // record.
+  return withConnection({ ...local, isReplication: true }, local.timeout, signal, async (connection) => {
+    const [row] = await connection.query(
+      `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position,
+              (SELECT bytes_per_wal_segment FROM pg_control_init()) AS size,
+              current_setting('restore_command') <> '' AS archive`,
+    );
+    const [system] = await connection.query('IDENTIFY_SYSTEM');
+    const position = parsePosition(textOf(row?.['position']));
+    if (position === undefined || position === 0n) {
+      throw new PgcmError(
+        'unavailable',
+        'the local PostgreSQL is not a standby, or has not replayed any WAL',
+      );
+    }
+    return {
+      position,
+      systemIdentifier: textOf(system?.['systemid']),
+      timeline: Number(system?.['timeline']),
+      segmentSize: Number(row?.['size']),
+      mayHaveMore: row?.['archive'] === true,
+    };
+  });
+}

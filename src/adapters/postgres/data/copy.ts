@@ -1,0 +1,181 @@
+import { z } from 'zod';
+import { PgcmError } from '../../../domain/errors.js';
+import type { CopyProgress, Upstream } from '../../../domain/server.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { withEither } from '../../../util/time/deadline.js';
+import { checkSameCluster } from './compare.js';
+import { conninfoTo } from '../settings/conninfo.js';
+import { readControlFile } from './control-file.js';
+import { wantedLayout } from '../disk/exchange.js';
+import { isEmpty, WAL } from '../disk/layout.js';
+import { placeFor } from '../disk/places.js';
+import { diskOf, FOR_HOST, Room, type Need } from '../disk/room.js';
+import { SIZED_TABLESPACES, tablespacesShape, totalSize, type Tablespace } from '../disk/tablespaces.js';
+import { saveLeftWal } from '../archive/left-wal.js';
+import type { ServerOptions } from '../options.js';
+import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
+import { askMember, readPrimaryWal } from '../wal/primary-wal.js';
+import { reasonIn, runOnData } from '../process/programs.js';
+import { replaceData } from './replace-data.js';
+import { makeStandby } from '../settings/settings.js';
+import { unfinishedWork } from './state-files.js';
+
+/**
+ * The time limit for pg_basebackup. If the upstream host dies, the copy fails much sooner, because TCP keepalives
+ * detect the dead host within seconds.
+ */
+const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
+
+/** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
+const ROOM_FOR_WAL = 1024 ** 3;
+
+/** For adding up the files of all tablespaces. */
+const SIZE_LIMIT: Milliseconds = 5 * 60_000;
+
+/**
+ * Replaces this member's data with a base backup of the upstream server (`from`). If the old data is still usable, it
+ * is kept until the copy is complete. Stop the local PostgreSQL before calling this.
+ * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted`, or `refused` (a problem that an administrator
+ * must fix, such as a full disk)
+ */
+export async function copy(
+  options: ServerOptions,
+  from: Upstream,
+  onProgress: (progress: CopyProgress) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  await saveOldData(options, from, signal);
+  await replaceData(
+    options,
+    'copy',
+    async (folder, makeRoom) => {
+      const room = new Room(`the copy of ${from.name}`, options.member, FOR_HOST);
+      const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };
+      await room.watching(signal, (on) => runBackup(options, from, target, onProgress, on));
+      await restoreConfiguration(options, folder);
+      await makeStandby(options, from, folder);
+    },
+    signal,
+  );
+}
+
+/**
+ * Checks that the old data belongs to the same cluster as the upstream server, and backs up this member's configuration
+ * files. Does nothing if there is no old data, or if a failed operation has overwritten a part of it.
+ */
+export async function saveOldData(
+  options: ServerOptions,
+  from: Upstream,
+  signal: AbortSignal,
+): Promise<void> {
+  const { systemIdentifier } = await readPrimaryWal(options, from, signal);
+  const { dataDirectory, binDir, local } = options;
+  if (await isEmpty(dataDirectory)) return;
+  const unfinished = await unfinishedWork(options);
+  if (unfinished === 'refused rewind') await saveConfiguration(options);
+  if (unfinished !== undefined) return;
+  const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  checkSameCluster(options, control.systemIdentifier, systemIdentifier, from);
+  await saveLeftWal(options, signal);
+  await saveConfiguration(options);
+}
+
+interface Places {
+  readonly tablespaces: readonly (Tablespace & { readonly place: string })[];
+  /** Undefined if the WAL goes into the data directory. */
+  readonly wal: string | undefined;
+}
+
+async function choosePlaces(
+  options: ServerOptions,
+  from: Upstream,
+  data: string,
+  signal: AbortSignal,
+): Promise<Places> {
+  const patient = { ...options, local: { ...options.local, timeout: SIZE_LIMIT } };
+  const { found } = await askMember(patient, from, z.object({ found: tablespacesShape }), signal, {
+    found: SIZED_TABLESPACES,
+  });
+  const layout = await wantedLayout(options);
+  const tablespaces: Places['tablespaces'][number][] = [];
+  for (const one of found)
+    tablespaces.push({
+      ...one,
+      place: await placeFor(options, data, one.part, layout.get(one.part) ?? one.location),
+    });
+  const wal = layout.get(WAL);
+  return { tablespaces, wal: wal && (await placeFor(options, data, WAL, wal)) };
+}
+
+function placeArguments({ tablespaces, wal }: Places): readonly string[] {
+  const escape = (path: string): string => path.replace(/=/g, '\\=');
+  return [
+    ...tablespaces.map(({ location, place }) => `--tablespace-mapping=${escape(location)}=${escape(place)}`),
+    ...(wal === undefined ? [] : [`--waldir=${wal}`]),
+  ];
+}
+
+interface Target extends Places {
+  readonly folder: string;
+  readonly room: Room;
+  readonly makeRoom: () => Promise<void>;
+}
+
+async function runBackup(
+  options: ServerOptions,
+  from: Upstream,
+  target: Target,
+  onProgress: (progress: CopyProgress) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  // Standbys use their member name as application_name. A member name never contains a space. So a connection with the
+  // name "pgcm copy" cannot be mistaken for a standby.
+  const source = conninfoTo(options, from, { application_name: 'pgcm copy' });
+  const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
+  const how = ['-X', 'stream', '-c', 'fast', '--progress'];
+  const refusal = new AbortController();
+  let checking: Promise<void> | undefined;
+  const onError = (text: string): void => {
+    const progress = parseProgress(text);
+    if (progress === undefined) return;
+    onProgress(progress);
+    checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
+  };
+  const result = await withEither(
+    signal,
+    refusal.signal,
+    (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout: LIMIT, onError }),
+    // `makeRoom` may still be at work.
+  ).finally(() => checking);
+  if (result.status === 0) return;
+  throw new PgcmError(
+    'unavailable',
+    `copying the data of ${from.name} (${from.address}) failed: ${reasonIn(result)}`,
+  );
+}
+
+/** Reads the last progress report in this text, such as ` 2048/40960 kB (5%), 0/1 tablespace`. */
+export function parseProgress(text: string): CopyProgress | undefined {
+  const [, copied, total] = [...text.matchAll(/(\d+)\/(\d+) kB/g)].at(-1) ?? [];
+  if (copied === undefined || total === undefined) return undefined;
+  return { copied: Number(copied) * 1024, total: Number(total) * 1024 };
+}
+
+/**
+ * Checks whether each disk has room for its part of the copy. If not, this function calls `makeRoom` and checks again.
+ * `makeRoom` deletes the old data, but only if that data is already unusable. The check runs during the copy, because
+ * pgcm learns the total size from pg_basebackup's first progress report.
+ * @throws PgcmError `refused` if there is not enough room
+ */
+async function checkRoom(
+  { folder, tablespaces, wal = folder, room, makeRoom }: Target,
+  { total }: CopyProgress,
+): Promise<void> {
+  const needs: readonly Need[] = [
+    [folder, Math.max(0, total - totalSize(tablespaces))],
+    [wal, Math.min(ROOM_FOR_WAL, (await diskOf(wal)).size / 10)],
+    ...tablespaces.map(({ place, size }): Need => [place, size]),
+  ];
+  if ((await room.lack(needs)) !== undefined) await makeRoom();
+  await room.require(needs);
+}

@@ -1,0 +1,105 @@
+import { dirname } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { shellWord } from '../../../util/text/shell-word.js';
+import { exchangeData, finishExchange } from '../disk/exchange.js';
+import { canBuildBeside, exists, resolved } from '../disk/layout.js';
+import { closedFolders, requireMovable } from '../disk/limits.js';
+import { dropData, dropRetired } from '../disk/places.js';
+import { sideFolder } from '../disk/side-folders.js';
+import { makeFolder } from '../files.js';
+import type { ServerOptions } from '../options.js';
+import { findPostmaster, killProcesses } from '../process/processes.js';
+import { markUnfinished, unfinishedWork, type UnfinishedWork } from './state-files.js';
+
+/** How long to wait for killed processes to exit. */
+const KILL_LIMIT: Milliseconds = 10_000;
+
+/**
+ * A callback that builds a PostgreSQL data directory in an empty folder. The callback must flush everything to disk
+ * before it returns. It can call `makeRoom` to free disk space. `makeRoom` deletes the old data, but only if that data
+ * is marked as unusable (see `UnfinishedWork`).
+ */
+export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
+
+/**
+ * Lets `fill` create new data in a side folder, and then puts it into the data directory. Old data that is still usable
+ * stays until the new data is complete.
+ * @throws PgcmError `refused` if an administrator has to change something first
+ */
+export async function replaceData(
+  options: ServerOptions,
+  what: UnfinishedWork,
+  fill: Fill,
+  signal: AbortSignal,
+): Promise<void> {
+  await endOrphans(options, signal);
+  // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
+  // parent folder. A failure is ignored here, because `requireUsable` reports it later, with advice.
+  await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
+  await finishExchange(options);
+  await requireUsable(options, what);
+  await removeLeftData(options);
+  const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
+  await makeFolder(next);
+  const makeRoom = async (): Promise<void> => {
+    if ((await unfinishedWork(options)) === undefined) return;
+    await exchangeData(options, { aside });
+    await dropRetired(options, aside);
+  };
+  try {
+    await fill(next, makeRoom);
+  } catch (error) {
+    await finishExchange(options);
+    await removeLeftData(options);
+    throw error;
+  }
+  if (what === 'create') await markUnfinished(options, what);
+  await exchangeData(options, { aside, next });
+  await removeLeftData(options);
+}
+
+/** Removes the side folders of `replaceData`. They can be as large as the data. */
+export async function removeLeftData(options: ServerOptions): Promise<void> {
+  const next = await sideFolder(options, 'new');
+  if (await exists(next)) await killProcesses(next, KILL_LIMIT, new AbortController().signal);
+  await dropData(options, next);
+  await dropRetired(options, await sideFolder(options, 'old'));
+}
+
+async function requireUsable(options: ServerOptions, what: UnfinishedWork): Promise<void> {
+  const data = await resolved(options.dataDirectory);
+  if (!(await exists(data)) && !(await canBuildBeside(data))) {
+    throw new PgcmError(
+      'refused',
+      `${data} does not exist, and pgcm has no permission to create it: create an empty folder at that path, owned by the user that pgcm runs as`,
+    );
+  }
+  const [closed] = what === 'create' ? await closedFolders([data]) : [];
+  if (closed !== undefined) {
+    throw new PgcmError(
+      'refused',
+      `PostgreSQL cannot read ${closed}, so no standby could be copied from ${options.member}: create a subfolder, and set postgres-data-dir to that subfolder, or run: chown postgres ${shellWord(closed)}`,
+    );
+  }
+  await requireMovable(options);
+}
+
+/**
+ * Makes sure that no other process changes the data. If pgcm was killed, a pg_rewind or pg_basebackup that it had
+ * started may still be running. This function kills such processes.
+ * @throws PgcmError `conflict` if PostgreSQL is running
+ */
+export async function endOrphans(
+  { dataDirectory }: Pick<ServerOptions, 'dataDirectory'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const postmaster = await findPostmaster(dataDirectory);
+  if (postmaster !== undefined) {
+    throw new PgcmError(
+      'conflict',
+      `PostgreSQL still runs in ${dataDirectory} (process ${postmaster.pid}): stop it first`,
+    );
+  }
+  await killProcesses(dataDirectory, KILL_LIMIT, signal);
+}

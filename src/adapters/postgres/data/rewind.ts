@@ -1,0 +1,229 @@
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { hasCode, PgcmError } from '../../../domain/errors.js';
+import type { Upstream } from '../../../domain/server.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { parsePosition } from '../../../domain/replication/wal-position.js';
+import { until } from '../../../util/time/until.js';
+import { isInArchive } from '../archive/archive.js';
+import { checkSameCluster, compareEnd, endOf, filesWith } from './compare.js';
+import { conninfoTo } from '../settings/conninfo.js';
+import { readControlFile, type DataControlFile } from './control-file.js';
+import { whyNoRewind } from '../disk/rewind-guard.js';
+import { removeDurably } from '../files.js';
+import { forgetSourceStatus, saveLeftWal } from '../archive/left-wal.js';
+import type { ServerOptions } from '../options.js';
+import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
+import { readPrimaryWal, readWalParts, type PrimaryWal } from '../wal/primary-wal.js';
+import { reasonIn, runOnData } from '../process/programs.js';
+import { endOrphans } from './replace-data.js';
+import { makeStandby } from '../settings/settings.js';
+import { markFinished, markUnfinished } from './state-files.js';
+
+/**
+ * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
+ * retries the rewind later.
+ */
+const CHECKPOINT_LIMIT: Milliseconds = 30_000;
+
+/**
+ * The timeout for pg_rewind, and for the crash recovery before it. Either can take hours with a lot of data or WAL.
+ */
+const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
+
+/**
+ * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
+ *
+ * If the rewind is aborted before pg_rewind changes the data, the data stays usable. If it is aborted after that point,
+ * the member needs a new base backup.
+ * @throws PgcmError with one of these codes:
+ *   - `refused` if the member needs a new base backup. pgcm also marks the data as unusable, with a state file.
+ *   - `refused` if the data belongs to another cluster.
+ *   - `unavailable`, `timed-out` or `aborted`.
+ */
+export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
+  await endOrphans(options, signal);
+  await saveLeftWal(options, signal);
+  const primary = await untilCheckpoint(options, from, signal);
+  const control = await ensureCleanShutdown(options, primary, from, signal);
+  await saveConfiguration(options);
+  const obstacle = await whyNoRewind(options, from, signal);
+  if (obstacle !== undefined) {
+    await markUnfinished(options, 'refused rewind');
+    throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
+  }
+  await markUnfinished(options, 'rewind');
+  const output = await runRewind(options, from, signal);
+  const isChanged = await checkResult(options, from, primary, control, output, signal);
+  await restoreConfiguration(options, options.dataDirectory);
+  await makeStandby(options, from);
+  await forgetSourceStatus(options, signal);
+  if (isChanged) await checkWal(options, from, primary, signal);
+  await markFinished(options);
+}
+
+/**
+ * Waits until the new primary has completed a checkpoint after its promotion. pg_rewind reads the timeline of each
+ * server from its control file. Before that checkpoint, the primary's control file still shows the old timeline.
+ * pg_rewind would see the same timeline on both servers, and wrongly find nothing to rewind.
+ */
+async function untilCheckpoint(
+  options: ServerOptions,
+  from: Upstream,
+  signal: AbortSignal,
+): Promise<PrimaryWal> {
+  let wal!: PrimaryWal;
+  const isComplete = async (): Promise<boolean> => {
+    wal = await readPrimaryWal(options, from, signal);
+    return wal.checkpointTimeline === wal.timeline;
+  };
+  if (
+    await until(isComplete, { what: 'waiting for a checkpoint', every: 500, limit: CHECKPOINT_LIMIT }, signal)
+  )
+    return wal;
+  throw new PgcmError(
+    'unavailable',
+    `${from.name} has completed no checkpoint since its promotion, and pg_rewind needs one: run CHECKPOINT there`,
+  );
+}
+
+/**
+ * pg_rewind requires a clean shutdown. If there was none, this function runs crash recovery in single-user mode.
+ */
+async function ensureCleanShutdown(
+  options: ServerOptions,
+  primary: PrimaryWal,
+  from: Upstream,
+  signal: AbortSignal,
+): Promise<DataControlFile> {
+  const control = await readControl(options, signal);
+  checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
+  if (isClean(control)) return control;
+  // If one of these files exists, PostgreSQL may refuse to start in single-user mode.
+  for (const name of ['standby.signal', 'recovery.signal', 'postmaster.pid']) {
+    await removeDurably(join(options.dataDirectory, name));
+  }
+  // The checkpoint after the recovery must not remove the older WAL, because pg_rewind needs it.
+  const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
+  const settings = all.flatMap((one) => ['-c', one]);
+  const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
+  const result = await runOnData(options, 'postgres', args, { signal, timeout: REWIND_LIMIT });
+  const recovered = await readControl(options, signal);
+  if (result.status === 0 && isClean(recovered)) return recovered;
+  await markUnfinished(options, 'refused rewind');
+  throw new PgcmError(
+    'refused',
+    `PostgreSQL could not replay the WAL in ${options.dataDirectory} before a rewind: ${reasonIn(result)}`,
+  );
+}
+
+/**
+ * Whether pg_rewind can use the data. PostgreSQL must have shut down cleanly. pg_rewind also assumes that the data is
+ * on the timeline of the last checkpoint. So a standby must not have switched to a newer timeline since then.
+ */
+function isClean({ state, timeline, recovered }: DataControlFile): boolean {
+  return state === 'shut down' || (state === 'shut down in recovery' && recovered.timeline <= timeline);
+}
+
+/** @returns the output of pg_rewind */
+async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
+  // Turn JIT off. Otherwise the primary would spend 0.3 s compiling pg_rewind's query for the file list.
+  const standbyConninfo = `options='-c jit=off' ${options.standbyConninfo}`;
+  const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
+  const source = conninfoTo({ ...options, standbyConninfo }, from, login);
+  const args = [
+    ...['--target-pgdata', options.dataDirectory, '--source-server', source],
+    ...['--progress', '--no-ensure-shutdown'],
+  ];
+  let said = '';
+  const hasChanged = (): boolean => said.includes('need to copy');
+  try {
+    const onError = (text: string): void => void (said += text);
+    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: REWIND_LIMIT, onError });
+    if (result.status === 0) return said;
+    // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
+    if (!hasChanged() && /connection to server .* failed/.test(said))
+      throw new PgcmError('unavailable', `pg_rewind could not log in to ${from.name}: ${reasonIn(result)}`);
+    // Find out whether pg_rewind failed only because the primary is unreachable. If so, `readPrimaryWal` throws. pgcm
+    // then retries the rewind instead of taking a new base backup.
+    if (!hasChanged()) await readPrimaryWal(options, from, signal);
+    throw new PgcmError(
+      'refused',
+      `pg_rewind of ${options.dataDirectory} from ${from.name} failed: ${reasonIn(result)}`,
+    );
+  } catch (error) {
+    if (hasChanged()) throw error;
+    await (hasCode(error, 'refused') ? markUnfinished(options, 'refused rewind') : markFinished(options));
+    throw error;
+  }
+}
+
+/**
+ * Checks that the data no longer diverges from the primary. pg_rewind can miss a divergence, because it compares only
+ * timeline numbers. Two servers can have the same timeline number and still have different WAL.
+ * @returns true if pg_rewind changed the data, false if no change was needed
+ */
+async function checkResult(
+  options: ServerOptions,
+  from: Upstream,
+  primary: PrimaryWal,
+  before: DataControlFile,
+  output: string,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (output.includes('no rewind required')) {
+    // pg_rewind has not changed the data.
+    await markFinished(options);
+    const comparison = await compareEnd(options, endOf(before), from, signal);
+    if (comparison.kind === 'fits') return false;
+    const why = `pg_rewind found nothing to do in ${options.dataDirectory}, but the data may differ from the data of the primary: ${comparison.why}`;
+    if (comparison.kind === 'unknown') throw new PgcmError('unavailable', why);
+    await markUnfinished(options, 'refused rewind');
+    throw new PgcmError('refused', why);
+  }
+  const { recovered } = await readControl(options, signal);
+  if (recovered.timeline === primary.timeline) return true;
+  throw new PgcmError(
+    'refused',
+    `after pg_rewind, ${options.dataDirectory} is on timeline ${recovered.timeline}, but the primary ${from.name} is on timeline ${primary.timeline}`,
+  );
+}
+
+/**
+ * After pg_rewind, PostgreSQL replays all WAL since the last checkpoint that this member and the primary share. If a
+ * WAL file is missing, PostgreSQL waits for that file forever. So this function checks that the primary or the archive
+ * can supply the files that this member lacks. Only the oldest of these files needs checking, because the primary
+ * removes the oldest files first.
+ */
+async function checkWal(
+  options: ServerOptions,
+  from: Upstream,
+  primary: PrimaryWal,
+  signal: AbortSignal,
+): Promise<void> {
+  const { dataDirectory } = options;
+  const { recovered, segmentSize } = await readControl(options, signal);
+  const label = await readFile(join(dataDirectory, 'backup_label'), 'utf8');
+  const begin = parsePosition(/^START WAL LOCATION: (\S+)/m.exec(label)?.[1] ?? '') ?? recovered.position;
+  const own = new Set(await readdir(join(dataDirectory, 'pg_wal')));
+  const size = BigInt(segmentSize);
+  for (let at = begin - (begin % size); at < recovered.position; at += size) {
+    const file = filesWith(at, { segmentSize }, primary).at(-1) ?? '';
+    if (own.has(file)) continue;
+    const [found] = await readWalParts(options, from, [{ file, offset: 0, length: 1 }], signal);
+    if (found !== undefined || (await isInArchive(options, file, signal))) return;
+    throw new PgcmError(
+      'refused',
+      `pg_rewind has repaired ${dataDirectory}, but PostgreSQL needs the WAL file ${file} now, and ${from.name} has removed it`,
+    );
+  }
+}
+
+async function readControl(options: ServerOptions, signal: AbortSignal): Promise<DataControlFile> {
+  const { binDir, dataDirectory, local } = options;
+  return readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+}
+
+function configFile({ configFile: file }: ServerOptions): readonly string[] {
+  return file === '' ? [] : [`config_file=${file}`];
+}

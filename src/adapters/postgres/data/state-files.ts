@@ -1,0 +1,123 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { LostData } from '../../../domain/server.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { makeFolder, removeDurably, replaceDurably } from '../files.js';
+import type { ServerOptions } from '../options.js';
+import type { DataProcess } from '../process/processes.js';
+
+type Place = Pick<ServerOptions, 'stateDirectory'>;
+
+/**
+ * Why PostgreSQL must not be started on the data directory. `create`, `rewind` and `copy` each name an operation that
+ * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair the directory.
+ * In that case the directory is untouched, so an administrator can still look there for transactions that the new
+ * primary never received.
+ */
+export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'refused rewind';
+
+/**
+ * Marks the data as unusable until `markFinished` is called. Call this function before an operation changes the data
+ * directory.
+ */
+export async function markUnfinished(options: Place, what: UnfinishedWork): Promise<void> {
+  await write(options, 'unfinished', what);
+}
+
+/** Marks the data directory as usable again. Call this once the operation has finished and its files are on disk. */
+export async function markFinished({ stateDirectory }: Place): Promise<void> {
+  await removeDurably(join(stateDirectory, 'unfinished'));
+}
+
+/** Returns the operation that has left the data unusable, or undefined if there is none. */
+export async function unfinishedWork(options: Place): Promise<UnfinishedWork | undefined> {
+  const marked = (await read(options, 'unfinished')) as UnfinishedWork | undefined;
+  return marked === 'create' || (await ifExists(readFile(exchangeFile(options)))) === undefined
+    ? marked
+    : 'copy';
+}
+
+/** This file exists while the content of the data directory is being replaced. */
+export const exchangeFile = ({ stateDirectory }: Place): string => join(stateDirectory, 'exchange.json');
+
+/** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
+export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {
+  await write(options, 'new', systemIdentifier);
+}
+
+export async function forgetNew(options: Place): Promise<void> {
+  if ((await read(options, 'new')) !== undefined) await removeDurably(join(options.stateDirectory, 'new'));
+}
+
+export async function isNew(options: Place, systemIdentifier: string): Promise<boolean> {
+  return (await read(options, 'new')) === systemIdentifier;
+}
+
+/** The id of the last order that has restarted or rebuilt this member. */
+export const lastOrder = (options: Place): Promise<string | undefined> => read(options, 'order');
+
+export const rememberOrder = (options: Place, id: string): Promise<void> => write(options, 'order', id);
+
+/** How far a major upgrade has got on this member. */
+export async function upgradeMark(options: Place): Promise<'preparing' | 'converting' | undefined> {
+  const mark = await read(options, 'upgrade');
+  return mark === undefined || mark === 'preparing' ? mark : 'converting';
+}
+
+export function markUpgrade(options: Place, mark: string | undefined): Promise<void> {
+  return mark === undefined
+    ? removeDurably(join(options.stateDirectory, 'upgrade'))
+    : write(options, 'upgrade', mark);
+}
+
+/** Remembers a postmaster that pgcm has started. */
+export async function rememberPostmaster(options: Place, postmaster: DataProcess): Promise<void> {
+  await write(options, 'postmaster', await identityOf(postmaster));
+}
+
+/** Whether pgcm has started this postmaster. */
+export async function isRemembered(options: Place, postmaster: DataProcess): Promise<boolean> {
+  return (await read(options, 'postmaster')) === (await identityOf(postmaster));
+}
+
+/**
+ * Remembers, outside of the data directory, that this member has data. If the data disk ever fails to mount, the data
+ * directory looks empty. Without this state file, pgcm would then mistake the member for a new one.
+ */
+export async function rememberData(options: Place, systemIdentifier: string): Promise<void> {
+  await write(options, 'data', systemIdentifier);
+}
+
+/**
+ * Call this when the data directory is empty. Returns the system identifier of the data that was there before, and
+ * advice for the administrator. Returns undefined if this member never had data.
+ */
+export async function lostData({
+  stateDirectory,
+  dataDirectory,
+}: Pick<ServerOptions, 'stateDirectory' | 'dataDirectory'>): Promise<LostData | undefined> {
+  const systemIdentifier = await read({ stateDirectory }, 'data');
+  if (systemIdentifier === undefined) return undefined;
+  const advice =
+    `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
+    `rm ${join(stateDirectory, 'data')}`;
+  return { systemIdentifier, advice };
+}
+
+/**
+ * Identifies a process by its PID, its start time and the kernel's boot ID. Start times are relative to boot, so
+ * without the boot ID a different process could match after a reboot.
+ */
+async function identityOf({ pid, started }: DataProcess): Promise<string> {
+  const boot = await readFile('/proc/sys/kernel/random/boot_id', 'utf8');
+  return `${pid} ${started} ${boot.trim()}`;
+}
+
+async function write({ stateDirectory }: Place, name: string, text: string): Promise<void> {
+  await makeFolder(stateDirectory);
+  await replaceDurably(join(stateDirectory, name), `${text}\n`);
+}
+
+async function read({ stateDirectory }: Place, name: string): Promise<string | undefined> {
+  return (await ifExists(readFile(join(stateDirectory, name), 'utf8')))?.trim();
+}

@@ -1,0 +1,72 @@
+import {
+  access,
+  constants,
+  mkdir,
+  open,
+  readFile,
+  realpath,
+  stat,
+  truncate,
+  writeFile,
+} from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { geteuid } from 'node:process';
+import { moveTree, removeFile } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
+
+/**
+ * Replaces the content of a file, or creates the file. By default, only the owner can read it. After a crash or a power
+ * failure, the file has either the old or the new content.
+ */
+export async function replaceDurably(path: string, content: string | Buffer, mode?: number): Promise<void> {
+  if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
+    // The content is right, but may not be durable yet: an earlier process may have been killed between rename and
+    // syncFolder. So sync the folder anyway. The sync is cheap if the folder has not changed.
+    return syncFolder(dirname(path));
+  }
+  const temporary = `${path}.pgcm-new`;
+  // An earlier attempt may have left this file.
+  await removeFile(temporary);
+  const file = await open(temporary, 'wx', 0o600);
+  try {
+    await file.writeFile(content);
+    if (mode !== undefined) await file.chmod(mode);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await moveTree(temporary, path);
+  await syncFolder(dirname(path));
+}
+
+/** Changes a file of the site. It keeps its owner and mode, and a link stays a link. */
+export async function rewrite(file: string, content: Buffer): Promise<void> {
+  const path = await realpath(file);
+  const { uid, mode } = await stat(path);
+  const isReplaceable = await access(dirname(path), constants.W_OK).then(() => true, () => false); // oxfmt-ignore
+  if (isReplaceable && uid === geteuid?.()) return replaceDurably(path, content, mode & 0o777);
+  // The file is cut to its new length last, so it is never empty in between.
+  await writeFile(path, content, { flag: 'r+', flush: true });
+  await truncate(path, content.length);
+}
+
+/** Removes a file if it exists. The file does not come back after a power failure. */
+export async function removeDurably(path: string): Promise<void> {
+  await removeFile(path);
+  await syncFolder(dirname(path));
+}
+
+/** Creates a folder if it is missing. Only the owner can read the new folder. */
+export async function makeFolder(path: string): Promise<void> {
+  await mkdir(path, { recursive: true, mode: 0o700 });
+}
+
+/** Calls fsync on a folder, so that file creations, renames and deletions in it survive a power failure. */
+export async function syncFolder(path: string): Promise<void> {
+  const folder = await open(path, 'r');
+  try {
+    await folder.sync();
+  } finally {
+    await folder.close();
+  }
+}

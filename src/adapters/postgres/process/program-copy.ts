@@ -1,0 +1,165 @@
+import { statSync, type Stats } from 'node:fs';
+import { lstat, mkdir, readdir, realpath, stat, symlink, utimes } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { execOk } from '../../../util/exec.js';
+import { moveTree, removeFile, removeTree } from '../../../util/files/folders.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { until } from '../../../util/time/until.js';
+import { exists } from '../disk/layout.js';
+
+/**
+ * Each new connection loads libraries such as plpgsql.so from disk, and those of a later minor version do not fit the
+ * running program. So PostgreSQL runs from a copy of its package's files, which changes only while it is stopped.
+ * PostgreSQL looks for `lib` beside `bin`, and finds Debian's other folders in their usual places.
+ */
+
+const PROGRAM = 'bin/postgres';
+/** In the copy, this link leads to the original. */
+const ORIGINAL = 'package';
+
+const COPY_LIMIT: Milliseconds = 120_000;
+/** dpkg replaces one file after the other. An interrupted dpkg never ends. */
+const UNPACK_LIMIT: Milliseconds = 10_000;
+const UNPACKING = /\.dpkg-(new|tmp)$/;
+const FILES_IN_ONE_CALL = 2_000;
+
+export interface ProgramCopy {
+  /** Such as /usr/lib/postgresql/17. */
+  readonly original: string;
+  readonly folder: string;
+}
+
+/** Undefined unless the program is installed in Debian's layout. In others, `lib` can hold much more than PostgreSQL. */
+export async function copyFor(program: string, stateDirectory: string): Promise<ProgramCopy | undefined> {
+  const original = dirname(dirname(program));
+  if (!(await exists(join(original, 'lib/plpgsql.so'))) || (await exists(join(original, 'share'))))
+    return undefined;
+  const state = (await ifExists(realpath(stateDirectory))) ?? stateDirectory;
+  return { original, folder: join(state, 'programs', basename(original)) };
+}
+
+export const programIn = ({ folder }: ProgramCopy): string => join(folder, PROGRAM);
+
+/** The libraries that the next start will use, for those that a running server uses. */
+export async function nextLibraries(folder: string): Promise<string> {
+  return (await ifExists(realpath(join(dirname(folder), ORIGINAL, 'lib')))) ?? folder;
+}
+
+/** The size and the time of each file. A file that a power loss has cut short differs too, so no copy needs fsync. */
+type Listing = ReadonlyMap<string, string>;
+
+async function listing(root: string, isOriginal: boolean): Promise<Listing> {
+  const names = (await ifExists(readdir(join(root, 'lib'), { recursive: true }))) ?? [];
+  const found = new Map<string, string>();
+  for (const name of [PROGRAM, `${PROGRAM}.dpkg-new`, ...names.map((one) => `lib/${one}`)]) {
+    const file = statSync(join(root, name), { throwIfNoEntry: false });
+    if (file?.isFile() !== true) continue;
+    const time = isOriginal && name === PROGRAM ? installedAt(file) : Math.floor(file.mtimeMs / 1_000);
+    found.set(name, `${file.size} ${time}`);
+  }
+  return found;
+}
+
+/** The copy of the program has this time, so that a package that was installed again to repair it counts as new. */
+const installedAt = ({ ctimeMs }: Stats): number => Math.floor(ctimeMs / 1_000);
+
+interface Difference {
+  readonly missing: readonly string[];
+  readonly changed: readonly string[];
+  readonly surplus: readonly string[];
+  readonly isUnpacking: boolean;
+}
+
+async function compare({ original, folder }: ProgramCopy): Promise<Difference> {
+  const [wanted, present] = [await listing(original, true), await listing(folder, false)];
+  const names = [...wanted.keys()].filter((name) => !UNPACKING.test(name));
+  const differs = (name: string): boolean => present.get(name) !== wanted.get(name);
+  return {
+    missing: names.filter((name) => !present.has(name)),
+    changed: names.filter((name) => present.has(name) && (differs(name) || differs(PROGRAM))),
+    surplus: [...present.keys()].filter((name) => !wanted.has(name)),
+    isUnpacking: names.length < wanted.size,
+  };
+}
+
+async function copyFiles(
+  { original, folder }: ProgramCopy,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const how = ['--parents', '--dereference', '--preserve=timestamps', '--remove-destination'];
+  for (let at = 0; at < names.length; at += FILES_IN_ONE_CALL) {
+    const args = [
+      'cp',
+      ...how,
+      '--target-directory',
+      folder,
+      '--',
+      ...names.slice(at, at + FILES_IN_ONE_CALL),
+    ];
+    const what = `copying ${original} to ${folder}`;
+    await execOk('env', ['--chdir', original, ...args], { signal, timeout: COPY_LIMIT, what });
+  }
+}
+
+/**
+ * Makes the copy equal to the original. PostgreSQL must be stopped.
+ * @throws if the copy cannot be made or run, for example on a full disk, or on one that is mounted with noexec
+ */
+export async function renewCopy(copy: ProgramCopy, signal: AbortSignal): Promise<void> {
+  const { original, folder } = copy;
+  const isEqual = async (): Promise<boolean> => {
+    const { missing, changed, surplus, isUnpacking } = await compare(copy);
+    if (missing.length + changed.length + surplus.length === 0) return true;
+    if (isUnpacking) return false;
+    for (const name of surplus) await removeFile(join(folder, name));
+    const time = installedAt(await stat(join(original, PROGRAM)));
+    await copyFiles(copy, [...changed, ...missing], signal);
+    await utimes(programIn(copy), time, time);
+    // An update may have begun meanwhile.
+    const after = await compare(copy);
+    return after.missing.length + after.changed.length === 0;
+  };
+  await removeOtherCopies(folder);
+  if (!(await until(isEqual, { what: `copying ${original}`, every: 100, limit: UNPACK_LIMIT }, signal)))
+    throw new PgcmError('unavailable', `${original} keeps changing, or an update of it was interrupted`);
+  await removeFile(join(folder, ORIGINAL));
+  await symlink(original, join(folder, ORIGINAL));
+  await execOk(programIn(copy), ['--version'], { signal, timeout: COPY_LIMIT });
+}
+
+/** The parent may be a link or a mount that an administrator has made, with files of their own. */
+async function removeOtherCopies(folder: string): Promise<void> {
+  for (const name of (await ifExists(readdir(dirname(folder)))) ?? []) {
+    const other = join(dirname(folder), name);
+    const mark = await lstat(join(other, ORIGINAL)).catch(() => undefined);
+    if (other !== folder && mark?.isSymbolicLink() === true) await removeTree(other);
+  }
+}
+
+/** Whether the package has replaced a file of the copy. */
+export async function isOutdated(copy: ProgramCopy): Promise<boolean> {
+  return (await compare(copy)).changed.length > 0;
+}
+
+/**
+ * Adds the files of newly installed extensions to the copy of a running server.
+ * @returns the same as `isOutdated`
+ */
+export async function completeCopy(copy: ProgramCopy, signal: AbortSignal): Promise<boolean> {
+  const { missing, changed } = await compare(copy);
+  if (missing.length > 0) {
+    // A connection must not load half a library.
+    const incoming = { ...copy, folder: join(copy.folder, 'incoming') };
+    await copyFiles(incoming, missing, signal);
+    for (const name of missing) {
+      await mkdir(dirname(join(copy.folder, name)), { recursive: true });
+      await moveTree(join(incoming.folder, name), join(copy.folder, name));
+    }
+    await removeTree(incoming.folder);
+  }
+  return changed.length > 0;
+}

@@ -1,0 +1,75 @@
+import { readlink, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describeError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import type { Log } from '../../../domain/log.js';
+import type { ProgramState } from '../../../domain/server.js';
+import { runsReplacedCode } from '../../../util/files/mapped-files.js';
+import type { ServerOptions } from '../options.js';
+import { findPostmaster, variableOf } from './processes.js';
+import { completeCopy, copyFor, programIn, renewCopy, type ProgramCopy } from './program-copy.js';
+import { programOf } from './programs.js';
+import { GLIBC_VARIABLE, installedGlibc } from '../data/collations.js';
+
+/** Marks a postmaster for which pgcm could make no copy. Unlike a file, this works on a full disk. */
+const NO_COPY = 'PGCM_WITHOUT_COPY';
+
+export interface Launch {
+  readonly program: string;
+  readonly environment: Readonly<Record<string, string>>;
+}
+
+/** How to start PostgreSQL: from a copy of its files if possible, and otherwise as it would run without pgcm. */
+export async function launchOf(options: ServerOptions, log: Log, signal: AbortSignal): Promise<Launch> {
+  const program = await programOf(options, 'postgres');
+  const copy = await copyFor(program, options.stateDirectory);
+  const environment = { [GLIBC_VARIABLE]: await installedGlibc(signal) };
+  if (copy === undefined) return { program, environment };
+  try {
+    await renewCopy(copy, signal);
+    return { program: programIn(copy), environment };
+  } catch (error) {
+    if (signal.aborted) throw error;
+    const text = `pgcm cannot run PostgreSQL from ${copy.folder}, so an update of its package can break it`;
+    log.warn(events.nativeError, { error: describeError(error) }, text);
+    return { program, environment: { ...environment, [NO_COPY]: 'true' } };
+  }
+}
+
+/** Whether the running PostgreSQL still has the installed code, and whether an update can harm it. */
+export async function programState(
+  options: ServerOptions,
+  isOutdated: (copy: ProgramCopy, pid: number) => Promise<boolean>,
+): Promise<ProgramState> {
+  const pid = (await findPostmaster(options.dataDirectory))?.pid;
+  const running = pid && (await readlink(`/proc/${pid}/exe`).catch(() => undefined));
+  if (pid === undefined || typeof running !== 'string') return {};
+  const program = await programOf(options, 'postgres').catch(() => undefined);
+  const copy = program === undefined ? undefined : await copyFor(program, options.stateDirectory);
+  const isCopy = copy !== undefined && running === programIn(copy);
+  const isOld = (isCopy && (await isOutdated(copy, pid))) || (await runsReplacedCode(pid));
+  const old = isOld ? ({ isOldProgram: true } as const) : {};
+  if (running.endsWith(' (deleted)')) return { ...old, exposure: 'mixed' };
+  if (isCopy || copy === undefined) return old;
+  return { ...old, exposure: (await variableOf(pid, NO_COPY)) === undefined ? 'exposed' : 'uncopied' };
+}
+
+/** Looks regularly, and gives the running server the extensions that were installed since its start. */
+export class ProgramWatch {
+  readonly #options: ServerOptions;
+  #known = { stamp: '', isOld: false };
+
+  constructor(options: ServerOptions) {
+    this.#options = options;
+  }
+
+  look(signal: AbortSignal): Promise<ProgramState> {
+    return programState(this.#options, async (copy, pid) => {
+      // An installation changes one of these folders, so an idle member need not look at each file.
+      const folders = await Promise.all(['bin', 'lib'].map((name) => stat(join(copy.original, name))));
+      const stamp = [pid, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
+      if (stamp !== this.#known.stamp) this.#known = { stamp, isOld: await completeCopy(copy, signal) };
+      return this.#known.isOld;
+    });
+  }
+}

@@ -1,0 +1,109 @@
+import { readdir, readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { exec, type ExecResult } from '../../../util/exec.js';
+import type { ServerOptions } from '../options.js';
+import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
+
+/** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
+const INSTALL_LOCATIONS = ['/usr/lib/postgresql/%v/bin', '/usr/pgsql-%v/bin'];
+
+/** In postgres-bin-dir, this stands for the major version. */
+export const VERSION_PLACEHOLDER = '%v';
+
+/**
+ * Returns the path of a PostgreSQL program, such as pg_rewind, for the major version of the data directory. If there is
+ * no data directory yet, uses the newest installed version.
+ */
+export async function programOf(
+  options: Pick<ServerOptions, 'binDir' | 'dataDirectory'>,
+  name: string,
+  wanted?: number,
+): Promise<string> {
+  const { binDir, dataDirectory } = options;
+  if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, name);
+  const version =
+    wanted?.toString() ?? (await readFile(join(dataDirectory, 'PG_VERSION'), 'utf8').catch(() => ''));
+  const installed = await installedVersions(binDir === '' ? INSTALL_LOCATIONS : [binDir]);
+  const found =
+    version === '' ? installed[0] : installed.find((one) => one.version === Number.parseInt(version, 10));
+  if (found !== undefined) return join(found.folder, name);
+  throw new PgcmError(
+    'refused',
+    `PostgreSQL ${version.trim()} is not installed in the usual folders: install it, or set postgres-bin-dir`,
+  );
+}
+
+interface Installed {
+  readonly version: number;
+  readonly folder: string;
+}
+
+/** The newest version comes first. */
+async function installedVersions(places: readonly string[]): Promise<readonly Installed[]> {
+  const found: Installed[] = [];
+  for (const place of places) {
+    const above = place.slice(0, place.lastIndexOf('/', place.indexOf(VERSION_PLACEHOLDER)) + 1);
+    for (const number of new Set((await readdir(above).catch(() => [])).join('/').match(/\d+/g))) {
+      const folder = place.replaceAll(VERSION_PLACEHOLDER, number);
+      if (await exists(join(folder, 'postgres'))) found.push({ version: Number(number), folder });
+    }
+  }
+  return found.sort((a, b) => b.version - a.version);
+}
+
+async function exists(path: string): Promise<boolean> {
+  return stat(path).then(() => true, () => false); // oxfmt-ignore
+}
+
+export interface RunOptions {
+  readonly signal: AbortSignal;
+  readonly timeout: Milliseconds;
+  /** The standard input. */
+  readonly input?: string;
+  /** Called with each chunk that the program writes to stderr. */
+  readonly onError?: (text: string) => void;
+}
+
+/**
+ * Runs a program, such as pg_rewind, that changes the data directory while PostgreSQL is stopped. Does not throw if the
+ * program fails: the result contains the exit status. The program and its children do not outlive this call, even if
+ * the call is aborted. But if pgcm itself is killed, the program keeps running. The next pgcm process then kills the
+ * program before touching the data directory.
+ * @throws PgcmError in the same cases as `exec`
+ */
+export async function runOnData(
+  options: ServerOptions,
+  name: string,
+  args: readonly string[],
+  { signal, ...more }: RunOptions,
+): Promise<ExecResult> {
+  const program = await programOf(options, name);
+  // Without LC_ALL=C, PostgreSQL would translate its messages, and `reasonIn` would not find the error line.
+  const environment = ['LC_ALL=C', `${DATA_DIRECTORY_VARIABLE}=${options.dataDirectory}`];
+  try {
+    return await exec('env', [...environment, program, ...args], {
+      ...more,
+      signal,
+      // Keep the arguments out of error messages: they contain long connection strings.
+      what: `${name} for ${options.dataDirectory}`,
+      // Allow a lot of output: pg_basebackup prints its progress every second, and may run for days.
+      maxOutput: 256 * 1024 * 1024,
+    });
+  } catch (error) {
+    // `exec` kills the program, but waits only briefly for it to exit. Make sure that the program is really gone.
+    await killProcesses(options.dataDirectory, KILL_LIMIT, new AbortController().signal);
+    throw error;
+  }
+}
+
+/**
+ * Returns the output line that says why a PostgreSQL program failed. The reason is not always on the last line, because
+ * the program may print more while it cleans up.
+ */
+export function reasonIn({ stdout, stderr, status }: ExecResult): string {
+  const lines = `${stdout}\n${stderr}`.split('\n').filter((line) => line.trim() !== '');
+  const line = lines.find((one) => /\b(error|FATAL|PANIC): /.test(one)) ?? lines.at(-1);
+  return line?.trim().slice(0, 400) ?? `it printed nothing and exited with status ${status}`;
+}

@@ -1,0 +1,225 @@
+import { spawn } from 'node:child_process';
+import { open, readFile, stat, statfs } from 'node:fs/promises';
+import { join } from 'node:path';
+import { env, geteuid } from 'node:process';
+import { isDeepStrictEqual } from 'node:util';
+import { hasCode, PgcmError } from '../../../domain/errors.js';
+import type { Log } from '../../../domain/log.js';
+import type { Upstream } from '../../../domain/server.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { removeFile } from '../../../util/files/folders.js';
+import { until } from '../../../util/time/until.js';
+import { forgetAcknowledgements } from '../archive/backup-archive.js';
+import { readControlFile, type DataControlFile } from '../data/control-file.js';
+import { removeUnfitHistories } from '../wal/histories.js';
+import { prepareArchive } from '../archive/left-wal.js';
+import type { ServerOptions } from '../options.js';
+import {
+  findProcess,
+  isAlive,
+  KILL_LIMIT,
+  killProcesses,
+  DATA_DIRECTORY_VARIABLE,
+  type DataProcess,
+} from './processes.js';
+import { launchOf, type Launch } from './program-watch.js';
+import { makeStandby, type Settings } from '../settings/settings.js';
+import { startArguments, startSettings } from './start-settings.js';
+import { portInUse, StartupLog } from './startup-log.js';
+import { rememberPostmaster } from '../data/state-files.js';
+
+/**
+ * How long `start` waits for PostgreSQL to accept connections. If recovery takes longer, `start` returns without an
+ * error, and the caller has to check again later.
+ */
+const STARTUP_LIMIT: Milliseconds = 5_000;
+const POLL_INTERVAL: Milliseconds = 5;
+
+/** The size of two WAL files. With less free space, PostgreSQL would soon crash. */
+const MIN_FREE_BYTES = 32 * 1024 * 1024;
+
+/**
+ * Starts a stopped PostgreSQL as a standby. See `Server.start`.
+ * @returns whether PostgreSQL already accepts connections
+ */
+export async function start(
+  options: ServerOptions,
+  from: Upstream | undefined,
+  log: Log,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const how = await prepare(options, from, log, signal);
+  const { dataDirectory, binDir, local } = options;
+  const settingsNow = async (): Promise<Settings> =>
+    startSettings(
+      options,
+      await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal),
+      signal,
+    );
+  for (let settings = await settingsNow(); ;) {
+    try {
+      return await run(options, how, settings, signal);
+    } catch (error) {
+      // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
+      const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;
+      if (isDeepStrictEqual(next, settings)) throw error;
+      settings = next;
+    }
+  }
+}
+
+/**
+ * Starts a standby that accepts no connections and follows nobody. Returns when it can be promoted.
+ * @param control without it, the limits are those of the configuration files
+ */
+export async function startForPromotion(
+  options: ServerOptions,
+  control: DataControlFile | undefined,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
+  const how = await prepare(options, undefined, log, signal);
+  await run(options, how, { ...(await startSettings(options, control, signal)), hot_standby: 'off' }, signal);
+}
+
+async function prepare(
+  options: ServerOptions,
+  from: Upstream | undefined,
+  log: Log,
+  signal: AbortSignal,
+): Promise<Launch> {
+  const { dataDirectory } = options;
+  // Kill leftover processes. Children of an earlier postmaster could still acknowledge commits, and an orphaned
+  // pg_rewind could still change the data.
+  await killProcesses(dataDirectory, KILL_LIMIT, signal);
+  await checkFolder(options);
+  const how = await launchOf(options, log, signal);
+  await forgetAcknowledgements(options);
+  await removeFile(join(dataDirectory, 'postmaster.pid'));
+  await prepareWal(options, log, signal);
+  await makeStandby(options, from);
+  return how;
+}
+
+/** @returns whether PostgreSQL already accepts connections */
+async function run(
+  options: ServerOptions,
+  how: Launch,
+  settings: Settings,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { dataDirectory } = options;
+  const output = await StartupLog.begin(options);
+  const postmaster = findProcess(await launch(options, how, settings));
+  if (postmaster === undefined) throw await output.failure();
+  await rememberPostmaster(options, postmaster);
+  const acceptsConnections = await untilReady(options, postmaster, output, signal);
+  if (await output.lacksAddress()) {
+    await killProcesses(dataDirectory, KILL_LIMIT, signal);
+    throw portInUse(options);
+  }
+  return acceptsConnections;
+}
+
+/**
+ * Throws if the data directory has the wrong owner, the wrong permissions or too little free space. PostgreSQL itself
+ * would report these problems less clearly, or too late.
+ */
+export async function checkFolder({ member, dataDirectory }: ServerOptions): Promise<void> {
+  const { uid, mode } = await stat(dataDirectory);
+  const problem = `PostgreSQL of ${member} was not started:`;
+  if (uid !== geteuid?.()) {
+    throw new PgcmError(
+      'refused',
+      `${problem} ${dataDirectory} belongs to the user ID ${uid}, but pgcm runs with the user ID ${geteuid?.()}. ` +
+        `Run pgcm as the owner of the data, or change the owner with chown -R`,
+    );
+  }
+  if ((mode & 0o027) !== 0) {
+    throw new PgcmError(
+      'refused',
+      `${problem} other users can read or change ${dataDirectory}. Run: chmod 0700 ${dataDirectory}`,
+    );
+  }
+  for (const folder of [dataDirectory, join(dataDirectory, 'pg_wal')]) {
+    const { bavail, bsize } = await statfs(folder);
+    const free = bavail * bsize;
+    if (free < MIN_FREE_BYTES) {
+      throw new PgcmError(
+        'refused',
+        `${problem} the disk of ${folder} is almost full. It has only ${Math.floor(free / 1024)} kB left: free some space`,
+      );
+    }
+  }
+}
+
+async function prepareWal(options: ServerOptions, log: Log, signal: AbortSignal): Promise<void> {
+  const { dataDirectory, binDir, local } = options;
+  const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  await prepareArchive(options, control, log, signal);
+  await removeUnfitHistories(dataDirectory, control);
+}
+
+/**
+ * Starts the postmaster detached (setsid), so that PostgreSQL keeps running when pgcm exits.
+ * @returns the process ID of the postmaster
+ */
+async function launch(
+  options: ServerOptions,
+  { program, environment }: Launch,
+  settings: Settings,
+): Promise<number> {
+  const overrides = Object.entries(settings).flatMap(([name, value]) => ['-c', `${name}=${value}`]);
+  const output = await open(options.logFile, 'a', 0o640);
+  try {
+    const child = spawn(program, [...startArguments(options), ...overrides], {
+      stdio: ['ignore', output.fd, output.fd],
+      detached: true,
+      cwd: '/',
+      env: {
+        ...env,
+        ...environment,
+        // pgcm recognises PostgreSQL's processes by their working directory, which is the data directory. But the
+        // postmaster starts in "/", and changes directory a moment later. Until then, this variable identifies it.
+        [DATA_DIRECTORY_VARIABLE]: options.dataDirectory,
+        // If PostgreSQL inherited NOTIFY_SOCKET, PostgreSQL would report its own shutdown to systemd. systemd would
+        // conclude that pgcm's service is stopping, and kill pgcm 90 s later.
+        NOTIFY_SOCKET: undefined,
+      },
+    });
+    await new Promise((resolve, reject) => child.once('spawn', resolve).once('error', reject));
+    child.unref();
+    return child.pid ?? 0;
+  } catch (cause) {
+    const problem = `PostgreSQL of ${options.member} was not started, because pgcm cannot run ${program}`;
+    throw new PgcmError('refused', problem, { cause });
+  } finally {
+    await output.close();
+  }
+}
+
+/** Waits until PostgreSQL accepts connections. Returns false if it is still starting after STARTUP_LIMIT. */
+function untilReady(
+  options: ServerOptions,
+  postmaster: DataProcess,
+  output: StartupLog,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const hasStarted = async (): Promise<boolean> => {
+    if (await isReady(options.dataDirectory, postmaster)) return true;
+    if (!isAlive(postmaster)) throw await output.failure();
+    return false;
+  };
+  return until(
+    hasStarted,
+    { what: 'starting PostgreSQL', every: POLL_INTERVAL, limit: STARTUP_LIMIT },
+    signal,
+  );
+}
+
+/** The postmaster writes its state to the eighth line of postmaster.pid. It is `standby` if hot_standby is off. */
+async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boolean> {
+  const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
+  const lines = text.split('\n').map((line) => line.trim());
+  return lines[0] === String(pid) && (lines[7] === 'ready' || lines[7] === 'standby');
+}

@@ -1,0 +1,96 @@
+import { z } from 'zod';
+import { slotOf } from '../../../domain/replication/entitlement.js';
+import type { OldPrimary, Upstream } from '../../../domain/server.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { abortError, sleep } from '../../../util/time/deadline.js';
+import { textOf } from '../client/connection.js';
+import { KeptConnection } from '../client/kept-connection.js';
+import { IS_COPIED } from '../client/slot-conditions.js';
+import type { ServerOptions } from '../options.js';
+import { askMember } from '../wal/primary-wal.js';
+import { findProcess, type DataProcess } from '../process/processes.js';
+import { quoteText } from '../settings/settings.js';
+import { stopWithin, type Senders } from '../process/stop.js';
+
+/** Writes WAL, but changes no table. A commit without WAL would neither be flushed nor wait for a standby. */
+const MESSAGE = `pg_logical_emit_message(true, 'pgcm', 'switchover')`;
+
+/** A replay delay of this length is accepted at once. A standby that never gets so close may need up to the second. */
+const CLOSE = { min: 100, max: 1_000 } satisfies Record<string, Milliseconds>;
+
+const MAX_POLL_INTERVAL: Milliseconds = 100;
+
+const NO_SENDERS: Senders = { others: [], copied: [] };
+
+/** The last steps of the local PostgreSQL as the primary. See `OldPrimary`. */
+export class LocalOldPrimary implements OldPrimary {
+  readonly #options: ServerOptions;
+  readonly #onStop: () => void;
+  /** `untilReplayed` opens this connection, so that `drain` needs no login while clients wait. */
+  readonly #connection: KeptConnection;
+  /** The walsenders that did not serve the target at the last `drain`. */
+  #senders = NO_SENDERS;
+
+  constructor(options: ServerOptions, onStop: () => void) {
+    this.#options = options;
+    this.#onStop = onStop;
+    this.#connection = new KeptConnection(options.local, () => undefined);
+  }
+
+  async untilReplayed(target: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
+    const began = monotonic();
+    let mark: { readonly position: string; readonly at: Milliseconds } | undefined;
+    while (monotonic() - began < limit) {
+      // A standby reports its replay position only when it receives WAL. So each poll writes some.
+      const [row] = await this.#connection.query(
+        `SET LOCAL synchronous_commit = local;
+         SELECT ${MESSAGE}::text AS position, EXISTS (
+           SELECT FROM pg_stat_get_wal_senders()
+           WHERE pid = ${senderOf(target)} AND replay_lsn >= ${mark ? quoteText(mark.position) : 'NULL'}) AS replayed`,
+        signal,
+      );
+      const now = monotonic();
+      const isReplayed = row?.['replayed'] === true;
+      const accepted = Math.min(CLOSE.max, Math.max(CLOSE.min, (now - began) / 10));
+      if (mark !== undefined && isReplayed && now - mark.at <= accepted) return true;
+      if (mark === undefined || isReplayed) mark = { position: textOf(row?.['position']), at: now };
+      const pause = Math.min(MAX_POLL_INTERVAL, 5 + (now - mark.at) / 10);
+      if ((await sleep(pause, signal)) === 'aborted')
+        throw abortError(signal, `waiting for the replay on ${target}`);
+    }
+    return false;
+  }
+
+  async drain(target: string, signal: AbortSignal, primary?: Upstream): Promise<void> {
+    const synchronous = `set_config('synchronous_commit', 'on', true)`;
+    if (primary !== undefined) {
+      await askMember(this.#options, primary, z.object({}), signal, { synchronous, position: MESSAGE });
+      return;
+    }
+    const [row] = await this.#connection.query(
+      `SELECT ${synchronous}, ${MESSAGE},
+              ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
+              ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied`,
+      signal,
+    );
+    this.#senders = { others: processesIn(row?.['others']), copied: processesIn(row?.['copied']) };
+  }
+
+  shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
+    const senders = this.#senders;
+    this.#senders = NO_SENDERS;
+    this.#onStop();
+    return stopWithin(this.#options, limit, senders, signal);
+  }
+}
+
+function processesIn(value: unknown): readonly DataProcess[] {
+  const pids = z.array(z.number()).parse(value);
+  return pids.flatMap((pid) => findProcess(pid) ?? []);
+}
+
+/** An SQL expression for the process ID of the walsender that serves this member. */
+function senderOf(member: string): string {
+  return `(SELECT active_pid FROM pg_replication_slots WHERE slot_name = ${quoteText(slotOf(member))})`;
+}

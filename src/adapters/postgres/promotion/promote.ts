@@ -1,0 +1,205 @@
+import { join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import type { Log } from '../../../domain/log.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { parsePosition } from '../../../domain/replication/wal-position.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { abortError, sleep } from '../../../util/time/deadline.js';
+import { until } from '../../../util/time/until.js';
+import {
+  isStarting,
+  placeOf,
+  textOf,
+  withConnection,
+  WRITTEN_TIMELINE,
+  type Connection,
+} from '../client/connection.js';
+import { replaceDurably } from '../files.js';
+import { reserveTimelines } from '../wal/histories.js';
+import { canLowerLimits, restartWithOwnLimits } from './lower-limits.js';
+import type { ServerOptions } from '../options.js';
+import { isAlive, sendSignal } from '../process/processes.js';
+import { promoteByFile } from './promote-file.js';
+import { checkFork, guardPromotion } from './promotion-guards.js';
+import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
+import { recoveryProcesses, untilStreamEnds } from './stream-end.js';
+
+/** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
+const PROMOTION_LIMIT: Milliseconds = 60_000;
+/** How long pgcm waits for a reload. PostgreSQL ignores a reload if a configuration file has a syntax error. */
+const RELOAD_LIMIT: Milliseconds = 5_000;
+/** How long pgcm waits for the calls of restore_command that PostgreSQL has already begun. */
+const RESTORE_LIMIT: Milliseconds = 30_000;
+/**
+ * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this. An
+ * earlier check would be useless, and its query would slow the promotion down.
+ */
+const FIRST_POLL_DELAY: Milliseconds = 20;
+const POLL_INTERVAL: Milliseconds = 4;
+
+/**
+ * How long queries on the standby may delay the promotion before pgcm terminates them. pgcm does not search for such
+ * queries earlier, because the search itself takes time.
+ */
+const BLOCKER_GRACE: Milliseconds = 50;
+
+/**
+ * If a recovery conflict delays the promotion, this query terminates all client sessions with an open transaction.
+ * If these sessions stayed, recovery would wait for up to max_standby_streaming_delay. Sessions without an open
+ * transaction cannot delay recovery. So they stay connected, and can write after the promotion.
+ */
+const END_BLOCKERS = `
+  SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+  WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid() AND EXISTS (
+    SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+    AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
+
+/**
+ * Wakes PostgreSQL's startup process with a reload. That process can overlook pg_promote() if streaming fails at the
+ * same moment. Without the reload, the promotion would then wait for wal_retrieve_retry_interval.
+ */
+const WAKE_STARTUP = `
+  SELECT pg_reload_conf() FROM pg_stat_activity
+  WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval'`;
+
+/**
+ * Writes a WAL record to the disk, but does not wait for standbys. Such a wait would never end: until the promotion is
+ * confirmed in etcd, pgcm keeps synchronous_standby_names at a value that no standby can satisfy.
+ */
+const FLUSH = `
+  BEGIN; SET LOCAL synchronous_commit = local; SELECT pg_logical_emit_message(true, 'pgcm', 'promoted'); COMMIT`;
+
+/** The old primary enforces the limit of its shutdown, and ends the stream. This margin covers its late start. */
+const SHUTDOWN_MARGIN: Milliseconds = 250;
+
+/** How often to wake the startup process during FIRST_POLL_DELAY. */
+const WAKE_INTERVAL: Milliseconds = 4;
+
+export interface Promotion {
+  readonly timeline: number;
+  /** How long to wait for the shutdown of the old primary. Undefined if it is lost, or has been stopped already. */
+  readonly shutdown?: Milliseconds | undefined;
+  readonly lowersLimits?: boolean | undefined;
+}
+
+/**
+ * Promotes a running standby. Safe to retry: if the server is already a primary on `timeline`, only the steps after
+ * pg_promote() run. See `Server.promote`.
+ */
+export async function promote(
+  options: ServerOptions,
+  { timeline, shutdown, lowersLimits }: Promotion,
+  log: Log,
+  signal: AbortSignal,
+  spare?: Connection,
+): Promise<bigint> {
+  const { local, dataDirectory } = options;
+  let received = 0n;
+  const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
+    if (await guardPromotion(options, connection, log, on)) {
+      await reserveTimelines(dataDirectory, timeline);
+      await disableRestoreCommand(options, connection, log, on);
+      const processes = await recoveryProcesses(connection);
+      if (shutdown !== undefined) await untilStreamEnds(processes, shutdown + SHUTDOWN_MARGIN, on);
+      await connection.query('SELECT pg_promote(false)');
+      // The stream has often just ended. Repeat PostgreSQL's own promotion signal, for the reason given at WAKE_STARTUP.
+      for (const end = monotonic() + FIRST_POLL_DELAY; monotonic() < end;) {
+        if ((await sleep(WAKE_INTERVAL, on)) === 'aborted') throw abortError(on, 'promoting PostgreSQL');
+        if (processes.startup && isAlive(processes.startup)) sendSignal(processes.startup.pid, 'SIGUSR2');
+      }
+      await waitUntil(isPrimary, connection, Infinity, on);
+    }
+    // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
+    const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
+    const [position] = await Promise.all([
+      flushed(options, connection, { timeline, received }, on),
+      withConnection(local, local.timeout, on, (another) => another.query('SELECT 1')),
+      signalFile,
+    ]);
+    return position;
+  };
+  try {
+    if (lowersLimits !== true || !(await canLowerLimits(options, log)))
+      return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+    spare?.destroy();
+    received = await restartWithOwnLimits(options, (shutdown ?? 0) + SHUTDOWN_MARGIN, log, signal);
+  } catch (error) {
+    if (!isStarting(error)) throw error;
+  }
+  await promoteByFile(options, timeline, PROMOTION_LIMIT, signal);
+  return withConnection(local, PROMOTION_LIMIT, signal, work);
+}
+
+async function isPrimary(connection: Connection): Promise<boolean> {
+  const [row] = await connection.query('SELECT pg_is_in_recovery() AS recovery');
+  return row?.['recovery'] === false;
+}
+
+/** If restore_command stays enabled, the promotion is slower, but just as safe. So a timeout here is only a warning. */
+async function disableRestoreCommand(
+  options: ServerOptions,
+  connection: Connection,
+  log: Log,
+  signal: AbortSignal,
+): Promise<void> {
+  if (!(await pauseForPromotion(options, connection, log))) return;
+  const { member, logFile } = options;
+  const warn = (why: string): void =>
+    log.warn(
+      events.postgresWarning,
+      {},
+      `pgcm could not disable restore_command on ${member}: ${why}. The promotion continues, but may be slow. Run: tail ${logFile}`,
+    );
+  if ((await waitUntil(isRestoreCommandPaused, connection, RELOAD_LIMIT, signal)) === 'timed-out') {
+    warn('PostgreSQL did not reload its configuration');
+  } else if ((await waitUntil(isStartupIdle, connection, RESTORE_LIMIT, signal)) === 'timed-out') {
+    warn('PostgreSQL is still running the command, or replaying WAL');
+  }
+}
+
+/**
+ * Polls until `isDone` returns true, or until `limit` has passed. While it waits, it terminates the queries that block
+ * recovery. It also wakes PostgreSQL's startup process: see WAKE_STARTUP.
+ */
+async function waitUntil(
+  isDone: (connection: Connection) => Promise<boolean>,
+  connection: Connection,
+  limit: Milliseconds,
+  signal: AbortSignal,
+): Promise<'done' | 'timed-out'> {
+  let unblockAt = monotonic() + BLOCKER_GRACE;
+  const check = async (): Promise<boolean> => {
+    if (await isDone(connection)) return true;
+    if (monotonic() <= unblockAt) return false;
+    await connection.query(END_BLOCKERS);
+    await connection.query(WAKE_STARTUP);
+    unblockAt = monotonic() + BLOCKER_GRACE;
+    return false;
+  };
+  const polling = { what: 'promoting PostgreSQL', every: POLL_INTERVAL, limit };
+  return (await until(check, polling, signal)) ? 'done' : 'timed-out';
+}
+
+/** Proves that the new primary can write to its disk. Returns its WAL flush position. */
+async function flushed(
+  options: ServerOptions,
+  connection: Connection,
+  { timeline, received }: { readonly timeline: number; readonly received: bigint },
+  signal: AbortSignal,
+): Promise<bigint> {
+  await checkFork(options, connection, timeline, signal, received);
+  await connection.query(FLUSH);
+  const [row] = await connection.query(
+    `SELECT ${WRITTEN_TIMELINE} AS timeline, pg_current_wal_flush_lsn()::text AS position`,
+  );
+  if (row?.['timeline'] !== timeline) {
+    throw new PgcmError(
+      'conflict',
+      `${placeOf(options.local)} should have been promoted to timeline ${timeline}, but is on timeline ${String(row?.['timeline'])}`,
+    );
+  }
+  const position = parsePosition(textOf(row['position']));
+  if (position !== undefined) return position;
+  throw new PgcmError('invalid-answer', `${placeOf(options.local)} reports no WAL position`);
+}

@@ -1,0 +1,87 @@
+import { PgcmError } from '../../../domain/errors.js';
+import { CLOSED_GATE, GATE } from '../../../domain/replication/failover-slots.js';
+import type { Log } from '../../../domain/log.js';
+import { LostWal } from '../../../domain/server.js';
+import { barrierAround } from '../../../domain/replication/synchronous-names.js';
+import { formatPosition, parsePosition } from '../../../domain/replication/wal-position.js';
+import { textOf, type Connection } from '../client/connection.js';
+import { applySettings } from '../settings/apply-settings.js';
+import { readControlFile } from '../data/control-file.js';
+import { LocalWal } from '../wal/local-wal.js';
+import type { ServerOptions } from '../options.js';
+import { readSettings } from '../settings/settings.js';
+import { isCopying } from '../slots/slot-settings.js';
+import { RECOVERY_TARGETS } from '../process/start-settings.js';
+import { readLocalHistory } from '../wal/timeline-history.js';
+
+/** An SQL expression that tells whether a recovery target is in effect. */
+export const HAS_RECOVERY_TARGET = `concat(${RECOVERY_TARGETS.map((name) => `current_setting('${name}')`).join(', ')}) <> ''`;
+
+const BEFORE_PROMOTION = `
+  SELECT pg_is_in_recovery() AS recovery, ${HAS_RECOVERY_TARGET} AS has_target,
+         current_setting('synchronous_standby_names') AS names, current_setting('${GATE}', true) AS gate`;
+
+/**
+ * Makes sure that a promotion loses no commit: the replay must not stop at a recovery target, and the new primary must
+ * acknowledge nothing, and serve no consumer of a failover slot, until pgcm has confirmed it.
+ * @returns false if PostgreSQL is a primary already
+ * @throws PgcmError `refused`
+ */
+export async function guardPromotion(
+  { member, dataDirectory }: ServerOptions,
+  connection: Connection,
+  log: Log,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const [[row], written] = await Promise.all([
+    connection.query(BEFORE_PROMOTION),
+    readSettings(dataDirectory),
+  ]);
+  if (row?.['recovery'] === false) return false;
+  if (row?.['has_target'] === true) {
+    throw new PgcmError(
+      'refused',
+      `PostgreSQL of ${member} runs with a recovery target, and must restart without it`,
+    );
+  }
+  const barrier = barrierAround([]);
+  if (row?.['names'] !== barrier || written['synchronous_standby_names'] !== barrier) {
+    await applySettings(connection, { synchronous_standby_names: barrier }, log, signal);
+  }
+  if (isCopying(written) && (row?.['gate'] !== CLOSED_GATE || written[GATE] !== CLOSED_GATE)) {
+    await applySettings(connection, { [GATE]: CLOSED_GATE }, log, signal);
+  }
+  return true;
+}
+
+/**
+ * Checks that the new timeline begins after the last complete record that the standby had received. The standby may
+ * have confirmed every one of these records to its primary.
+ * @param earlier how far the standby had received WAL before its last restart, if that is known
+ * @throws LostWal
+ */
+export async function checkFork(
+  options: ServerOptions,
+  connection: Connection,
+  timeline: number,
+  signal: AbortSignal,
+  earlier = 0n,
+): Promise<void> {
+  const { member, dataDirectory, binDir, local } = options;
+  // Both functions keep their last value after a promotion.
+  const [row] = await connection.query(
+    'SELECT pg_last_wal_receive_lsn()::text AS received, pg_last_wal_replay_lsn()::text AS replayed',
+  );
+  const received = earlier || (parsePosition(textOf(row?.['received'])) ?? 0n);
+  if (received <= (parsePosition(textOf(row?.['replayed'])) ?? 0n)) return;
+  const fork = (await readLocalHistory(dataDirectory, timeline, local.timeout, signal))?.at(-1);
+  if (fork === undefined || received <= fork.position) return;
+  // A primary that dies can leave a standby with the first part of a record. That is no loss.
+  const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  const end = await new LocalWal(dataDirectory, segmentSize).endOfNextRecord(fork.timeline, fork.position);
+  if (end !== undefined && end > received) return;
+  throw new LostWal(
+    `PostgreSQL of ${member} had received WAL up to ${formatPosition(received)}, but ended its replay at ` +
+      `${formatPosition(fork.position)}. For the reason, read ${options.logFile}`,
+  );
+}

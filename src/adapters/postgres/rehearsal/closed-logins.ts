@@ -1,0 +1,35 @@
+import type { ClientWay } from '../../../domain/checks/rehearsal.js';
+import { textOf, type Connection } from '../client/connection.js';
+
+/** PostgreSQL checks these things after the password, and only at a login. Every role may read them. */
+const CLOSED = `
+  SELECT * FROM (
+    SELECT c.role, c.database, CASE
+      WHEN r.oid IS NULL THEN 'the role does not exist'
+      WHEN d.oid IS NULL THEN 'the database does not exist'
+      WHEN NOT d.datallowconn THEN 'the database has ALLOW_CONNECTIONS false'
+      WHEN NOT r.rolcanlogin THEN 'the role has NOLOGIN'
+      WHEN r.rolvaliduntil < now() THEN 'the password has expired (VALID UNTIL)'
+      WHEN r.rolsuper THEN NULL
+      WHEN r.rolconnlimit = 0 THEN 'the role has CONNECTION LIMIT 0'
+      WHEN d.datconnlimit = 0 THEN 'the database has CONNECTION LIMIT 0'
+      WHEN NOT has_database_privilege(r.oid, d.oid, 'CONNECT') THEN 'the role lacks the privilege CONNECT'
+      END AS why
+    FROM unnest($1::text[], $2::text[]) AS c (role, database)
+    LEFT JOIN pg_roles r ON r.rolname = c.role LEFT JOIN pg_database d ON d.datname = c.database) AS found
+  WHERE why IS NOT NULL ORDER BY 1, 2`;
+
+export type Client = NonNullable<ClientWay['client']>;
+
+/** Those of these clients that PostgreSQL would turn away after their password, and why. */
+export async function closedLogins(
+  connection: Pick<Connection, 'query'>,
+  clients: readonly Client[],
+): Promise<readonly (Client & { readonly why: string })[]> {
+  const names = [clients.map(({ user }) => user), clients.map(({ database }) => database)];
+  return (await connection.query(CLOSED, names)).map(({ role, database, why }) => ({
+    user: textOf(role),
+    database: textOf(database),
+    why: textOf(why),
+  }));
+}

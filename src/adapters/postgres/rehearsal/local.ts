@@ -1,0 +1,84 @@
+import type { Extent, Failure, MemberRehearsal } from '../../../domain/checks/rehearsal.js';
+import { itemsOf } from '../checkup/next-start.js';
+import { textOf, withConnection, type Session } from '../client/connection.js';
+import type { ServerOptions } from '../options.js';
+import { DatabaseTrials, listDatabases } from './databases.js';
+import { missingLibraries, type LibraryPath } from './libraries.js';
+import { tryPromotion } from './promotion.js';
+import { stateOf, trialOf } from './trial.js';
+
+const STATE = `
+  SELECT pg_is_in_recovery() AS is_standby, current_setting('dynamic_library_path') AS path,
+         (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') AS folder`;
+
+const PRELOADED = `
+  SELECT DISTINCT pg_get_userbyid(setrole)::text AS role, line FROM pg_db_role_setting, unnest(setconfig) AS line
+  WHERE setrole <> 0 AND line ~ '^(session|local)_preload_libraries=' ORDER BY 1, 2 LIMIT 100`;
+
+/** The part of the rehearsal that needs only the local PostgreSQL. See `MemberTrials.local`. */
+export class LocalTrials {
+  readonly #options: ServerOptions;
+  readonly #databases: DatabaseTrials;
+  #last: MemberRehearsal = { failures: [], untried: 0 };
+
+  constructor(options: ServerOptions) {
+    this.#options = options;
+    this.#databases = new DatabaseTrials(options);
+  }
+
+  async run(extent: Extent, standbys: number, signal: AbortSignal): Promise<MemberRehearsal> {
+    const { member, local } = this.#options;
+    try {
+      this.#last = await withConnection(local, 2 * local.timeout, signal, (connection, on) =>
+        this.#tryAll(connection, extent, standbys, on),
+      );
+    } catch (error) {
+      signal.throwIfAborted();
+      const trial = trialOf(error);
+      // Other checks report a PostgreSQL that is down or hangs.
+      if (trial.kind !== 'failed' || stateOf(error) === undefined) return this.#last;
+      return { failures: [{ part: 'database', member, about: local.database, why: trial.why }], untried: 0 };
+    }
+    return this.#last;
+  }
+
+  async #tryAll(
+    session: Session,
+    extent: Extent,
+    standbys: number,
+    signal: AbortSignal,
+  ): Promise<MemberRehearsal> {
+    const [state = {}] = await session.query(STATE);
+    const isStandby = state['is_standby'] === true;
+    const path = { folder: textOf(state['folder']), path: textOf(state['path']) };
+    // The clients of a primary try its databases all the time.
+    if (isStandby || extent === 'all')
+      await this.#databases.run(await listDatabases(session), extent, path, signal);
+    // A database that was dropped meanwhile has not failed.
+    const { failures, untried } = this.#databases.resultsFor(await listDatabases(session));
+    return {
+      untried: isStandby ? untried : 0,
+      failures: [
+        ...(isStandby ? await tryPromotion(this.#options, session, standbys, signal) : []),
+        ...(await this.#tryRoles(session, path)),
+        ...failures,
+      ],
+    };
+  }
+
+  /** A role can load libraries at its login, which then fails without them. */
+  async #tryRoles(session: Session, path: LibraryPath): Promise<readonly Failure[]> {
+    const failures: Failure[] = [];
+    for (const { role, line } of await session.query(PRELOADED)) {
+      const [, kind, list = ''] = /^(\w+?)_\w+=(.*)$/s.exec(textOf(line)) ?? [];
+      const names = itemsOf(list)
+        .filter((name) => name !== '')
+        .map((name) => (kind === 'local' && !name.includes('/') ? `$libdir/plugins/${name}` : name));
+      for (const library of await missingLibraries(names, path)) {
+        const why = `the role ${textOf(role)} loads the library ${library}, which is not installed`;
+        failures.push({ part: 'database', member: this.#options.member, about: '', why });
+      }
+    }
+    return failures;
+  }
+}

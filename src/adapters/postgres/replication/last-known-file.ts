@@ -1,0 +1,85 @@
+import { readFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { parseAddress } from '../../../domain/address.js';
+import { MEMBER_NAME } from '../../../domain/replication/entitlement.js';
+import { PgcmError } from '../../../domain/errors.js';
+import type { LastKnown, LastKnownStore } from '../../../domain/replication/last-known.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { setBy } from '../../../util/time/limits.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { makeFolder, replaceDurably } from '../files.js';
+
+const FORMAT = 1;
+
+const anyFormat = z.looseObject({ format: z.int().default(FORMAT) });
+const name = z.string().regex(MEMBER_NAME);
+const content = z.object({
+  system: z.string(),
+  counter: z.int(),
+  highest: z.int(),
+  primary: z.object({ name, address: z.string(), port: z.int() }).optional(),
+  entitled: z.array(name),
+  maintenance: z.boolean(),
+});
+
+/** The state file `last-known`, which contains one JSON object. */
+export class LastKnownFile implements LastKnownStore {
+  readonly #file: string;
+  readonly #within: Milliseconds;
+  /** The last write. It continues after a timeout, and the next write must not overlap with it. */
+  #writing: Promise<void> = Promise.resolve();
+
+  constructor(stateDirectory: string, within: Milliseconds) {
+    this.#file = join(stateDirectory, 'last-known');
+    this.#within = within;
+  }
+
+  async read(signal: AbortSignal): Promise<LastKnown | undefined> {
+    const fields = await runWithDeadline(
+      `reading ${this.#file}`,
+      setBy(this.#within, 'postgres-timeout'),
+      signal,
+      () => this.#fields(),
+    );
+    if (fields === undefined) return undefined;
+    const { data } = content.safeParse(fields);
+    if (data === undefined) throw new PgcmError('invalid-answer', `${this.#file} is damaged`);
+    const { primary } = data;
+    return { ...data, primary: primary && { ...primary, address: parseAddress(primary.address) } };
+  }
+
+  write(known: LastKnown, signal: AbortSignal): Promise<void> {
+    return runWithDeadline(`writing ${this.#file}`, setBy(this.#within, 'postgres-timeout'), signal, (on) => {
+      const write = async (): Promise<void> => {
+        if (on.aborted) return;
+        const fields = { ...(await this.#fields()), format: FORMAT, ...known };
+        await makeFolder(dirname(this.#file));
+        await replaceDurably(this.#file, `${JSON.stringify(fields)}\n`);
+      };
+      this.#writing = this.#writing.then(write, write);
+      return this.#writing;
+    });
+  }
+
+  /** All fields of the file, including those that a later build has added. A damaged file has none. */
+  async #fields(): Promise<object | undefined> {
+    const text = await ifExists(readFile(this.#file, 'utf8'));
+    if (text === undefined) return undefined;
+    const { data } = anyFormat.safeParse(parseJson(text));
+    if (data === undefined || data.format <= FORMAT) return data ?? {};
+    throw new PgcmError(
+      'refused',
+      `${this.#file} has format ${data.format}, which needs a newer pgcm. Upgrade pgcm, or delete this file`,
+    );
+  }
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,58 @@
+import { PgcmError } from '../../../domain/errors.js';
+import type { ReplicationSnapshot, Walsender } from '../../../domain/replication/replication.js';
+import { parsePosition } from '../../../domain/replication/wal-position.js';
+import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
+
+/**
+ * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
+ * pg_stat_replication, which also joins pg_authid.
+ */
+const REPLICATION_QUERY = `
+  SELECT current_setting('synchronous_standby_names') AS names, pg_current_wal_flush_lsn()::text AS flushed,
+         ${settingInMs('wal_receiver_status_interval')} AS status_interval,
+         a.pid, a.backend_start::text AS started, a.application_name AS name, host(a.client_addr) AS address,
+         l.slot_name::text AS slot, w.state, w.sync_priority AS place,
+         w.sent_lsn::text AS sent, w.flush_lsn::text AS standby_flushed,
+         w.reply_time::text AS reply
+  FROM (SELECT) AS one
+  LEFT JOIN (pg_stat_get_wal_senders() AS w JOIN pg_stat_get_activity(NULL) AS a ON a.pid = w.pid
+             LEFT JOIN pg_replication_slots AS l ON l.active_pid = w.pid AND l.slot_type = 'physical') ON true`;
+
+/** Reads the primary's replication settings, flush position and walsenders. `what` names the server in errors. */
+export async function readReplicationSnapshot(
+  connection: Connection,
+  what: string,
+): Promise<ReplicationSnapshot> {
+  const rows = await connection.query(REPLICATION_QUERY);
+  const [first] = rows;
+  const flushed = positionOf(first?.['flushed']);
+  if (first === undefined || flushed === undefined) {
+    throw new PgcmError('invalid-answer', `${what}: the answer does not contain the flush position`);
+  }
+  return {
+    names: textOf(first['names']),
+    flushed,
+    statusInterval: Number(first['status_interval'] ?? 0),
+    walsenders: rows.filter((row) => row['pid'] !== null).map(walsenderOf),
+  };
+}
+
+function walsenderOf(row: Row): Walsender {
+  const [address, slot] = [textOf(row['address']), textOf(row['slot'])];
+  return {
+    pid: Number(row['pid']),
+    started: textOf(row['started']),
+    name: textOf(row['name']),
+    address: address === '' ? undefined : address,
+    slot: slot === '' ? undefined : slot,
+    state: textOf(row['state']),
+    place: Number(row['place'] ?? 0),
+    sent: positionOf(row['sent']),
+    flushed: positionOf(row['standby_flushed']),
+    reply: textOf(row['reply']),
+  };
+}
+
+function positionOf(value: unknown): bigint | undefined {
+  return typeof value === 'string' ? parsePosition(value) : undefined;
+}

@@ -1,0 +1,339 @@
+import { open, type FileHandle } from 'node:fs/promises';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type {
+  Comparison,
+  CopyProgress,
+  Duty,
+  Fitness,
+  Recovery,
+  Server,
+  ServerState,
+  Upstream,
+} from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import { SpareConnection, withConnection, type Session } from './client/connection.js';
+import { KeptConnection } from './client/kept-connection.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { ArchiveKeeper } from './archive/archive-keeper.js';
+import { compare } from './data/compare.js';
+import { copy } from './data/copy.js';
+import { create, prepareRunning } from './data/create.js';
+import { isEmpty } from './disk/layout.js';
+import { firstCheckpoint } from './promotion/first-checkpoint.js';
+import { readFitness } from './promotion/fitness.js';
+import { follow } from './promotion/follow.js';
+import { capWalTimeouts, keepSettings } from './settings/keep-settings.js';
+import { LocalOldPrimary } from './promotion/old-primary.js';
+import type { ServerOptions } from './options.js';
+import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './process/processes.js';
+import { promote } from './promotion/promote.js';
+import { hasWal, RecoveryWatch } from './promotion/recovery.js';
+import { checkFolder, start } from './process/start.js';
+import { whyDied } from './process/startup-log.js';
+import { removeLeftData } from './data/replace-data.js';
+import { rewind } from './data/rewind.js';
+import { XminRelease } from './slots/slot-xmin.js';
+import { keepSlots } from './slots/slots.js';
+import {
+  forgetNew,
+  isNew,
+  isRemembered,
+  lostData,
+  rememberData,
+  unfinishedWork,
+} from './data/state-files.js';
+import { stop } from './process/stop.js';
+import { unsafeSettings } from './settings/unsafe-settings.js';
+import { ProgramWatch } from './process/program-watch.js';
+
+/** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
+const LOOK_LIMIT: Milliseconds = 2_000;
+
+/** Starts, stops, promotes and repairs the local PostgreSQL. */
+export class PostgresServer implements Server {
+  readonly archive: ArchiveKeeper;
+  readonly oldPrimary: LocalOldPrimary;
+  readonly #options: ServerOptions;
+  readonly #log: Log;
+  /**
+   * The system identifier from the last call to `look()`. Undefined before the first call, or if the data directory was
+   * empty.
+   */
+  #systemIdentifier: string | undefined;
+  /** The postmaster that pgcm is known to have started. This saves most file reads of an idle member. */
+  #guarded = '';
+  #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
+  /** After a promotion, `#finish()` runs the first checkpoint in the background. This controller aborts that call. */
+  #finishing = new AbortController();
+  readonly #warned = new LogOnce();
+  readonly #recovery: RecoveryWatch;
+  /** The regular checks of the settings share this connection, so that they add no logins to PostgreSQL's log. */
+  readonly #checking: KeptConnection;
+  /** A connection that is opened in advance, so that a promotion does not have to wait for a login. */
+  readonly #spare: SpareConnection;
+  readonly #xmins: XminRelease;
+  readonly #program: ProgramWatch;
+
+  constructor(options: ServerOptions, log: Log) {
+    this.#options = options;
+    this.#log = log;
+    this.archive = new ArchiveKeeper(options, log);
+    this.oldPrimary = new LocalOldPrimary(options, () => this.#finishing.abort());
+    this.#spare = new SpareConnection(options.local);
+    this.#checking = new KeptConnection(options.local, () => undefined);
+    this.#recovery = new RecoveryWatch(options);
+    this.#program = new ProgramWatch(options);
+    this.#xmins = new XminRelease(options.local);
+  }
+
+  look(signal: AbortSignal): Promise<ServerState> {
+    const what = `looking at ${this.#options.dataDirectory}`;
+    return runWithDeadline(what, LOOK_LIMIT, signal, () => {
+      // Wait for the previous call of `#look()`. That call keeps running after a timeout or an abort, and may still be
+      // writing pgcm's state files.
+      this.#looking = this.#looking.then(
+        () => this.#look(),
+        () => this.#look(),
+      );
+      return this.#looking;
+    });
+  }
+
+  async #look(): Promise<ServerState> {
+    const { dataDirectory } = this.#options;
+    const postmaster = await findPostmaster(dataDirectory);
+    if (postmaster !== undefined) {
+      if (this.#systemIdentifier === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
+      const identity = `${postmaster.pid} ${postmaster.started}`;
+      if (identity !== this.#guarded && (await isRemembered(this.#options, postmaster)))
+        this.#guarded = identity;
+      return { kind: 'running', isGuarded: identity === this.#guarded };
+    }
+    const unfinished = await unfinishedWork(this.#options);
+    if (unfinished !== undefined) return { kind: 'unfinished', isIntact: unfinished === 'refused rewind' };
+    if ((await findProcesses(dataDirectory)).length > 0) return { kind: 'remains' };
+    const systemIdentifier = await systemIdentifierOf(dataDirectory);
+    await this.#remember(systemIdentifier);
+    return systemIdentifier === undefined
+      ? { kind: 'empty', lost: await lostData(this.#options) }
+      : { kind: 'stopped', systemIdentifier, isNew: await isNew(this.#options, systemIdentifier) };
+  }
+
+  async #remember(systemIdentifier: string | undefined): Promise<void> {
+    if (systemIdentifier !== undefined && systemIdentifier !== this.#systemIdentifier) {
+      await rememberData(this.#options, systemIdentifier);
+    }
+    this.#systemIdentifier = systemIdentifier;
+  }
+
+  async create(signal: AbortSignal): Promise<string> {
+    await this.#endOrphans(signal);
+    return create(this.#options, signal);
+  }
+
+  prepare(signal: AbortSignal): Promise<void> {
+    return prepareRunning(this.#options, signal);
+  }
+
+  async copy(
+    from: Upstream,
+    onProgress: (progress: CopyProgress) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await this.replacing(() => copy(this.#options, from, onProgress, signal), signal);
+  }
+
+  async replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    await this.#endOrphans(signal);
+    return this.archive.during(work);
+  }
+
+  async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
+    return compare(this.#options, primary, signal, (await this.recovery()) === 'waits');
+  }
+
+  recovery(): Promise<Recovery> {
+    return this.#recovery.look();
+  }
+
+  hasWal(position: bigint, signal: AbortSignal): Promise<boolean> {
+    return hasWal(this.#options, position, signal);
+  }
+
+  whyDied(signal: AbortSignal): Promise<string | undefined> {
+    return runWithDeadline(`reading ${this.#options.logFile}`, LOOK_LIMIT, signal, () =>
+      whyDied(this.#options),
+    );
+  }
+
+  keepSettings(duty: Duty, signal: AbortSignal): Promise<void> {
+    return this.#check(signal, (connection, isGuarded) =>
+      keepSettings(this.#options, connection, duty, { isGuarded, log: this.#log }),
+    );
+  }
+
+  async fitness(signal: AbortSignal): Promise<Fitness> {
+    const found = await this.#check(signal, (connection, isGuarded) =>
+      readFitness(this.#options, connection, isGuarded, signal),
+    );
+    // Without room for a new extension, this member is still fit.
+    const program = await this.#program.look(signal).catch((error: unknown) => {
+      signal.throwIfAborted();
+      return { advice: found.advice ?? describeError(error) };
+    });
+    return { ...found, ...program };
+  }
+
+  async #check<T>(
+    signal: AbortSignal,
+    work: (connection: Session, isGuarded: boolean) => Promise<T>,
+  ): Promise<T> {
+    const state = await this.look(signal);
+    if (state.kind !== 'running')
+      throw new PgcmError('unavailable', `PostgreSQL of ${this.#options.member} is not running`);
+    return work({ query: (sql) => this.#checking.query(sql, signal) }, state.isGuarded);
+  }
+
+  async rewind(from: Upstream, signal: AbortSignal): Promise<void> {
+    await this.#endOrphans(signal);
+    await this.archive.during(() => rewind(this.#options, from, signal));
+  }
+
+  async keepSlots(
+    members: readonly string[],
+    primary: Upstream | undefined,
+    signal: AbortSignal,
+  ): Promise<void> {
+    await keepSlots(this.#options, members, primary, signal, this.#xmins);
+    if (primary !== undefined) return;
+    const found = (await unsafeSettings(this.#options, signal)).join('; ');
+    if (found !== '' && this.#warned.isNew('settings', found)) {
+      const text = `PostgreSQL can lose commits or fill a disk. Correct this: ${found}`;
+      this.#log.warn(events.postgresWarning, {}, text);
+    }
+  }
+
+  async start(from: Upstream | undefined, signal: AbortSignal): Promise<void> {
+    const { member, dataDirectory, local } = this.#options;
+    const state = await this.look(signal);
+    if (state.kind === 'running') {
+      throw new PgcmError(
+        'conflict',
+        `PostgreSQL of ${member} already runs in ${dataDirectory}: stop it first`,
+      );
+    }
+    if (state.kind === 'empty' || state.kind === 'unfinished') {
+      const why =
+        state.kind === 'empty'
+          ? 'is empty'
+          : 'has no usable data: a copy, a rewind or pgcm create was interrupted or has failed';
+      throw new PgcmError(
+        'conflict',
+        `PostgreSQL of ${member} cannot start, because ${dataDirectory} ${why}`,
+      );
+    }
+    // An attempt that must fail would interrupt the archive's keeper, which may be making room.
+    await checkFolder(this.#options);
+    await forgetNew(this.#options);
+    const acceptsConnections = await this.archive.during(() => start(this.#options, from, this.#log, signal));
+    // After a slow start, `keepSettings` does this.
+    if (acceptsConnections) {
+      await withConnection(local, local.timeout, signal, capWalTimeouts).catch(async (error: unknown) => {
+        // The replay goes on after "ready". If it has ended the server, the lost connection explains nothing.
+        const why = await this.whyDied(signal).catch(() => undefined);
+        throw why === undefined ? error : new PgcmError('unavailable', why);
+      });
+    }
+    await removeLeftData(this.#options);
+  }
+
+  /**
+   * Kills programs that are left over from an earlier pgcm process. An orphaned pg_rewind or pg_basebackup could still
+   * be writing to the data directory.
+   */
+  async #endOrphans(signal: AbortSignal): Promise<void> {
+    const { dataDirectory } = this.#options;
+    if ((await findPostmaster(dataDirectory)) === undefined) {
+      await killProcesses(dataDirectory, KILL_LIMIT, signal);
+    }
+  }
+
+  follow(from: Upstream, signal: AbortSignal): Promise<void> {
+    return this.archive.during(() => follow(this.#options, from, this.#log, signal));
+  }
+
+  keepReady(): void {
+    this.#spare.keep();
+  }
+
+  async promote(
+    timeline: number,
+    signal: AbortSignal,
+    shutdown?: Milliseconds,
+    lowersLimits?: boolean,
+  ): Promise<bigint> {
+    const position = await this.archive.during(() =>
+      promote(this.#options, { timeline, shutdown, lowersLimits }, this.#log, signal, this.#spare.take()),
+    );
+    this.#finishing.abort();
+    this.#finishing = new AbortController();
+    void this.#finish(shutdown !== undefined, this.#finishing.signal);
+    return position;
+  }
+
+  async #finish(wasHandedOver: boolean, signal: AbortSignal): Promise<void> {
+    try {
+      await firstCheckpoint(this.#options, wasHandedOver, signal);
+    } catch (error) {
+      if (signal.aborted) return;
+      this.#log.warn(
+        events.postgresWarning,
+        { error: describeError(error) },
+        'the first checkpoint of the new primary failed. pg_rewind cannot repair other members until a checkpoint succeeds. Run CHECKPOINT ' +
+          `on ${this.#options.member}`,
+      );
+    }
+  }
+
+  stop(mode: 'fast' | 'immediate', signal: AbortSignal): Promise<void> {
+    this.#finishing.abort();
+    return stop(this.#options, mode, signal);
+  }
+}
+
+/**
+ * Reads the system identifier, which is at the beginning of the control file in all versions of PostgreSQL. Returns
+ * undefined if the data directory does not exist or is empty.
+ * @throws PgcmError `refused` if the data directory contains files but no control file, or cannot be read
+ */
+async function systemIdentifierOf(dataDirectory: string): Promise<string | undefined> {
+  try {
+    const control = await ifExists(open(join(dataDirectory, 'global', 'pg_control')));
+    if (control !== undefined) return await systemIdentifierIn(control);
+    if (await isEmpty(dataDirectory)) return undefined;
+  } catch (cause) {
+    const problem =
+      `pgcm cannot read the data in ${dataDirectory}. If this is the data of this member, fix its owner and permissions: ` +
+      `chown -R ${userInfo().username} ${dataDirectory}; chmod 0700 ${dataDirectory}`;
+    throw new PgcmError('refused', problem, { cause });
+  }
+  throw new PgcmError(
+    'refused',
+    `${dataDirectory} contains files, but no database cluster (global/pg_control is missing). Does postgres-data-dir name the right folder?`,
+  );
+}
+
+async function systemIdentifierIn(control: FileHandle): Promise<string> {
+  try {
+    const { buffer } = await control.read(Buffer.alloc(8), 0, 8, 0);
+    return buffer.readBigUInt64LE().toString();
+  } finally {
+    await control.close();
+  }
+}

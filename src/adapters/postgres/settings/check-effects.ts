@@ -1,0 +1,40 @@
+import type { Values } from '../../../domain/operations/spec.js';
+import { matches } from '../../../util/access-rules.js';
+import { textOf, type Row } from '../client/connection.js';
+import type { ParsedRule } from './check-rules.js';
+
+/** Changes that are valid, but probably not what the administrator wants. */
+
+export const UNITS = 'SELECT lower(name) AS name, unit FROM pg_settings WHERE unit IS NOT NULL';
+
+export const SESSIONS = `
+  SELECT usename::text AS role, datname::text AS database, host(client_addr) AS address
+  FROM pg_stat_activity WHERE backend_type = 'client backend'`;
+
+/** @param changed the new values of the settings that change */
+export function warningsAbout(
+  changed: Values,
+  rules: readonly ParsedRule[],
+  { units, sessions }: { readonly units: readonly Row[]; readonly sessions: readonly Row[] },
+): readonly string[] {
+  const bare = units.flatMap(({ name, unit }) => {
+    const value = changed[textOf(name)] ?? '';
+    const meaning = /^\d/.test(textOf(unit)) ? `${value} times ${textOf(unit)}` : `${value} ${textOf(unit)}`;
+    return /^[1-9]\d*$/.test(value) ? `${textOf(name)} = ${value} has no unit, so it means ${meaning}` : [];
+  });
+  const rejected = sessions.flatMap(({ role, database, address }) => {
+    const login = { user: textOf(role), database: textOf(database), address: textOf(address) };
+    const rule = login.address === '' ? undefined : rules.find((one) => matches(one, login) === true);
+    return rule?.method === 'reject'
+      ? `a rule rejects ${login.user}, which is connected to ${login.database} now`
+      : [];
+  });
+  const isReadOnly = /^(on|t(rue)?|y(es)?|1)$/i.test(changed['default_transaction_read_only'] ?? '');
+  const isScarce = Number(changed['max_connections']) <= sessions.length;
+  return [
+    ...bare,
+    ...new Set(rejected),
+    ...(isReadOnly ? ['with default_transaction_read_only, the writes of clients fail'] : []),
+    ...(isScarce ? ['more connections are open now than max_connections would allow'] : []),
+  ];
+}

@@ -1,0 +1,243 @@
+import { dirname, join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import { changedNames } from '../../../domain/operations/spec-changes.js';
+import type {
+  Checked,
+  Configuration,
+  Configurator,
+  RestartFacts,
+  Values,
+} from '../../../domain/operations/spec.js';
+import { editable } from '../../../util/files/editable-text.js';
+import { errorsAtStart } from '../checkup/server-checkup.js';
+import { textOf, withConnection, type Row } from '../client/connection.js';
+import { withOwnArchive } from '../archive/backup-archive.js';
+import { SESSIONS, UNITS, warningsAbout } from './check-effects.js';
+import { lockout, parseRules, type OwnLogins, type ParsedRule } from './check-rules.js';
+import { checkSettings, run } from './check-settings.js';
+import { LIMIT_NAMES } from '../data/control-file.js';
+import { brokenLines, describeLine } from './ignored-reloads.js';
+import type { ServerOptions } from '../options.js';
+import { findPostmaster, sendSignal } from '../process/processes.js';
+import { quoteText, readSettings } from './settings.js';
+import {
+  aroundRules,
+  edit,
+  mainFileOf,
+  read,
+  storedSettings,
+  withRules,
+  writeSettingsFile,
+} from './spec-files.js';
+import { configuredValue } from '../process/start-settings.js';
+import { isOutdated } from '../process/program-copy.js';
+import { programState } from '../process/program-watch.js';
+import { conflictsWithData, DATA_SETTINGS, holdingsOf } from '../checkup/data-needs.js';
+
+/** The role of `pgcm proxy` in a cluster from `pgcm init`. */
+const PROXY_ROLE = 'pgcm_proxy';
+
+export class PostgresConfigurator implements Configurator {
+  readonly #options: ServerOptions;
+  /** Asking PostgreSQL for this path starts a process, which is too costly for each regular check. */
+  #hbaFile: string | undefined;
+
+  constructor(options: ServerOptions) {
+    this.#options = options;
+  }
+
+  async revision(): Promise<number> {
+    return (await storedSettings(this.#options))?.revision ?? 0;
+  }
+
+  async overridden({ settings }: Configuration): Promise<readonly string[]> {
+    const altered = await readSettings(this.#options.dataDirectory);
+    // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
+    return Object.keys(settings).filter(
+      (name) => /^(?!\+)/.test(altered[name] ?? '+') && !(`pgcm.paused_${name}` in altered),
+    );
+  }
+
+  async apply(given: Configuration, signal: AbortSignal): Promise<void> {
+    const wanted = withOwnArchive(this.#options, given);
+    const stored = await storedSettings(this.#options);
+    if (stored === undefined && Object.keys(wanted.settings).length + wanted.hba.length === 0) return;
+    // etcd was restored from a backup. The settings in use are the better ones.
+    if (stored !== undefined && stored.revision > wanted.revision) return;
+    if (stored?.revision !== wanted.revision) this.#hbaFile = undefined;
+    let isChanged = await writeSettingsFile(this.#options, wanted);
+    try {
+      const hbaFile = await this.#findHbaFile(signal);
+      if (await edit(hbaFile, (text, newline) => withRules(text, wanted.hba, newline))) isChanged = true;
+    } finally {
+      // A signal needs no login, so it also takes back a rule that has locked pgcm out.
+      if (isChanged) await this.#signal();
+    }
+  }
+
+  async check(given: Configuration, addresses: readonly string[], signal: AbortSignal): Promise<Checked> {
+    const options = this.#options;
+    const wanted = withOwnArchive(options, given);
+    const changed = changedNames((await storedSettings(options))?.settings ?? {}, wanted.settings);
+    const hidden = (await this.overridden(wanted)).filter((name) => changed.includes(name));
+    if (hidden.length > 0) {
+      const reset = hidden.map((name) => `ALTER SYSTEM RESET ${name};`).join(' ');
+      throw new PgcmError(
+        'refused',
+        `a value from ALTER SYSTEM would override the change. First run there: ${reset}`,
+      );
+    }
+    // A setting that is taken out gets its value from the other files.
+    const ofData = changed.filter((name) => DATA_SETTINGS.includes(name));
+    await this.#checkData(await checkSettings(options, wanted.settings, signal, ofData), signal);
+    const rules = await this.#checkRules(wanted.hba, addresses, signal);
+    const { stdout } = await run(options, ['postgres', '--describe-config'], signal);
+    const atStart = stdout.split('\n').map((line) => line.toLowerCase().split('\t'));
+    const [units = [], sessions = []] = await Promise.all(
+      [UNITS, SESSIONS].map((sql) => this.#ask(sql, signal).catch(() => [])),
+    );
+    const values = Object.fromEntries(
+      Object.entries(wanted.settings).filter(([name]) => changed.includes(name)),
+    );
+    return {
+      pending: changed.filter((name) =>
+        atStart.some(([one, context]) => one === name && context === 'postmaster'),
+      ),
+      warnings: warningsAbout(values, rules, { units, sessions }),
+    };
+  }
+
+  async #checkData(changed: Values, signal: AbortSignal): Promise<void> {
+    const { local } = this.#options;
+    // The change may be the cure for a PostgreSQL that does not start.
+    const holdings = await withConnection(local, local.timeout, signal, holdingsOf).catch(() => undefined);
+    const [conflict] = holdings === undefined ? [] : conflictsWithData(holdings, (name) => changed[name]);
+    if (conflict !== undefined)
+      throw new PgcmError('refused', `${conflict.message}. PostgreSQL would not start with it`);
+  }
+
+  async #checkRules(
+    rules: readonly string[],
+    addresses: readonly string[],
+    signal: AbortSignal,
+  ): Promise<readonly ParsedRule[]> {
+    if (rules.length === 0) return [];
+    // PostgreSQL may reject the very setting that this change takes back. It then names no file.
+    const usual = join(dirname(mainFileOf(this.#options)), 'pg_hba.conf');
+    const hbaFile = await this.#findHbaFile(signal).catch(() => usual);
+    const { text, newline } = editable(await read(hbaFile));
+    if (withRules(text, rules, newline) === text) return [];
+    const parsed = await parseRules(this.#options, hbaFile, rules, signal);
+    const logins = await this.#ownLogins(addresses, signal);
+    // After a takeover, the rules for pgcm's logins from other hosts come first anyway.
+    const found = lockout(parsed, aroundRules(text)[0] === '' ? logins : { ...logins, remote: [] });
+    if (found === undefined) return parsed;
+    const why = `the rule "${rules[found.line - 1] ?? ''}" could lock pgcm out, which logs in as ${found.login}`;
+    throw new PgcmError('refused', `${why}. Narrow the rule, or put one for this role before it`);
+  }
+
+  async #ownLogins(addresses: readonly string[], signal: AbortSignal): Promise<OwnLogins> {
+    const { local, standbyUser } = this.#options;
+    const roles = [local.user, standbyUser, PROXY_ROLE].map(quoteText).join(', ');
+    const rows = await this.#ask(
+      `WITH RECURSIVE groups (role, oid) AS (
+         SELECT rolname, oid FROM pg_roles WHERE rolname IN (${roles})
+         UNION SELECT role, roleid FROM groups JOIN pg_auth_members ON member = groups.oid)
+       SELECT role::text, array_agg(pg_get_userbyid(oid)::text) AS groups,
+              ARRAY(SELECT DISTINCT host(client_addr) FROM pg_stat_activity WHERE usename = role AND client_addr IS NOT NULL) AS hosts
+       FROM groups GROUP BY role`,
+      signal,
+    ).catch(() => undefined);
+    const listIn = (row: Row | undefined, column: string): readonly string[] =>
+      Array.isArray(row?.[column]) ? row[column].map(textOf) : [];
+    const proxy = rows?.find(({ role }) => role === PROXY_ROLE);
+    const proxies = proxy === undefined ? [] : [...addresses, ...listIn(proxy, 'hosts')];
+    const remote = [
+      ...addresses.flatMap((address) =>
+        ['', 'postgres'].map((database) => ({ user: standbyUser, database, address })),
+      ),
+      ...proxies.map((address) => ({ user: PROXY_ROLE, database: 'postgres', address })),
+    ];
+    return {
+      local,
+      remote,
+      groups: rows && new Map(rows.map((row) => [textOf(row['role']), listIn(row, 'groups')])),
+    };
+  }
+
+  async reload(signal: AbortSignal): Promise<void> {
+    const { local } = this.#options;
+    await withConnection(local, local.timeout, signal, async (connection) => {
+      const [broken] = await brokenLines(connection);
+      const [rule] = await connection.query(
+        `SELECT current_setting('hba_file') AS file, line_number, error FROM pg_hba_file_rules WHERE type IS NULL`,
+      );
+      const found =
+        broken ??
+        (rule && {
+          file: textOf(rule['file']),
+          line: Number(rule['line_number']),
+          error: textOf(rule['error']),
+        });
+      if (found !== undefined) throw new PgcmError('refused', describeLine(found));
+      await connection.query('SELECT pg_reload_conf()');
+    });
+  }
+
+  async facts(signal: AbortSignal): Promise<RestartFacts> {
+    const limits = LIMIT_NAMES.map(quoteText).join(', ');
+    const rows = await this.#ask(
+      `SELECT lower(name) AS name, setting, name IN (${limits}) AS is_limit FROM pg_settings
+       WHERE name IN (${limits}) OR (pending_restart AND source <> 'command line') ORDER BY 1`,
+      signal,
+    );
+    const [pending, lowered] = [[] as string[], [] as string[]];
+    for (const row of rows) {
+      const name = textOf(row['name']);
+      // pgcm may have raised a limit on the command line, so only the files show what is wanted.
+      const wanted =
+        row['is_limit'] === true ? Number(await configuredValue(this.#options, name, signal)) : Infinity;
+      if (wanted > Number(row['setting']) || row['is_limit'] !== true) pending.push(name);
+      else if (wanted < Number(row['setting'])) lowered.push(name);
+    }
+    const { isOldProgram, exposure } = await programState(this.#options, isOutdated);
+    const obstacle = await this.#obstacle(signal);
+    return {
+      pending,
+      lowered,
+      isOldProgram: isOldProgram ?? exposure === 'exposed',
+      ...(obstacle && { obstacle }),
+    };
+  }
+
+  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+    const { local } = this.#options;
+    const errors = await withConnection(local, local.timeout, signal, (connection) =>
+      errorsAtStart(connection),
+    );
+    const [first] = errors;
+    return (
+      first &&
+      `${first.file || 'the configuration'}${first.line > 0 ? `, line ${first.line}` : ''}: ${first.message}`
+    );
+  }
+
+  #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {
+    const { local } = this.#options;
+    return withConnection(local, local.timeout, signal, (connection) => connection.query(sql));
+  }
+
+  async #findHbaFile(signal: AbortSignal): Promise<string> {
+    this.#hbaFile ??= await configuredValue(this.#options, 'hba_file', signal);
+    if (this.#hbaFile !== undefined) return this.#hbaFile;
+    throw new PgcmError(
+      'refused',
+      'PostgreSQL rejects its configuration files. To see why, run: pgcm status',
+    );
+  }
+
+  async #signal(): Promise<void> {
+    const postmaster = await findPostmaster(this.#options.dataDirectory);
+    if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGHUP');
+  }
+}

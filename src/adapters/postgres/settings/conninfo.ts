@@ -1,0 +1,54 @@
+import { slotOf } from '../../../domain/replication/entitlement.js';
+import type { Upstream } from '../../../domain/server.js';
+import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
+import type { ServerOptions } from '../options.js';
+
+/** With these libpq settings, a connection to a lost host times out within a few seconds, even during pg_basebackup. */
+const LIMITS = {
+  connect_timeout: '2',
+  keepalives_idle: '2',
+  keepalives_interval: '1',
+  keepalives_count: '3',
+  tcp_user_timeout: '5000',
+};
+
+/**
+ * Returns the libpq connection string for a connection from this member to the member `to`.
+ * `more` adds or overrides parameters, such as dbname for pg_rewind or application_name for pg_basebackup.
+ */
+export function conninfoTo(
+  { member, standbyUser, standbyConninfo }: ServerOptions,
+  to: Upstream,
+  more: Readonly<Record<string, string>> = {},
+): string {
+  const parameters = {
+    host: to.address,
+    port: String(to.port),
+    user: standbyUser,
+    application_name: member,
+    ...LIMITS,
+  };
+  // A connection to a database runs SQL. Keep the administrator's own options, but let those of pgcm override them.
+  const last =
+    'dbname' in more ? { ...more, options: `${optionsIn(standbyConninfo)} ${SESSION_OPTIONS}` } : more;
+  // Each part overrides the parts before it, because libpq uses the last value of a repeated parameter.
+  return [format(parameters), standbyConninfo.trim(), format(last)].filter((part) => part !== '').join(' ');
+}
+
+/** The name of the replication slot that this member uses on its upstream server. */
+export function ownSlot({ member }: ServerOptions): string {
+  return slotOf(member);
+}
+
+/** Returns the value that libpq would use for the parameter `options` of this connection string. */
+function optionsIn(conninfo: string): string {
+  const parameters = [...conninfo.matchAll(/(\w+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|((?:\\.|[^\\\s])*))/gs)];
+  const [, , quoted, bare] = parameters.filter(([, name]) => name === 'options').at(-1) ?? [];
+  return (quoted ?? bare ?? '').replace(/\\(.)/gs, '$1');
+}
+
+function format(parameters: Readonly<Record<string, string>>): string {
+  return Object.entries(parameters)
+    .map(([name, value]) => `${name}='${value.replace(/[\\']/g, '\\$&')}'`)
+    .join(' ');
+}

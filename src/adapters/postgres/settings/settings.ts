@@ -1,0 +1,158 @@
+import { join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
+import type { Upstream } from '../../../domain/server.js';
+import { barrierAround } from '../../../domain/replication/synchronous-names.js';
+import type { Session } from '../client/connection.js';
+import {
+  decodeExactly,
+  editable,
+  encodeExactly,
+  type EditableText,
+} from '../../../util/files/editable-text.js';
+import { removeFile } from '../../../util/files/folders.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { LARGE_FILE, readUserBytes } from '../../../util/files/user-file.js';
+import { conninfoTo, ownSlot } from './conninfo.js';
+import { replaceDurably } from '../files.js';
+import type { ServerOptions } from '../options.js';
+import { copySettings, isCopying } from '../slots/slot-settings.js';
+
+export type Settings = Readonly<Record<string, string>>;
+
+/** Streaming ignores the database, but PostgreSQL needs one to copy slots. `standby-conninfo` can name another. */
+export const DATABASE_FOR_SLOTS = "dbname='postgres' ";
+
+/** The settings that make this standby stream from the member `from`. If `from` is undefined, streaming is off. */
+export function followSettings(options: ServerOptions, from: Upstream | undefined): Settings {
+  return {
+    primary_conninfo: from === undefined ? '' : DATABASE_FOR_SLOTS + conninfoTo(options, from),
+    primary_slot_name: from === undefined ? '' : ownSlot(options),
+  };
+}
+
+/**
+ * Settings that pgcm enforces, whatever the user has configured. With any other values, commits could be lost,
+ * pg_rewind could fail, or a standby could refuse connections.
+ */
+export const ENFORCED_SETTINGS: Settings = {
+  fsync: 'on',
+  full_page_writes: 'on',
+  wal_log_hints: 'on',
+  hot_standby: 'on',
+  recovery_target_timeline: 'latest',
+  // After a crash, PostgreSQL must not restart by itself: pgcm decides what happens next.
+  restart_after_crash: 'off',
+};
+
+/**
+ * Prepares a data directory so that PostgreSQL starts as a standby. Also sets synchronous_standby_names to a value that
+ * blocks all commits. So after a promotion, commits wait until pgcm changes that value. Call this only while PostgreSQL
+ * is stopped. Unrelated settings in postgresql.auto.conf are preserved.
+ * @param data the data directory, or a copy that will replace it
+ */
+export async function makeStandby(
+  options: ServerOptions,
+  from: Upstream | undefined,
+  data: string = options.dataDirectory,
+): Promise<void> {
+  for (const name of ['recovery.signal', 'promote']) await removeFile(join(data, name));
+  const written = await readSettings(data);
+  await writeSettings(data, {
+    ...followSettings(options, from),
+    synchronous_standby_names: barrierAround([]),
+    ...ENFORCED_SETTINGS,
+    ...(isCopying(written) ? copySettings(written) : {}),
+  });
+  // `replaceDurably` also fsyncs the directory, so the files removed above do not come back after a power failure.
+  await replaceDurably(join(data, 'standby.signal'), '');
+}
+
+/**
+ * The settings in postgresql.auto.conf. The last line with a name wins, as in PostgreSQL. Bytes that are not UTF-8 are
+ * kept: see decodeExactly().
+ */
+export async function readSettings(data: string): Promise<Settings> {
+  return settingsIn((await readAutoConf(data)).text);
+}
+
+export function settingsIn(text: string): Settings {
+  return Object.fromEntries(
+    text.split('\n').flatMap((line) => {
+      const [, name, quoted = '', plain] = SETTING.exec(line) ?? [];
+      return name === undefined ? [] : [[name.toLowerCase(), plain ?? unescaped(quoted)]];
+    }),
+  );
+}
+
+const SETTING = /^[ \t\r]*([\w.]+)(?:[ \t\r=]*'((?:[^'\\]|\\[^]|'')*)'|[ \t\r=]+([^ \t\r#'=]+))/;
+
+const ESCAPES: Readonly<Record<string, string>> = { b: '\b', f: '\f', n: '\n', r: '\r', t: '\t' };
+
+/** An octal escape stands for a byte, so this function works on bytes. */
+function unescaped(quoted: string): string {
+  const bytes = encodeExactly(quoted)
+    .toString('latin1')
+    .replace(/\\([0-7]{1,3})|\\([^])|''/g, (_, octal?: string, other?: string) =>
+      octal === undefined
+        ? (ESCAPES[other ?? ''] ?? other ?? "'")
+        : String.fromCharCode(Number.parseInt(octal, 8)),
+    );
+  return decodeExactly(Buffer.from(bytes, 'latin1'));
+}
+
+/**
+ * Changes postgresql.auto.conf, which overrides the other configuration files. Call this only while PostgreSQL is
+ * stopped or still starting, so that nobody can run ALTER SYSTEM at the same time. Undefined removes a setting. All
+ * other lines keep their bytes.
+ */
+export async function writeSettings(data: string, settings: Partial<Settings>): Promise<void> {
+  const file = await readAutoConf(data);
+  const kept = file.text.split(/(?<=\n)/).filter((line) => !Object.hasOwn(settings, nameIn(line)));
+  const ours = Object.entries(settings).flatMap(([name, value]) =>
+    value === undefined ? [] : [`${name} = ${quoteSetting(value)}${file.newline}`],
+  );
+  const isOpen = ours.length > 0 && /[^\n]/.test(kept.at(-1)?.slice(-1) ?? '');
+  const text = [...kept, isOpen ? file.newline : '', ...ours].join('');
+  await replaceDurably(join(data, AUTO_CONF), file.toBytes(text));
+}
+
+const AUTO_CONF = 'postgresql.auto.conf';
+
+async function readAutoConf(data: string): Promise<EditableText> {
+  const bytes = await ifExists(readUserBytes(join(data, AUTO_CONF), { limit: LARGE_FILE }));
+  return editable(bytes ?? Buffer.alloc(0));
+}
+
+/**
+ * During a start or a promotion, pgcm disables restore_command by prepending this prefix (see archive-pauses.ts).
+ * Other releases of pgcm look for the same text.
+ */
+export const PAUSED_COMMAND = 'false # paused by pgcm during a promotion: ';
+
+/** Changes settings with ALTER SYSTEM, and requests a reload. Does not wait for the new values to take effect. */
+export async function setWhileRunning(connection: Session, settings: Settings): Promise<void> {
+  for (const [name, value] of Object.entries(settings)) {
+    await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
+  }
+  await connection.query('SELECT pg_reload_conf()');
+}
+
+/**
+ * Quotes a value for SQL. The form E'...' does not depend on standard_conforming_strings. Characters beyond ASCII are
+ * sent as bytes, so that a database with another encoding does not convert a path or a password.
+ */
+export function quoteText(value: string): string {
+  const bytes = encodeExactly(value.replace(/[\\']/g, '$&$&')).toString('latin1');
+  return `E'${bytes.replace(/[\x80-\xFF]/g, (byte) => `\\x${byte.charCodeAt(0).toString(16)}`)}'`;
+}
+
+function nameIn(line: string): string {
+  return /^\s*([\w.\P{ASCII}]+)/u.exec(line)?.[1]?.toLowerCase() ?? '';
+}
+
+/** Quotes a value for a configuration file of PostgreSQL. */
+export function quoteSetting(value: string): string {
+  if (value.includes('\0'))
+    throw new PgcmError('usage', 'a setting of PostgreSQL must not contain a NUL character');
+  return `'${value.replace(/[\\']/g, '$&$&').replaceAll('\n', '\\n').replaceAll('\r', '\\r')}'`;
+}

@@ -1,0 +1,41 @@
+import { withConnection } from '../client/connection.js';
+import type { ServerOptions } from '../options.js';
+
+/**
+ * PostgreSQL had a bug: just after server startup, a commit did not always wait for the synchronous standby. This table
+ * maps each major version to the first minor release with the fix.
+ */
+const FIXED_IN: Readonly<Record<number, number>> = { 14: 18, 15: 13, 16: 9, 17: 5 };
+
+const QUERY = `
+  SELECT concat_ws(' ', 'database ' || datname, 'role ' || rolname, 'has ' || setting) AS found
+  FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase LEFT JOIN pg_roles r ON r.oid = setrole,
+       unnest(setconfig) AS setting
+  WHERE setting ~ '^synchronous_commit=' AND setting !~ '=(on|true|yes|1|remote_apply)$'
+  UNION ALL
+  SELECT 'this server has ' || name || ' = ' || setting FROM pg_settings
+  WHERE name = 'synchronous_commit' AND setting NOT IN ('on', 'remote_apply')
+     OR name = 'max_slot_wal_keep_size' AND setting = '-1' AND source <> 'default'
+  ORDER BY found`;
+
+/**
+ * Lists the problems that an administrator should fix on the running primary:
+ * - synchronous_commit is weaker than `on`. Acknowledged commits can then be lost.
+ * - PostgreSQL is an old minor release that can lose commits (see FIXED_IN).
+ * - max_slot_wal_keep_size is set to unlimited. While a member is stopped, the other members keep WAL for it in
+ *   replication slots. This WAL can fill their disks.
+ */
+export async function unsafeSettings(
+  { local }: Pick<ServerOptions, 'local'>,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  return withConnection(local, local.timeout, signal, async (connection) => {
+    const settings = (await connection.query(QUERY)).map(({ found }) => String(found));
+    const [row] = await connection.query(`SELECT current_setting('server_version_num') AS version`);
+    const version = Number(row?.['version']);
+    const [major, minor] = [Math.floor(version / 10_000), version % 10_000];
+    const fixed = FIXED_IN[major] ?? 0;
+    const old = `PostgreSQL ${major}.${minor} has a bug that can lose commits: update it to ${major}.${fixed}`;
+    return minor < fixed ? [...settings, old] : settings;
+  });
+}

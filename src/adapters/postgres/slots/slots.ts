@@ -1,0 +1,155 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { slotOf } from '../../../domain/replication/entitlement.js';
+import type { Upstream } from '../../../domain/server.js';
+import { withConnection, type Connection } from '../client/connection.js';
+import { makeFolder, replaceDurably } from '../files.js';
+import type { ServerOptions } from '../options.js';
+import { askMember } from '../wal/primary-wal.js';
+import { keepCopies } from './slot-copies.js';
+import { limitSlots } from './slot-limit.js';
+import { XminRelease } from './slot-xmin.js';
+
+/**
+ * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
+ * standbys stream from these slots. On a standby, the slots retain the WAL that the other members would need after a
+ * failover to this standby. If a member stays down, max_slot_wal_keep_size limits how much WAL its slot retains.
+ * @param primary - The current primary. Undefined if this member is the primary itself.
+ * @param xmins - Pass the same object in each call, because it measures for how long a slot has been unused.
+ */
+export async function keepSlots(
+  options: ServerOptions,
+  members: readonly string[],
+  primary: Upstream | undefined,
+  signal: AbortSignal,
+  xmins: XminRelease = new XminRelease(options.local),
+): Promise<void> {
+  const slots = members.filter((name) => name !== options.member).map(slotOf);
+  const steps = [
+    () => createAndDrop(options, slots, signal),
+    () => limitSlots(options, signal),
+    () => xmins.update(slots, signal),
+    () => primary && followPrimary(options, slots, primary, signal),
+    () => primary && keepCopies(options, primary, signal),
+  ];
+  // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
+  const errors: unknown[] = [];
+  for (const step of steps) {
+    if (errors.length === 0 || !signal.aborted) await step()?.catch((error: unknown) => errors.push(error));
+  }
+  if (errors.length > 0) throw errors[0];
+}
+
+async function createAndDrop(
+  options: ServerOptions,
+  slots: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
+  const { local } = options;
+  const former = (await ownSlots(options)).filter((name) => !slots.includes(name));
+  await rememberSlots(options, [...slots, ...former]);
+  const left = await withConnection(local, local.timeout, signal, async (connection) => {
+    await createMissing(connection, slots);
+    return drop(connection, former);
+  });
+  await rememberSlots(options, [...slots, ...left]);
+}
+
+async function followPrimary(
+  options: ServerOptions,
+  slots: readonly string[],
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<void> {
+  const { local } = options;
+  const positions = await slotsOf(options, primary, signal);
+  await withConnection(local, local.timeout, signal, (connection) =>
+    advance(connection, slots, slotOf(primary.name), positions),
+  );
+}
+
+async function createMissing(connection: Connection, slots: readonly string[]): Promise<void> {
+  // Drop and recreate invalidated slots: their WAL is gone, so they cannot be used or advanced.
+  await connection.query(
+    `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+     WHERE slot_name = ANY ($1::text[]) AND wal_status = 'lost' AND NOT active`,
+    [slots],
+  );
+  await connection.query(
+    `SELECT pg_create_physical_replication_slot(name, true) FROM unnest($1::text[]) AS wanted (name)
+     WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = name)`,
+    [slots],
+  );
+}
+
+/**
+ * Drops the slots of former members. Leaves other programs' slots alone.
+ * @returns the slots that could not be dropped, because they are still in use
+ */
+async function drop(connection: Connection, former: readonly string[]): Promise<readonly string[]> {
+  await connection.query(
+    `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+     WHERE slot_name = ANY ($1::text[]) AND slot_type = 'physical' AND NOT active`,
+    [former],
+  );
+  const left = await connection.query(
+    'SELECT slot_name::text AS name FROM pg_replication_slots WHERE slot_name = ANY ($1::text[])',
+    [former],
+  );
+  return left.map((row) => String(row['name']));
+}
+
+/** Moves each slot of this standby forward, to the position of the slot with the same name on the primary. */
+async function advance(
+  connection: Connection,
+  slots: readonly string[],
+  slotOfPrimary: string,
+  positions: Readonly<Record<string, string>>,
+): Promise<void> {
+  // `slotOfPrimary` is the slot that this standby keeps for the primary. The primary has no slot for itself, so there
+  // is no position to copy. If this standby is promoted, the old primary may have to run pg_rewind, and then needs all
+  // WAL since the last checkpoint that both servers share. To keep that WAL, advance this slot only to the last
+  // checkpoint.
+  await connection.query(
+    `SELECT pg_replication_slot_advance(slot_name, redo_lsn) FROM pg_replication_slots, pg_control_checkpoint()
+     WHERE slot_name = $1 AND NOT active AND restart_lsn < redo_lsn`,
+    [slotOfPrimary],
+  );
+  const known = Object.entries(positions).filter(([name]) => slots.includes(name));
+  await connection.query(
+    `SELECT pg_replication_slot_advance(slot_name, target)
+     FROM unnest($1::text[], $2::pg_lsn[]) AS v (name, lsn)
+     JOIN pg_replication_slots ON slot_name = name
+     CROSS JOIN LATERAL (SELECT least(lsn, pg_last_wal_replay_lsn())) AS t (target)
+     WHERE NOT active AND restart_lsn < target`,
+    [known.map(([name]) => name), known.map(([, lsn]) => lsn)],
+  );
+}
+
+/** For each slot of the primary, the position of the oldest WAL that the slot keeps. */
+async function slotsOf(
+  options: ServerOptions,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<Readonly<Record<string, string>>> {
+  const shape = z.object({ slots: z.record(z.string(), z.string()).nullable() });
+  const { slots } = await askMember(options, primary, shape, signal, {
+    slots: `(SELECT json_object_agg(slot_name, restart_lsn) FROM pg_replication_slots
+             WHERE slot_type = 'physical' AND restart_lsn IS NOT NULL)`,
+  });
+  return slots ?? {};
+}
+
+/** The slots that pgcm has created on this member. */
+async function ownSlots({ stateDirectory }: ServerOptions): Promise<readonly string[]> {
+  const text = await readFile(join(stateDirectory, 'slots'), 'utf8').catch(() => '');
+  return text.split('\n').filter((name) => name !== '');
+}
+
+async function rememberSlots(options: ServerOptions, slots: readonly string[]): Promise<void> {
+  const known = await ownSlots(options);
+  if (known.length === slots.length && slots.every((name) => known.includes(name))) return;
+  await makeFolder(options.stateDirectory);
+  await replaceDurably(join(options.stateDirectory, 'slots'), `${slots.join('\n')}\n`);
+}

@@ -1,0 +1,254 @@
+import {
+  closeSync,
+  constants,
+  fchmodSync,
+  fchownSync,
+  fstatSync,
+  fsync,
+  lstatSync,
+  open,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  statSync,
+  writeFileSync,
+  type Stats,
+} from 'node:fs';
+import { basename, dirname, join, resolve } from 'node:path';
+import { kill, pid } from 'node:process';
+import { promisify } from 'node:util';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { abortError } from '../../util/time/deadline.js';
+import { encodeExactly } from '../../util/files/editable-text.js';
+import { moveTree, removeFile } from '../../util/files/folders.js';
+
+/** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
+const MODE_WHEN_NEW = 0o640;
+
+/** A temporary file older than this counts as abandoned, even if the process that created it is still running. */
+const TEMPORARY_IS_STALE_AFTER = 60_000;
+
+// These two functions are faster than the FileHandles of node:fs/promises.
+const openFile = promisify(open);
+const flush = promisify(fsync);
+
+let temporaryCount = 0;
+
+/** The config files ("targets") for which this process has already deleted abandoned temporary files. */
+const cleanedTargets = new Set<string>();
+
+/** The owner and mode of the new file. If a field is undefined, its value is copied from the old file. */
+export interface Attributes {
+  readonly uid?: number | undefined;
+  readonly gid?: number | undefined;
+  readonly mode?: number | undefined;
+}
+
+export interface ReplaceOptions {
+  readonly attributes?: Attributes;
+  /**
+   * Receives the path of the temporary file, just before that file replaces the old file. If this function throws, the
+   * old file stays.
+   */
+  readonly beforeRename?: (temporary: string) => Promise<void>;
+}
+
+/**
+ * Replaces a file, unless the file already has this content, owner and mode. Readers always see either the old or the
+ * new content, even after a power loss. To ensure this, pgcm writes a temporary file in the same folder, flushes it to
+ * the disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
+ *
+ * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
+ * this write during a switchover. Only the calls that are most likely to block on a stalled disk are asynchronous.
+ *
+ * @param signal - If this signal is aborted before the rename, the old file stays in place.
+ * @throws PgcmError with the code `unavailable` if the file could not be replaced, or if a step after the replacement
+ * failed
+ */
+export async function writeConfigFile(
+  path: string,
+  text: string,
+  signal: AbortSignal,
+  replacing: ReplaceOptions = {},
+): Promise<'written' | 'unchanged'> {
+  try {
+    const target = targetOf(path);
+    const existing = statIfThere(target);
+    if (existing !== undefined && !existing.isFile()) throw new Error('this path is not a regular file');
+    const content = encodeExactly(text);
+    const isThere =
+      existing?.size === content.length &&
+      hasAttributes(existing, replacing.attributes) &&
+      content.equals(readFileSync(target));
+    if (!isThere) await replace(target, content, { existing, ...replacing }, signal);
+    // Abandoned temporary files are rare: they appear only if a process is killed while writing. So it is enough to
+    // look for them the first time that this process handles each config file.
+    if (!cleanedTargets.has(target)) await removeStaleTemporaries(target);
+    cleanedTargets.add(target);
+    return isThere ? 'unchanged' : 'written';
+  } catch (error) {
+    if (error instanceof PgcmError) throw error;
+    const hint = hasSystemCode(error, 'EACCES', 'EPERM', 'EROFS')
+      ? '; the user who runs pgcm must be allowed to write to the folder of this file, and to set the owner of the file'
+      : '';
+    throw new PgcmError(
+      'unavailable',
+      `writing ${path}: ${describeError(error)}${hint}; the old file stays in place`,
+      {
+        cause: error,
+      },
+    );
+  }
+}
+
+function hasAttributes(file: Stats, { uid, gid, mode }: Attributes = {}): boolean {
+  return (
+    (uid ?? file.uid) === file.uid &&
+    (gid ?? file.gid) === file.gid &&
+    (mode ?? file.mode & 0o7777) === (file.mode & 0o7777)
+  );
+}
+
+interface Replacement extends ReplaceOptions {
+  readonly existing: Stats | undefined;
+}
+
+async function replace(
+  target: string,
+  content: Buffer,
+  { existing, attributes, beforeRename }: Replacement,
+  signal: AbortSignal,
+): Promise<void> {
+  temporaryCount += 1;
+  const temporary = join(dirname(target), `${temporaryPrefix(target)}${pid}-${temporaryCount}`);
+  try {
+    await writeTemporary(temporary, content, existing, attributes);
+    await beforeRename?.(temporary);
+    if (signal.aborted) throw abortError(signal, `writing ${target}`);
+    await moveTree(temporary, target);
+  } catch (error) {
+    await removeFile(temporary).catch((failure: unknown) => {
+      throw new Error(
+        `${describeError(error)}; in addition, the temporary file ${temporary} could not be deleted: ${describeError(failure)}`,
+        {
+          cause: error,
+        },
+      );
+    });
+    throw error;
+  }
+  await flushFolder(dirname(target));
+}
+
+/** Writes the temporary file. Other users cannot read it until it has its final owner and mode. */
+async function writeTemporary(
+  path: string,
+  content: Buffer,
+  existing: Stats | undefined,
+  attributes: Attributes | undefined,
+): Promise<void> {
+  const { O_CREAT, O_EXCL, O_WRONLY } = constants;
+  const file = await openFile(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
+  try {
+    // A synchronous call is fine here, because it only copies a few kilobytes to the kernel. Only the flush below waits
+    // for the disk.
+    writeFileSync(file, content);
+    setAttributes(file, existing, attributes);
+    await flush(file);
+  } finally {
+    closeSync(file);
+  }
+}
+
+function setAttributes(file: number, existing: Stats | undefined, { uid, gid, mode }: Attributes = {}): void {
+  const now = fstatSync(file);
+  const owner = uid ?? existing?.uid ?? now.uid;
+  const group = gid ?? existing?.gid ?? now.gid;
+  if (owner !== now.uid || group !== now.gid) fchownSync(file, owner, group);
+  fchmodSync(file, mode ?? (existing === undefined ? MODE_WHEN_NEW : existing.mode & 0o7777));
+}
+
+/** Calls fsync on the folder, so that the rename survives a power loss. */
+async function flushFolder(folder: string): Promise<void> {
+  try {
+    const handle = openSync(folder, constants.O_RDONLY);
+    try {
+      await flush(handle);
+    } finally {
+      closeSync(handle);
+    }
+  } catch (cause) {
+    const text = `flushing the folder ${folder} to the disk after a file was replaced: ${describeError(cause)}`;
+    throw new PgcmError('unavailable', text, { cause });
+  }
+}
+
+/** Follows symbolic links, even if the target does not exist yet. */
+function targetOf(path: string): string {
+  try {
+    return realpathSync(path);
+  } catch (error) {
+    if (!hasSystemCode(error, 'ENOENT')) throw error;
+  }
+  const folder = realpathSync(dirname(path));
+  const link = join(folder, basename(path));
+  const isLink = statIfThere(link, lstatSync)?.isSymbolicLink() ?? false;
+  return isLink ? targetOf(resolve(folder, readlinkSync(link))) : link;
+}
+
+function statIfThere(path: string, look: (path: string) => Stats = statSync): Stats | undefined {
+  try {
+    return look(path);
+  } catch (error) {
+    if (hasSystemCode(error, 'ENOENT')) return undefined;
+    throw error;
+  }
+}
+
+function temporaryPrefix(target: string): string {
+  return `.${basename(target)}.pgcm-`;
+}
+
+/**
+ * Deletes abandoned temporary files in the target's folder. Do not call this function while this process is writing the
+ * target: it would delete the temporary file of that write, too.
+ */
+async function removeStaleTemporaries(target: string): Promise<void> {
+  try {
+    await removeStaleBeside(target);
+  } catch (cause) {
+    const text = `${target} has the right content, but deleting old temporary files beside it failed: ${describeError(cause)}`;
+    throw new PgcmError('unavailable', text, { cause });
+  }
+}
+
+async function removeStaleBeside(target: string): Promise<void> {
+  const prefix = temporaryPrefix(target);
+  for (const name of readdirSync(dirname(target))) {
+    const owner = name.startsWith(prefix) ? /^(\d+)-\d+$/.exec(name.slice(prefix.length))?.[1] : undefined;
+    if (owner === undefined) continue;
+    const path = join(dirname(target), name);
+    // This process has already renamed its own temporary file. So if a file has our pid in its name, an earlier process
+    // with the same pid has abandoned it.
+    const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
+    if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
+      await removeFile(path);
+    }
+  }
+}
+
+function isAlive(process: number): boolean {
+  try {
+    kill(process, 0);
+    return true;
+  } catch (error) {
+    // EPERM: the process exists, but belongs to another user.
+    return hasSystemCode(error, 'EPERM');
+  }
+}
+
+function hasSystemCode(error: unknown, ...codes: readonly string[]): boolean {
+  return error instanceof Error && 'code' in error && codes.includes(String(error.code));
+}

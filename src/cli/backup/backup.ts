@@ -1,0 +1,181 @@
+import { getuid } from 'node:process';
+import { describePolicy, type BackupPolicy } from '../../domain/backup/backup.js';
+import { expiryHold } from '../../domain/backup/backup-retention.js';
+import { newsOf } from '../../domain/backup/backup-schedule.js';
+import { PgcmError } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
+import { unfinished } from '../../domain/operations/operation.js';
+import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
+import { currentSecrets } from '../../setup/follow-version.js';
+import { System } from '../../setup/system.js';
+import { ask } from './ask.js';
+import { kitText } from './kit.js';
+import { listJson, listText } from './list.js';
+import { scheduleOf } from './policy.js';
+import { plainLocation, repositoryOf } from './repository.js';
+import type { Command, CommandContext } from '../context.js';
+import {
+  flagsOf,
+  request,
+  requireOperator,
+  requireWords,
+  unlessRefused,
+  withCluster,
+  type Opened,
+} from '../operations/request.js';
+import { backupStoreOf, coordinationStore } from '../../daemons/parts.js';
+
+interface Given extends Opened {
+  readonly context: CommandContext<'backup'>;
+  readonly words: readonly string[];
+  readonly spec: Spec;
+}
+
+const actions = { setup, now, list, verify, kit, off } as const;
+
+export const run: Command<'backup'> = (context) => unlessRefused(context, backup(context));
+
+async function backup(context: CommandContext<'backup'>): Promise<number> {
+  const [name = '', ...words] = context.words ?? [];
+  if (!Object.hasOwn(actions, name))
+    throw new PgcmError(
+      'usage',
+      `usage: pgcm backup ${Object.keys(actions).join('|')}. See: pgcm backup --help`,
+    );
+  requireWords(
+    words,
+    [0, name === 'setup' ? 1 : 0],
+    `pgcm backup ${name}${name === 'setup' ? ' [FOLDER | s3://BUCKET/PATH]' : ''}`,
+  );
+  if (name !== 'list') await requireOperator(context.config);
+  return withCluster(context, 'backup', (opened) =>
+    actions[name as keyof typeof actions]({
+      ...opened,
+      context,
+      words,
+      spec: opened.known.spec ?? EMPTY_SPEC,
+    }),
+  );
+}
+
+/** @throws PgcmError `refused` */
+export function policyOf(spec: Spec | undefined): BackupPolicy {
+  if (spec?.backup !== undefined) return spec.backup;
+  throw new PgcmError(
+    'refused',
+    'pgcm has no backups of this cluster. To begin, run: pgcm backup setup FOLDER',
+  );
+}
+
+async function setup(given: Given): Promise<number> {
+  const { context, etcd, spec, words } = given;
+  const { config, log, signal, stdout } = context;
+  const store = backupStoreOf(etcd);
+  const location = words[0] === undefined ? policyOf(spec).location : plainLocation(words[0]);
+  const schedule = scheduleOf(config, spec.backup, new Date());
+  const before =
+    spec.backup?.location === location
+      ? await store.repository(spec.backup.repository, signal).catch(() => undefined)
+      : undefined;
+  if (
+    words[0] === undefined &&
+    (config.encrypt || config['passphrase-file'] !== '' || config['s3-credentials-file'] !== '')
+  )
+    throw new PgcmError(
+      'usage',
+      `to change how pgcm reaches the repository, name it: pgcm backup setup ${location}`,
+    );
+  const repository =
+    words[0] === undefined && before !== undefined ? before : await repositoryOf(location, config, before);
+  const goesOn = spec.backup?.isOn === true && spec.backup.repository === repository.id;
+  const onSince = goesOn ? spec.backup.onSince : new Date().toISOString();
+  const backup = { ...schedule, location, repository: repository.id, isOn: true, onSince };
+  const settings = without(spec.settings, ['archive_mode', 'archive_command']);
+  const say = (text: string): unknown => (config.json ? context.stderr : stdout).write(text);
+  say(`Backups ${oneLine(describePolicy(backup))}.\n`);
+  await store.putRepository(repository, signal);
+  const flags = ['restart', ...flagsOf(config, 'force')];
+  const status = await request(context, given, {
+    kind: 'backup-setup',
+    summary: 'backup setup',
+    flags,
+    proposal: { ...spec, settings, backup },
+  });
+  const after = await coordinationStore(etcd, config, log).read(signal);
+  const inUse = [after.spec, ...unfinished(after.operations).map(({ proposal }) => proposal)];
+  await store.keepOnly(
+    inUse.flatMap((one) => one?.backup?.repository ?? []),
+    signal,
+  );
+  const hold = expiryHold(after);
+  if (status === 0 && hold !== undefined) say(`Note: ${hold}\n`);
+  if (status === 0 && !config['dry-run'] && repository !== before) say(KEEP_THE_KIT);
+  return status;
+}
+
+const KEEP_THE_KIT = `
+The first backup begins now. To watch it, run: pgcm backup list
+
+If all hosts are lost, you need the recovery kit to get the data back. It has the
+repository's keys and passphrase. Save it now, in a safe place outside these hosts:
+  pgcm backup kit > pgcm-kit.json
+`;
+
+function off(given: Given): Promise<number> {
+  const { context, spec } = given;
+  const proposal = { ...spec, backup: { ...policyOf(spec), isOn: false } };
+  return request(context, given, {
+    kind: 'configure',
+    summary: 'backup off',
+    flags: flagsOf(context.config, 'force'),
+    proposal,
+  });
+}
+
+async function now(given: Given): Promise<number> {
+  const { context, spec } = given;
+  if (!policyOf(spec).isOn)
+    throw new PgcmError('refused', 'backups are off. To turn them on, run: pgcm backup setup');
+  if (context.config['dry-run'])
+    return done(given, 'the primary would make a backup. Clients would notice only the load', '');
+  const last = (await ask(context, given, { kind: 'backup', isFull: context.config.full }))?.state?.last;
+  return done(
+    given,
+    `the backup ${last?.label ?? ''} took ${Math.ceil((last?.elapsed ?? 0) / 1_000)} s`,
+    last?.problem ?? '',
+  );
+}
+
+async function verify(given: Given): Promise<number> {
+  const { context, spec, known } = given;
+  policyOf(spec);
+  if (newsOf(known).state?.backups[0] === undefined)
+    throw new PgcmError('refused', 'there is no backup yet. Run: pgcm backup now');
+  if (context.config['dry-run'])
+    return done(given, 'a standby would restore the newest backup into a scratch folder, and check it', '');
+  const last = (await ask(context, given, { kind: 'verify', isFull: false }))?.verified?.last;
+  const what = `${last?.member ?? ''} has restored the backup ${last?.label ?? ''}, replayed the WAL and checked the data`;
+  return done(given, `${what} in ${Math.ceil((last?.elapsed ?? 0) / 1_000)} s`, last?.problem ?? '');
+}
+
+function done({ context: { config, stdout } }: Given, message: string, problem: string): number {
+  const outcome = problem === '' ? { result: 'done', message } : { result: 'stopped', message: problem };
+  const lead = problem !== '' ? 'Failed' : config['dry-run'] ? 'Dry run' : 'Done';
+  stdout.write(config.json ? `${JSON.stringify({ outcome })}\n` : `${lead}: ${oneLine(outcome.message)}\n`);
+  return problem === '' ? 0 : 5;
+}
+
+function list({ context: { config, stdout }, known, spec }: Given): Promise<number> {
+  stdout.write(config.json ? listJson(known) : listText(known, policyOf(spec), Date.now()));
+  return Promise.resolve(0);
+}
+
+async function kit({ context: { signal, stdout }, etcd, spec }: Given): Promise<number> {
+  const policy = policyOf(spec);
+  const repository = await backupStoreOf(etcd).repository(policy.repository, signal);
+  const secrets = getuid?.() === 0 ? await currentSecrets(new System(signal)) : undefined;
+  // The shell has created the file with the usual permissions, which let everybody read it.
+  stdout.makePrivate?.();
+  stdout.write(kitText({ repository, policy, secrets }));
+  return 0;
+}

@@ -1,0 +1,115 @@
+import type { Own } from '../../operations/restore/route.js';
+import type { Repository } from '../../domain/backup/backup.js';
+import { describeSurplus } from '../../domain/backup/backup-retention.js';
+import { newsOf } from '../../domain/backup/backup-schedule.js';
+import { ago } from '../../domain/backup/backup-standing.js';
+import { PgcmError } from '../../domain/errors.js';
+import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { policyOf } from './backup.js';
+import { ask } from './ask.js';
+import { restoreInto } from './into.js';
+import { readKit } from './kit.js';
+import { parseTarget } from './target.js';
+import { requestConfirmed } from '../confirm.js';
+import type { Command, CommandContext } from '../context.js';
+import {
+  flagsOf,
+  requireOperator,
+  unlessRefused,
+  withCluster,
+  type Opened,
+  type Wish,
+} from '../operations/request.js';
+import { localTime } from '../operations/time.js';
+import { backupStoreOf, entitlementStore } from '../../daemons/parts.js';
+
+type Context = CommandContext<'restore'>;
+
+/** A restore goes on without the last WAL if the primary cannot archive it within this time. */
+const FLUSH_LIMIT: Milliseconds = 30_000;
+
+export const run: Command<'restore'> = (context) => unlessRefused(context, restore(context));
+
+async function restore(context: Context): Promise<number> {
+  const { config } = context;
+  const [kit, modes] = [
+    config['from-backup'],
+    [config.to !== '', config.undo, config.discard].filter(Boolean),
+  ];
+  if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
+    throw new PgcmError(
+      'usage',
+      'usage: pgcm restore --to TIME [--into FOLDER [--from-backup KIT]] | --undo | --discard',
+    );
+  const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
+  if (target !== undefined && kit !== '')
+    return restoreInto(context, (await readKit(kit)).repository, target);
+  await requireOperator(config);
+  let repository: Repository | undefined;
+  let own: Own | undefined;
+  const status = await withCluster(context, 'backup', async (opened) => {
+    const policy = policyOf(opened.known.spec);
+    if (target === undefined) return config.undo ? undo(context, opened) : discard(context, opened);
+    if (policy.isOn && opened.known.reports.some(({ primaryOf }) => primaryOf > 0))
+      await ask(context, opened, { kind: 'archive', isFull: false }, FLUSH_LIMIT);
+    if (config.into === '') return restoreCluster(context, opened, target);
+    repository = await backupStoreOf(opened.etcd).repository(policy.repository, context.signal);
+    const reading = await entitlementStore(opened.etcd, config, context.log).read(context.signal);
+    if (reading.kind === 'record') own = { ...reading.record, takesFormer: true };
+    return 0;
+  });
+  return target === undefined || repository === undefined
+    ? status
+    : restoreInto(context, repository, target, own);
+}
+
+function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {
+  const when =
+    target.kind === 'time'
+      ? `${localTime(target.time)} (${ago(Date.now() - target.time.getTime())})`
+      : describeTarget(target);
+  const loss = `The whole cluster goes back to ${when}. All databases lose every commit after that, including those made during the restore.
+The present data is kept until you run: pgcm restore --discard`;
+  const again =
+    opened.known.spec?.restored === undefined
+      ? ''
+      : '\nAfterwards, --undo no longer leads to the data from before the last restore or undo. Only a restore to its time does.';
+  const wish = {
+    kind: 'restore',
+    summary: `restore to ${describeTarget(target)}`,
+    target: targetText(target),
+    flags: [],
+  };
+  return confirmed(context, opened, wish, loss + again);
+}
+
+function undo(context: Context, opened: Opened): Promise<number> {
+  const { restored } = opened.known.spec ?? {};
+  if (restored === undefined)
+    throw new PgcmError('refused', 'there is no restore to undo, or its old data was discarded');
+  const loss = `The cluster returns to the data that it had before the restore or undo at ${localTime(new Date(restored.at))}. All databases lose every commit since then.
+The present data is kept until you run: pgcm restore --discard`;
+  return confirmed(
+    context,
+    opened,
+    { kind: 'restore', summary: 'restore --undo', target: `undo:${restored.id}`, flags: ['undo'] },
+    loss,
+  );
+}
+
+function discard(context: Context, opened: Opened): Promise<number> {
+  const surplus = describeSurplus(policyOf(opened.known.spec), newsOf(opened.known).state?.backups ?? []);
+  const loss = `The data from before each restore is deleted. Afterwards, pgcm restore --undo is not possible.${surplus && `\n${surplus}`}`;
+  return confirmed(
+    context,
+    opened,
+    { kind: 'restore', summary: 'restore --discard', flags: ['discard'] },
+    loss,
+  );
+}
+
+function confirmed(context: Context, opened: Opened, given: Wish, loss: string): Promise<number> {
+  const flags = [...(given.flags ?? []), ...flagsOf(context.config, 'force')];
+  return requestConfirmed(context, opened, { ...given, flags }, loss);
+}

@@ -1,0 +1,163 @@
+import { readTomlFile } from '../../config/files.js';
+import { PgcmError } from '../../domain/errors.js';
+import { restartFlags, type SpecVersion } from '../../domain/operations/operation.js';
+import { describeChanges } from '../../domain/operations/spec-changes.js';
+import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { clusterSpec, specVersion } from '../../adapters/etcd/stores/operations/operation-records.js';
+import type { Command, CommandContext } from '../context.js';
+import { withEdited } from './editor.js';
+import { propose } from './propose.js';
+import { flagsOf, requireMembers, requireWords, withCluster, type Opened } from './request.js';
+import { assignment, withoutRule, withSetting } from './spec-edits.js';
+import { specFrom, specText } from './spec-text.js';
+import { switchoverFlags } from '../switchover/switchover-flags.js';
+import { localTime } from './time.js';
+
+interface Given extends Opened {
+  readonly context: CommandContext<'config'>;
+  readonly words: readonly string[];
+  readonly spec: Spec;
+}
+
+const actions: Readonly<Record<string, ((given: Given) => Promise<number>) | undefined>> = {
+  ...{ list, set, unset, edit, history, rollback },
+};
+
+export const run: Command<'config'> = async (context) => {
+  const [name = '', ...words] = context.words ?? [];
+  const action = Object.hasOwn(actions, name) ? actions[name] : undefined;
+  if (action === undefined) {
+    throw new PgcmError(
+      'usage',
+      `usage: pgcm config ${Object.keys(actions).join('|')}|show. See: pgcm config --help`,
+    );
+  }
+  const { member } = context.config;
+  if (member !== '' && action !== set && action !== unset) {
+    throw new PgcmError('usage', '--member belongs to pgcm config set and pgcm config unset');
+  }
+  return withCluster(context, 'settings', (opened) => {
+    if (member !== '') requireMembers(opened.known, [member]);
+    return action({ ...opened, context, words, spec: opened.known.spec ?? EMPTY_SPEC });
+  });
+};
+
+/** @param names the settings that the command has named. With --restart, they count even if they are stored already. */
+function store(given: Given, spec: Spec, what: string, names: readonly string[] = []): Promise<number> {
+  const { config, flags: typed } = given.context;
+  const passed = switchoverFlags(
+    config,
+    [...(typed ?? [])].filter((name) => name !== 'force'),
+  );
+  const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
+  return propose(given.context, given, {
+    spec,
+    summary,
+    flags: [...flagsOf(config, 'restart', 'force'), ...passed, ...restartFlags(config.restart ? names : [])],
+  });
+}
+
+const textOf = ({ spec, known }: Given): string =>
+  specText(
+    spec,
+    known.members.map(({ name }) => name),
+  );
+
+function list(given: Given): Promise<number> {
+  const { config, stdout } = given.context;
+  requireWords(given.words, [0, 0], 'pgcm config list');
+  stdout.write(config.json ? `${clusterSpec.serialise(given.spec)}\n` : textOf(given));
+  return Promise.resolve(0);
+}
+
+function set(given: Given): Promise<number> {
+  const { words, context } = given;
+  const pairs = words.map(assignment);
+  const isWrong = pairs.length === 0 || pairs.some(([, value]) => value === undefined);
+  if (isWrong)
+    throw new PgcmError('usage', 'usage: pgcm config set NAME=VALUE..., without blanks around the =');
+  const spec = pairs.reduce(
+    (one, [name, value]) => withSetting(one, context.config.member, name, value),
+    given.spec,
+  );
+  // A value may contain a password, and the summary goes into the log.
+  const names = pairs.map(([name]) => name);
+  return store(given, spec, `set ${names.join(' ')}`, names);
+}
+
+function unset(given: Given): Promise<number> {
+  const { words, context } = given;
+  requireWords(words, [1, Infinity], 'pgcm config unset NAME...');
+  const pairs = words.map(assignment);
+  const spec = pairs.reduce(
+    (one, [name, value]) =>
+      name === 'hba' && value !== undefined
+        ? withoutRule(one, value)
+        : withSetting(one, context.config.member, name, undefined),
+    given.spec,
+  );
+  const names = pairs.map(([name]) => name);
+  return store(given, spec, `unset ${names.join(' ')}`, names);
+}
+
+function edit(given: Given): Promise<number> {
+  const { words, context } = given;
+  requireWords(words, [0, 1], 'pgcm config edit [FILE]');
+  const use = async (file: string): Promise<number> => {
+    const { table } = await readTomlFile(file, context.signal);
+    if (Object.keys(table).length > 0) return store(given, specFrom(table, given.spec), 'edit');
+    throw new PgcmError(
+      'usage',
+      `${file} is empty, so nothing is changed. To remove all settings, run: pgcm config rollback 0`,
+    );
+  };
+  return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
+}
+
+/** The newest comes first. A version above the spec's revision was never stored. */
+async function versionsOf({ etcd, context, spec }: Given): Promise<readonly SpecVersion[]> {
+  const all = await new EtcdJournal(etcd).versions(context.signal);
+  return all
+    .filter((one) => one.spec.revision <= spec.revision)
+    .sort((a, b) => b.spec.revision - a.spec.revision);
+}
+
+async function history(given: Given): Promise<number> {
+  const { config, stdout } = given.context;
+  requireWords(given.words, [0, 0], 'pgcm config history');
+  const versions = await versionsOf(given);
+  const entries = versions.map(({ at, by, summary, spec }, i) => {
+    const before = spec.revision === 1 ? EMPTY_SPEC : versions[i + 1]?.spec;
+    const changes = before === undefined ? [] : describeChanges(before, spec);
+    const head = `Revision ${spec.revision}  ${localTime(new Date(at))}  ${by}: ${summary}\n`;
+    return head + changes.map((line) => `  ${line}\n`).join('');
+  });
+  if (config.json)
+    stdout.write(`{"versions":[${versions.map((one) => specVersion.serialise(one)).join(',')}]}\n`);
+  else stdout.write(entries.join('') || 'Nothing has been changed with pgcm config yet.\n');
+  return 0;
+}
+
+async function rollback(given: Given): Promise<number> {
+  const { words, spec: now } = given;
+  requireWords(words, [0, 1], 'pgcm config rollback [REVISION]');
+  // Maintenance says what somebody is doing on a host right now, so it never goes back.
+  const restored = (old: Spec): Spec =>
+    [...old.members, ...now.members].reduce<Spec>(
+      (spec, { name }) => withMember(spec, name, { maintenance: memberIn(now, name).maintenance }),
+      { ...old, backup: now.backup, restored: now.restored, upgraded: now.upgraded },
+    );
+  const versions = (await versionsOf(given)).map(({ spec }) => spec);
+  const isComplete = now.revision === 0 || versions.at(-1)?.revision === 1;
+  const old = [...versions, ...(isComplete || words[0] === '0' ? [EMPTY_SPEC] : [])].find((one) =>
+    words[0] === undefined
+      ? describeChanges(now, restored(one)).length > 0
+      : String(one.revision) === words[0],
+  );
+  if (old === undefined) {
+    const which = words[0] === undefined ? 'earlier revision' : `revision ${JSON.stringify(words[0])}`;
+    throw new PgcmError('usage', `there is no ${which}. See: pgcm config history`);
+  }
+  return store(given, restored(old), `rollback ${old.revision}`);
+}

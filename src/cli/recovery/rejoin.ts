@@ -1,0 +1,114 @@
+import { withText } from '../../config/toml-text.js';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { describeLostCommits, isHarmless } from '../../domain/replication/recovery.js';
+import { removeDurably } from '../../adapters/postgres/files.js';
+import { installedNotices, ownLoss, storedLostCommits } from '../../operations/recovery/installed.js';
+import { takeOwnSeat } from '../../operations/recovery/repair-etcd.js';
+import { admitHost, requireAdmissible } from '../../setup/join/admission.js';
+import { keyHash } from '../../setup/join/app-names.js';
+import { startBouncer } from '../../setup/programs/bouncer.js';
+import { publicKeyOf } from '../../setup/certificates/certificates.js';
+import { editConfig } from '../../setup/programs/config-edit.js';
+import { acceptHosts } from '../../setup/programs/database-host.js';
+import { ownKey, readAuthority, signOwnCertificate } from '../../setup/certificates/identity.js';
+import { turnOff } from '../../setup/leave/leave-host.js';
+import { places } from '../../setup/places.js';
+import { startSupervise, waitForCopy } from '../../setup/programs/postgres.js';
+import { runSteps, type Step } from '../../setup/steps.js';
+import { System, worldReadable } from '../../setup/system.js';
+import { requireYes } from '../confirm.js';
+import type { Command } from '../context.js';
+import { coordinationStore, isOwnEtcd, openEtcd } from '../../daemons/parts.js';
+import { asDataOwner, refusing, unfinished } from './commands.js';
+import { requireRoot, showPlan, thisHost } from '../setup/setup.js';
+
+export const run: Command<'rejoin'> = async (context) => {
+  const { config, flags, signal, stdout, stderr } = context;
+  requireRoot('rejoin');
+  const [system, log] = [new System(signal), silentLog];
+  const notices = await installedNotices(log);
+  const etcd = await openEtcd(config, log, undefined, notices);
+  const rejoin = async (): Promise<void> => {
+    const [lost, authority, host] = [
+      await ownLoss(notices, places.state),
+      await readAuthority(system),
+      await thisHost(config),
+    ];
+    if (authority === undefined)
+      throw new PgcmError(
+        'refused',
+        'this command is for database hosts of pgcm init or pgcm join. See "A cluster that you set up by hand" in docs/recover.md',
+      );
+    if (lost === undefined && !(await system.exists(places.rejoining)))
+      throw new PgcmError(
+        'refused',
+        `${host.name} has not heard that pgcm recover declared it lost. To copy the data of a member anew, run: pgcm rebuild ${host.name}`,
+      );
+    const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
+    const admission = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
+    await requireAdmissible(access, admission, signal);
+    const found = lost && (await storedLostCommits(places.state));
+    if (lost !== undefined)
+      stdout.write(
+        `${found ? describeLostCommits(found) : `pgcm has not counted which commits of ${lost.name} the cluster lacks`}. Its data will be discarded.\n\n`,
+      );
+    const steps: readonly Step[] = [
+      {
+        what: `admit this host as ${host.name}`,
+        run: async () => {
+          await system.write(places.rejoining, '', worldReadable);
+          await admitHost(access, admission, false, signal);
+          if (lost === undefined || host.name === lost.name) return;
+          // By default, the proxy has the name of the machine, which a new host may have too.
+          await editConfig(system, (text) =>
+            withText(withText(text, 'member-name', host.name), 'proxy-id', host.name),
+          );
+          await signOwnCertificate(system, authority, host, signal, true);
+        },
+      },
+      ...(access.isExternalEtcd
+        ? []
+        : [
+            {
+              what: 'add this host to etcd',
+              run: () => takeOwnSeat(etcd, { host, system, log, signal }).then(() => undefined),
+            },
+          ]),
+      {
+        what: 'discard the data, and copy that of the primary',
+        run: async (report) => {
+          if (lost !== undefined) {
+            await turnOff(system, 'pgcm-supervise');
+            await asDataOwner(
+              { system, signal, configFile: config['config-file'], stateDirectory: places.state },
+              'discard',
+            );
+          }
+          await startSupervise(system);
+          await waitForCopy(coordinationStore(etcd, config, log), host.name, report, signal);
+        },
+      },
+      {
+        what: 'start PgBouncer',
+        run: async () => {
+          await system.succeeds('systemctl', ['try-restart', 'pgcm-proxy']);
+          await startBouncer(system, 'database', config['postgres-port'], signal);
+          await acceptHosts(system);
+          await removeDurably(places.rejoining);
+          await system.succeeds('systemctl', ['start', '--no-block', 'pgcm-renew']);
+        },
+      },
+    ];
+    if (config['dry-run']) {
+      showPlan(steps, stdout);
+      return;
+    }
+    const isConfirmed =
+      lost === undefined || (found && isHarmless(found)) || (config.yes && flags?.has('yes'));
+    if (isConfirmed !== true) await requireYes(context);
+    await runSteps(steps, stdout).catch(unfinished('rejoin'));
+    stdout.write(`\n${host.name} is a standby of the cluster.\n`);
+  };
+  return refusing(stderr, rejoin).finally(() => etcd.close());
+};

@@ -1,0 +1,58 @@
+import { readTomlFile } from '../../config/files.js';
+import { parseAddress } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { isOwnAddress } from '../../adapters/etcd/client/endpoint.js';
+import { lostHostText } from '../../operations/recovery/installed.js';
+import { repairSteps } from '../../operations/recovery/repair-etcd.js';
+import { survivalNote } from '../../setup/programs/etcd-members.js';
+import { ownAddress } from '../../setup/host.js';
+import { places } from '../../setup/places.js';
+import { runSteps } from '../../setup/steps.js';
+import { System } from '../../setup/system.js';
+import type { Command } from '../context.js';
+import { memberName } from '../../daemons/supervise/native.js';
+import { isOwnEtcd, openEtcd } from '../../daemons/parts.js';
+import { refusing, unfinished } from './commands.js';
+import { requireRoot, showPlan } from '../setup/setup.js';
+
+export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) =>
+  refusing(stderr, async () => {
+    requireRoot('repair-etcd');
+    const [system, log] = [new System(signal), silentLog];
+    if (!isOwnEtcd(config))
+      throw new PgcmError(
+        'refused',
+        'pgcm repairs only an etcd that pgcm init has created. For your own etcd, use etcdctl',
+      );
+    if (!(await system.exists(places.caKey)))
+      throw new PgcmError(
+        'refused',
+        'an application host runs no etcd. Run this command on a database host or a witness',
+      );
+    const lost = await lostHostText(log);
+    if (lost !== undefined) throw new PgcmError('refused', lost);
+    const configured = (await readTomlFile(places.config, signal)).table['member-address'];
+    const before = typeof configured === 'string' ? configured : '';
+    const wanted = config['member-address'];
+    const other = config['etcd-endpoints'].map((url) => new URL(url).hostname).find((one) => one !== before);
+    const address = parseAddress(
+      wanted !== before || isOwnAddress(wanted) ? wanted : await ownAddress(other),
+    );
+    if (!isOwnAddress(address))
+      throw new PgcmError('usage', `--member-address: this host does not have the address ${address}`);
+    const host = { name: memberName(config), address };
+    const etcd = await openEtcd(config, log);
+    try {
+      const steps = await repairSteps(etcd, { host, system, log, signal }, before);
+      if (steps.length === 0)
+        stdout.write(`There is nothing to repair on ${host.name}. For the other hosts, see: pgcm status\n`);
+      else if (config['dry-run']) showPlan(steps, stdout);
+      else {
+        await runSteps(steps, stdout).catch(unfinished('repair-etcd'));
+        stdout.write(`\n${await survivalNote(etcd, false, signal)}\n`);
+      }
+    } finally {
+      etcd.close();
+    }
+  });

@@ -1,0 +1,57 @@
+import { hostname } from 'node:os';
+import { resolve } from 'node:path';
+import { loadConfig } from '../../config/load.js';
+import { silentLog } from '../../domain/log.js';
+import { manyListeners } from '../../util/time/deadline.js';
+import type { Command } from '../context.js';
+import { apiIdentity, openEtcd } from '../../daemons/parts.js';
+import { writeArchive } from './archive.js';
+import { clusterParts } from './cluster.js';
+import { hostParts, secretsOf } from './host.js';
+import { collect } from './parts.js';
+import { redactor } from './redact.js';
+import { StatusReader } from '../status/reader.js';
+
+export const run: Command<'report'> = async ({ config, signal: outer, stdout }) => {
+  const signal = manyListeners(outer);
+  const time = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
+  const name = `pgcm-report-${hostname().replace(/[^\w.-]/g, '_')}-${time}`;
+  const target = config['report-file'] || resolve(`${name}.tar.gz`);
+  // The daemons read the file too, so load the options of all commands from it.
+  const flags = new Map(
+    config['config-file'] === '' ? [] : [['config-file', [config['config-file']]] as const],
+  );
+  const loaded = await loadConfig({ command: undefined, flags, env: {}, problems: [], signal });
+  const redact = redactor([
+    config['api-token'],
+    config['etcd-password'],
+    ...(await secretsOf(loaded, signal)),
+  ]);
+
+  const identity = await apiIdentity(config, silentLog);
+  const etcd = await openEtcd(config, silentLog);
+  const reader = new StatusReader(config, etcd, identity, silentLog);
+  try {
+    const parts = [
+      ...clusterParts({ config, etcd, reader, log: silentLog }, signal),
+      ...hostParts(loaded, signal),
+    ];
+    const { files, missing } = await collect(parts, redact, signal);
+    const gaps = missing.map((line) => `  ${line}\n`).join('');
+    await writeArchive(
+      target,
+      name,
+      gaps === '' ? files : new Map([...files, ['missing.txt', gaps]]),
+      signal,
+    );
+    stdout.write(`Wrote ${target}, with ${files.size} files.\n`);
+    if (gaps !== '') stdout.write(`\nThese could not be read:\n${gaps}`);
+    stdout.write(
+      '\nPasswords and SQL statements are left out. Names and addresses are not. Read it before you pass it on.\n',
+    );
+    return 0;
+  } finally {
+    reader.close();
+    etcd.close();
+  }
+};

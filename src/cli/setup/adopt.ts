@@ -1,0 +1,109 @@
+import { adopt, type OwnData } from '../../member/adopt.js';
+import { viewOf } from '../../member/view/topology.js';
+import { createDefaultManager } from '../../managers/registry.js';
+import type { ConfigOf } from '../../config/options.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
+import type { CoordinationStore } from '../../domain/cluster/coordination.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
+import { readControlFile } from '../../adapters/postgres/data/control-file.js';
+import { listens } from '../../util/net/listens.js';
+import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
+import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
+import { requireKnownFormat } from '../../util/files/state-format.js';
+import type { Command } from '../context.js';
+import { postgresOptions } from '../../daemons/local-postgres.js';
+import { memberName } from '../../daemons/supervise/native.js';
+import {
+  coordinationStore,
+  entitlementStore,
+  openEtcd,
+  postgresTls,
+  topologyStore,
+} from '../../daemons/parts.js';
+
+export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stderr }) => {
+  if (config.node === '') throw new PgcmError('usage', 'the name of the node is missing: pgcm adopt NODE');
+  await requireKnownFormat(config['agent-state-dir']);
+  const etcd = await openEtcd(config, log);
+  const isNative = config['cluster-manager'] === 'native';
+  const manager = isNative
+    ? nativeMembers(config, coordinationStore(etcd, config, log))
+    : await createDefaultManager(config);
+  const timeout = config['postgres-timeout'];
+  try {
+    await adopt(
+      {
+        node: config.node,
+        manager,
+        isNative,
+        listens: (address, on) => listens(address, config['postgres-port'], timeout, on),
+        store: entitlementStore(etcd, config, log),
+        topologies: topologyStore(etcd, config, log),
+        ownData: (on) => ownData(config, manager, on),
+        seen: seenRecord(config['agent-state-dir'], timeout),
+        dryRun: config['dry-run'],
+        say: (text) => stdout.write(`${oneLine(text)}\n`),
+      },
+      signal,
+    );
+    return 0;
+  } catch (error) {
+    if (!hasCode(error, 'refused')) throw error;
+    stderr.write(`pgcm: refused: ${error.message}\n`);
+    return 3;
+  } finally {
+    etcd.close();
+  }
+};
+
+/**
+ * Builds the list of members from the status report that each member writes to etcd. Ignores the entitlement record,
+ * because administrators run `pgcm adopt` when that record is lost or outdated.
+ */
+function nativeMembers(
+  config: ConfigOf<'adopt'>,
+  store: CoordinationStore,
+): Pick<ClusterManager, 'localName' | 'look' | 'dataDirectory'> {
+  return {
+    localName: () => Promise.resolve(memberName(config)),
+    look: async (signal) =>
+      viewOf({
+        record: undefined,
+        whyNone: undefined,
+        coordination: await store.read(signal),
+        hasQuorum: true,
+      }),
+    dataDirectory: () => Promise.resolve(undefined),
+  };
+}
+
+/**
+ * Reads the system identifier, timeline and WAL position from the local pg_control. After a promotion, pg_control still
+ * shows the old timeline until the next checkpoint. So if the local server is running as a primary, this function also
+ * queries it for the current timeline.
+ */
+async function ownData(
+  config: ConfigOf<'adopt'>,
+  manager: Pick<ClusterManager, 'dataDirectory'>,
+  signal: AbortSignal,
+): Promise<OwnData> {
+  const timeout = config['postgres-timeout'];
+  const directory = config['postgres-data-dir'] || (await manager.dataDirectory(signal));
+  if (directory === undefined) {
+    throw new PgcmError(
+      'usage',
+      'the cluster manager does not know the data directory: set postgres-data-dir',
+    );
+  }
+  const control = await readControlFile(directory, { binDir: config['postgres-bin-dir'], timeout }, signal);
+  const { systemIdentifier: system, timeline, checkpoint: position, state } = control;
+  if (state !== 'in production') return { system, timeline, position, state };
+  const postgres = new LocalPostgres(postgresOptions(config, await postgresTls(config)));
+  try {
+    const probe = await postgres.probe(signal);
+    return { system, timeline: Math.max(timeline, probe.timeline), position, state };
+  } finally {
+    postgres.close();
+  }
+}

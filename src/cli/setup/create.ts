@@ -1,0 +1,47 @@
+import { createCluster } from '../../member/act/create.js';
+import { hasCode } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
+import { LocalRoleReader } from '../../adapters/postgres/client/local-role.js';
+import { disableDebianService } from '../../adapters/postgres/process/debian-service.js';
+import { PostgresServer } from '../../adapters/postgres/server.js';
+import { requireKnownFormat } from '../../util/files/state-format.js';
+import { restore } from '../backup/create.js';
+import type { Command } from '../context.js';
+import { serverOptions } from '../../daemons/supervise/native.js';
+import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
+
+export const run: Command<'create'> = async ({ config, log, signal, stdout, stderr }) => {
+  const options = serverOptions(config);
+  await requireKnownFormat(config['agent-state-dir']);
+  const etcd = await openEtcd(config, log);
+  const local = new LocalRoleReader(options.local, () => undefined);
+  const say = (text: string): unknown => stdout.write(`${oneLine(text)}\n`);
+  try {
+    await createCluster(
+      {
+        ...{ member: options.member, dataDirectory: options.dataDirectory },
+        store: entitlementStore(etcd, config, log),
+        coordination: await coordinationStore(etcd, config, log).read(signal),
+        server: new PostgresServer(options, log),
+        local: (on) => local.read(on),
+        restore:
+          config['from-backup'] === ''
+            ? undefined
+            : (state, on) => restore({ config, etcd, options, say }, state, on),
+        say,
+      },
+      signal,
+    );
+    const changed = await disableDebianService(options);
+    if (changed !== undefined)
+      say(`wrote "disabled" to ${changed}, so that only pgcm starts PostgreSQL, not Debian's service`);
+    return 0;
+  } catch (error) {
+    if (!hasCode(error, 'refused')) throw error;
+    stderr.write(`pgcm: refused: ${error.message}\n`);
+    return 3;
+  } finally {
+    local.close();
+    etcd.close();
+  }
+};

@@ -1,0 +1,76 @@
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import { describeError } from '../../domain/errors.js';
+import { isPromotable } from '../../domain/operations/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { installedLoss } from '../../operations/recovery/installed.js';
+import { places } from '../../setup/places.js';
+import { System } from '../../setup/system.js';
+import { takeTurn } from '../../operations/upkeep/turns.js';
+import { until } from '../../util/time/until.js';
+import type { Command } from '../context.js';
+import { memberName } from '../../daemons/supervise/native.js';
+import { runSwitchover } from '../switchover/switchover-child.js';
+import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
+
+/** The shutdown ends every transaction anyway. So a long one must not keep the other clients from a switchover. */
+const FLAGS = ['failover:force:true', 'failover:terminate-blockers:10s'];
+
+/** systemd forces a reboot after 30 minutes. The switchover and the shutdown of PostgreSQL need the rest. */
+const TURN_WAIT: Milliseconds = 20 * 60_000;
+
+/** A standby that has just rebooted streams before it may be promoted. */
+const SUCCESSOR_WAIT: Milliseconds = 60_000;
+
+/** A host that is switched off does not come back. On one that was set up by hand, nothing would end the turn. */
+async function takesTurns(system: System): Promise<boolean> {
+  const jobs = await system.run('systemctl', ['list-jobs', '--no-legend']).catch(() => '');
+  return /(reboot|kexec)\.target +start/.test(jobs) && system.exists(places.cert);
+}
+
+function candidates({ reports, spec }: Coordination, primary: string): readonly string[] {
+  return reports
+    .filter(
+      ({ name, streams, unfit }) =>
+        name !== primary && streams && unfit === undefined && isPromotable(spec, name),
+    )
+    .map(({ name }) => name);
+}
+
+export const run: Command<'hand-over'> = async ({ config, log, signal, stdout }) => {
+  const say = (text: string): number => {
+    stdout.write(`${text}\n`);
+    return 0;
+  };
+  if (config['cluster-manager'] !== 'native')
+    return say('the cluster manager decides what happens to the primary');
+  const name = memberName(config);
+  // A new host may have its name.
+  if ((await installedLoss(log)) !== undefined) return say('the cluster was recovered without this host');
+  const etcd = await openEtcd(config, log);
+  // The reboot goes on in any case.
+  if (await takesTurns(new System(signal)))
+    await takeTurn({ name, etcd, say, signal }, 'reboots', TURN_WAIT).catch((error: unknown) =>
+      say(describeError(error)),
+    );
+  const found: { to?: string | undefined; whyNot: string } = { whyNot: 'no standby can take over' };
+  const isDecided = async (): Promise<boolean> => {
+    const [reading, known] = await Promise.all([
+      entitlementStore(etcd, config, log).read(signal),
+      coordinationStore(etcd, config, log).read(signal),
+    ]);
+    if (reading.kind !== 'record' || reading.record.primary !== name)
+      found.whyNot = `${name} is not the primary`;
+    else if (known.maintenance) found.whyNot = 'maintenance is on, so the primary stays';
+    else {
+      found.to = candidates(known, name).find((one) => reading.record.entitled.has(one));
+      return found.to !== undefined || candidates(known, name).length === 0;
+    }
+    return true;
+  };
+  const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
+  await until(isDecided, polling, signal).finally(() => etcd.close());
+  if (found.to === undefined) return say(found.whyNot);
+  const failure = await runSwitchover({ kind: 'move', to: found.to }, FLAGS);
+  say(failure || `${found.to} is the primary now`);
+  return failure === '' ? 0 : 1;
+};

@@ -1,0 +1,78 @@
+import { lookup } from 'node:dns/promises';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { connectionString } from '../../setup/programs/database-host.js';
+import { requirePackage } from '../../setup/installation.js';
+import { appSteps, databaseSteps } from '../../setup/join/join.js';
+import { places } from '../../setup/places.js';
+import { runSteps } from '../../setup/steps.js';
+import { System } from '../../setup/system.js';
+import { parseToken } from '../../setup/join/tokens.js';
+import { witnessSteps } from '../../setup/join/witness.js';
+import type { Command } from '../context.js';
+import { externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
+import { joinVip } from './vip.js';
+import { requireVersions } from '../../setup/versions.js';
+
+export const run: Command<'join'> = async ({ config, signal, stdout }) => {
+  requireRoot('join');
+  const { via, app, witness, token } = config;
+  if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
+  if (via === '' || token === '') {
+    const what = via === '' ? 'the name of a database host' : 'the token';
+    const advice = 'Run `pgcm token` on a database host. It prints the whole command';
+    throw new PgcmError('usage', `${what} is missing: pgcm join HOST --token TOKEN. ${advice}`);
+  }
+  const { address } = await lookup(via, 4).catch((cause: unknown) => {
+    throw new PgcmError(
+      'usage',
+      `cannot find a host with the name ${via}. Check the name, or use its IP address`,
+      { cause },
+    );
+  });
+  const host = await thisHost(config, address);
+  const system = new System(signal);
+  await requirePackage(system, 'join');
+  // This is the last systemd unit that `pgcm join` enables. If it is enabled, this host has already joined.
+  const last = app || witness ? 'pgcm-renew.timer' : 'pgcm-join.socket';
+  const isOtherKind = !witness && (await system.exists(places.witness));
+  if (isOtherKind || (await system.succeeds('systemctl', ['is-enabled', '--quiet', last]))) {
+    throw new PgcmError(
+      'refused',
+      `${host.name} already belongs to a cluster. To leave this cluster, run: pgcm leave`,
+    );
+  }
+  const access = { externalEtcd: externalEtcd(config), log: silentLog };
+  await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness });
+  const given = { via, token: parseToken(token), host, system, signal, ...access };
+  let survival = '';
+  const steps = app
+    ? appSteps(given)
+    : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
+  stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
+  if (config['dry-run']) {
+    showPlan(steps, stdout);
+    return 0;
+  }
+  await runSteps(steps, stdout);
+  if (witness) {
+    stdout.write(`\n${host.name} is a witness of the cluster now. ${survival}\n`);
+    return 0;
+  }
+  stdout.write(await joinVip(host, system, signal));
+  stdout.write(`
+${host.name} belongs to the cluster now.
+
+Connect:           psql '${connectionString('localhost')}'
+`);
+  if (!app) {
+    stdout.write(`Show the cluster:  pgcm status
+Move the primary:  pgcm failover
+Add a host:        pgcm token
+
+${survival}
+`);
+  }
+  stdout.write(`\n${await howToConnect(system, signal)}`);
+  return 0;
+};

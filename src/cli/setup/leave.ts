@@ -1,0 +1,76 @@
+import { hasCode } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
+import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
+import { handBackSteps, isLastHost, type HandBack } from '../../setup/hand-back/steps.js';
+import { leaveSteps } from '../../setup/leave/leave.js';
+import { places } from '../../setup/places.js';
+import { runSteps } from '../../setup/steps.js';
+import { System } from '../../setup/system.js';
+import { witnessLeaveSteps } from '../../setup/join/witness.js';
+import type { Command, Output } from '../context.js';
+import { openEtcd } from '../../daemons/parts.js';
+import { memberName } from '../../daemons/supervise/native.js';
+import { requireRoot, showPlan } from './setup.js';
+
+export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
+  requireRoot('leave');
+  const name = memberName(config);
+  const etcd = await openEtcd(config, silentLog);
+  const isExternalEtcd = externalEtcdSettings(config) !== undefined;
+  const data = config['postgres-data-dir'];
+  const system = new System(signal);
+  const isWitness = await system.exists(places.witness);
+  const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
+  try {
+    const secrets = await readSecrets(system);
+    const isLast = await isLastHost(given, system).catch((error: unknown) => {
+      // A plan needs no etcd.
+      if (config['dry-run'] && hasCode(error, 'unavailable', 'timed-out')) return false;
+      throw error;
+    });
+    if (secrets !== undefined && isLast) {
+      const routeKey = config['etcd-postgres-master-key'];
+      await handBack({ ...given, system, secrets, routeKey }, config['dry-run'], stdout);
+      return 0;
+    }
+    const steps = isWitness ? witnessLeaveSteps(given, system) : leaveSteps(given, data, system);
+    if (config['dry-run']) {
+      stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
+      showPlan(steps, stdout);
+      return 0;
+    }
+    await runSteps(steps, stdout);
+  } finally {
+    etcd.close();
+  }
+  const revoke = ` To revoke the certificate of ${name}, and to free its name, run this on a database host: pgcm remove ${name}`;
+  const rest = isWitness
+    ? ''
+    : data === ''
+      ? revoke
+      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
+  stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
+  return 0;
+};
+
+async function handBack(given: Omit<HandBack, 'note'>, isDryRun: boolean, stdout: Output): Promise<void> {
+  const notes: string[] = [];
+  const steps = handBackSteps({ ...given, note: (text) => notes.push(`${text}\n`) });
+  // package/prerm looks for the beginning of this text.
+  stdout.write(
+    `This is the last database host, so the cluster ends. PostgreSQL on ${given.name} restarts once, under Debian's service.\n\n`,
+  );
+  if (isDryRun) {
+    showPlan(steps, stdout);
+    return;
+  }
+  try {
+    await runSteps(steps, stdout);
+  } finally {
+    if (notes.length > 0) stdout.write(`\n${notes.join('')}`);
+  }
+  stdout.write(
+    `\nThe database is writable, and no longer needs pgcm. To remove the program: apt purge pgcm\n`,
+  );
+}

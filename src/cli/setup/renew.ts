@@ -1,0 +1,48 @@
+import { EtcdVipStore } from '../../adapters/etcd/stores/hosts/vip-store.js';
+import { installedNotices } from '../../operations/recovery/installed.js';
+import { standDownIfLost } from '../../operations/recovery/stand-down.js';
+import type { Host } from '../../setup/host.js';
+import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
+import { places } from '../../setup/places.js';
+import { renew, renewCertificate, replaceExpired } from '../../setup/certificates/renew.js';
+import { System } from '../../setup/system.js';
+import { followVip } from '../../setup/vip/follow.js';
+import { localPorts } from '../../setup/vip/ports.js';
+import type { Command } from '../context.js';
+import { openEtcd } from '../../daemons/parts.js';
+import { requireRoot, thisHost } from './setup.js';
+
+export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout }) => {
+  requireRoot('renew');
+  const say = (text: string): void => stdout.write(`${text}\n`);
+  const host = (): Promise<Host> => thisHost(config);
+  const system = new System(signal);
+  // In the configuration file or the environment, `force` is meant for pgcm failover, and the timer would see it too.
+  const isForced = config.force && flags?.has('force') === true;
+  await replaceExpired({ system, host, say, signal });
+  const notices = await installedNotices(log);
+  const etcd = await openEtcd(config, log, undefined, notices);
+  try {
+    const isExternalEtcd = externalEtcdSettings(config) !== undefined;
+    const given = { system, etcd, isExternalEtcd, host, log, say, signal };
+    // Such a host keeps its keys, for pgcm salvage and pgcm rejoin.
+    if (await standDownIfLost(given, notices)) return 0;
+    if (await system.exists(places.witness)) return await renew({ ...given, isForced }).then(() => 0);
+    // Neither part may keep the other from running.
+    const outcomes = [
+      ...(await Promise.allSettled([renew({ ...given, isForced })])),
+      ...(await Promise.allSettled([
+        followVip({
+          ...given,
+          store: new EtcdVipStore(etcd),
+          ports: () => localPorts(signal),
+          renewCertificate: () => renewCertificate(given),
+        }),
+      ])),
+    ];
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;
+    return 0;
+  } finally {
+    etcd.close();
+  }
+};

@@ -1,0 +1,65 @@
+import { isWell } from '../../checks/status.js';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import type { Command } from '../context.js';
+import { apiIdentity, openEtcd } from '../../daemons/parts.js';
+import { lostHostText } from '../../operations/recovery/installed.js';
+import { clusterLines } from './cluster-table.js';
+import { clusterList, exitStatusOf, listClusters } from './clusters.js';
+import { eventLines } from './events.js';
+import { statusLines } from './layout.js';
+import { SETTLE_TIME, StatusReader } from './reader.js';
+import { print } from '../terminal/lines.js';
+import { showLive, type View } from '../terminal/live.js';
+import { statusJson } from '../text/json.js';
+
+interface Result extends View {
+  json(): string;
+}
+
+export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout }) => {
+  const { watch, verbose, json } = config;
+  const { terminal } = stdout;
+  if (watch && (json || terminal === undefined)) {
+    const advice = 'In a script, repeat this instead: pgcm status --json';
+    throw new PgcmError('usage', `--watch needs a terminal, and does not work with --json. ${advice}`);
+  }
+  // Log lines would tear the live screen, which shows the same problems.
+  const log = watch ? silentLog : fullLog;
+  const lost = config.all ? undefined : await lostHostText(log);
+  if (lost !== undefined) throw new PgcmError('refused', lost);
+  const identity = await apiIdentity(config, log);
+  const etcd = await openEtcd(config, log);
+  const reader = new StatusReader(config, etcd, identity, log);
+
+  const lookAtOne = async (on: AbortSignal): Promise<Result> => {
+    const { status, events } = await reader.read(watch ? 0 : SETTLE_TIME, on);
+    return {
+      exitStatus: isWell(status) ? 0 : 1,
+      lines: statusLines(status, { verbose, events: watch ? undefined : events }),
+      rest: eventLines(events),
+      json: () => statusJson(status),
+    };
+  };
+  const lookAtAll = async (on: AbortSignal): Promise<Result> => {
+    const found = await listClusters(etcd, config, log, on);
+    return {
+      exitStatus: exitStatusOf(found),
+      lines: clusterLines(found),
+      json: () => clusterList.serialise(found),
+    };
+  };
+  const look = config.all ? lookAtAll : lookAtOne;
+
+  try {
+    if (watch && terminal !== undefined)
+      return await showLive({ terminal, look, interval: config['watch-interval'] }, signal);
+    const result = await look(signal);
+    if (json) stdout.write(`${result.json()}\n`);
+    else print(result.lines, stdout);
+    return result.exitStatus;
+  } finally {
+    reader.close();
+    etcd.close();
+  }
+};

@@ -1,0 +1,100 @@
+import { spawn, type ChildProcessByStdio } from 'node:child_process';
+import { once } from 'node:events';
+import { argv, env, execPath } from 'node:process';
+import type { Readable } from 'node:stream';
+import { setTimeout } from 'node:timers/promises';
+import { describeFinding } from '../../checks/findings/finding.js';
+import { memberKinds } from '../../checks/findings/rehearsal.js';
+import { declaration, variableName } from '../../config/options.js';
+import { NO_REPORT, type SwitchoverJob } from '../../domain/operations/operation.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { ATTEMPT_VARIABLE, failureOf } from '../../operations/switchover/attempt-of-operation.js';
+import { exitStatus } from '../../operations/switchover/outcome.js';
+import { monotonic } from '../../util/time/clock.js';
+import { programFile } from '../../util/files/package-root.js';
+import { parseCommandLine } from '../parse.js';
+import { switchoverPlan } from '../text/json.js';
+import { switchoverArguments } from './switchover-flags.js';
+
+/** Unlike a switchover, its dry run does not wait for a problem that ends by itself. */
+const TRIAL_PATIENCE: Milliseconds = 15_000;
+const TRIAL_INTERVAL: Milliseconds = 3_000;
+
+/**
+ * Runs `pgcm failover` for an operation. As a process of its own, a switchover goes on if `supervise` dies, and its code
+ * takes no memory in between. Each of its steps has a time limit.
+ * @returns why it has failed, or ''
+ */
+export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]): Promise<string> {
+  if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), flags);
+  if (job.kind === 'rehearsal')
+    return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), flags);
+  const args = ['--json', `--to=${job.to}`, '--dry-run=false'];
+  const { status, output } = await outputOf(
+    spawnFailover(args, flags, job.attempt && `${job.kind} ${job.attempt}`),
+  );
+  if (job.kind === 'result' && output.length === 0) return NO_REPORT;
+  if (status === 0) return '';
+  try {
+    return failureOf(switchoverReport.parse(output, 'the output of pgcm failover'));
+  } catch {
+    return 'pgcm failover has ended without a report. See the log of pgcm supervise';
+  }
+}
+
+async function whyRefused(
+  to: string,
+  counts: (finding: Finding) => boolean,
+  flags: readonly string[],
+): Promise<string> {
+  const end = monotonic() + TRIAL_PATIENCE;
+  for (;;) {
+    const { status, output } = await outputOf(
+      spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], flags),
+    );
+    // If the checks cannot even run, the switchover itself reports that.
+    if (status !== exitStatus.refused) return '';
+    const { refusals } = switchoverPlan.parse(output, 'the output of pgcm failover');
+    const lasting = refusals.filter(counts);
+    if (lasting.length === 0 || monotonic() >= end) return lasting.map(describeFinding).join('; ');
+    await setTimeout(TRIAL_INTERVAL, undefined, { ref: false });
+  }
+}
+
+async function outputOf(
+  child: ChildProcessByStdio<null, Readable, null>,
+): Promise<{ readonly status: number | null; readonly output: Buffer }> {
+  const chunks: Buffer[] = [];
+  child.stdout.on('data', (chunk: Buffer) => chunks.push(chunk));
+  const [status] = (await once(child, 'close')) as [number | null];
+  return { status, output: Buffer.concat(chunks) };
+}
+
+/** @param flags those of the operation */
+export function spawnFailover(
+  args: readonly string[],
+  flags: readonly string[],
+  attempt?: string,
+): ChildProcessByStdio<null, Readable, null> {
+  return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(flags)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+    detached: true,
+    env: { ...env, ...sharedOptions(), NOTIFY_SOCKET: undefined, [ATTEMPT_VARIABLE]: attempt },
+  });
+}
+
+/** The flags of this process that `pgcm failover` needs too, as variables. */
+function sharedOptions(): Readonly<Record<string, string>> {
+  const own = parseCommandLine(argv.slice(2));
+  const flags = own.kind === 'command' ? [...own.flags] : [];
+  return Object.fromEntries(
+    flags
+      .filter(([name]) => declaration(name).commands.includes('failover'))
+      .map(([name, values]) => [
+        variableName(name),
+        declaration(name).kind.list ? values.join(',') : (values.at(-1) ?? ''),
+      ]),
+  );
+}

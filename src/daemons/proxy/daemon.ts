@@ -1,0 +1,293 @@
+import type { Address } from '../../domain/address.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { BouncerConfig } from '../../domain/routing/bouncer-config.js';
+import type { ServerConnections } from '../../domain/routing/endpoints.js';
+import type { Log } from '../../domain/log.js';
+import type { Output } from '../../domain/routing/output.js';
+import type { PrimaryProbe, RouteProbe } from '../../domain/routing/route-probe.js';
+import type { PauseRequests, Registration, RouteStore, TopologyStore } from '../../domain/stores.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
+import { sleep } from '../../util/time/deadline.js';
+import type { Latest } from '../../util/tasks/latest.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { ClientList, type ClientListOptions } from '../../proxy/pools/client-list.js';
+import { ProxyControl } from '../../proxy/control.js';
+import { endpoints, type EndpointParts } from '../../proxy/endpoints/endpoints.js';
+import { HoldWatch, type HoldWatchOptions } from '../../proxy/holding/hold-watch.js';
+import { Outage } from '../../proxy/holding/outage.js';
+import { OutputUpdater, type OutputState } from '../../proxy/outputs/output-updater.js';
+import { OverdueClients } from '../../proxy/holding/overdue-clients.js';
+import { PauseRequestHandler } from '../../proxy/holding/pause-request-handler.js';
+import { PoolKeeper } from '../../proxy/pools/pool-keeper.js';
+import { PooledWatch } from '../../proxy/pools/pooled-watch.js';
+import { Registrar } from '../../proxy/registrar.js';
+import { RouteApplier } from '../../proxy/routing/route-applier.js';
+import { RouteViews, type ReplicaRules } from '../../proxy/routing/route-views.js';
+import { StandbyWatch, type StandbyWatchOptions } from '../../proxy/routing/standby-watch.js';
+import { TopologyFeed } from '../../proxy/routing/topology-feed.js';
+import { isLost, TroubleWatch } from '../../proxy/holding/trouble-watch.js';
+import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.js';
+import { Rehearsal } from '../../proxy/rehearsal/rehearsal.js';
+
+export interface ProxyParts {
+  readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
+  readonly certificateExpires?: () => Date | undefined;
+  readonly routes: RouteStore;
+  readonly topologies: Pick<TopologyStore, 'follow'>;
+  readonly requests: PauseRequests;
+  readonly registration: Registration<ProxyState>;
+  readonly bouncers: readonly Bouncer[];
+  /** The connections of `bouncers` to PostgreSQL. */
+  readonly connections?: readonly ServerConnections[];
+  /** Writes pgbouncer.ini. See pgbouncer/pgbouncer-ini.ts. */
+  readonly config: BouncerConfig;
+  readonly endpoints?: EndpointParts | undefined;
+  readonly replicas: ReplicaRules;
+  /** Config files of other programs, such as HAProxy. */
+  readonly outputs: readonly Output[];
+  /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
+  readonly clients?:
+    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'consoleUsers'>
+    | undefined;
+  readonly probe: RouteProbe | undefined;
+  readonly probeStandby?: StandbyWatchOptions['probe'];
+  readonly trials?: ProxyTrials;
+  readonly hold: HoldParts;
+  readonly log: Log;
+  /** The option pgbouncer-timeout. */
+  readonly timeout: Milliseconds;
+  /** The option pgbouncer-retry-interval. */
+  readonly retryInterval: Milliseconds;
+  /**
+   * After a restart of `pgcm proxy`, clients may still be paused. The proxy asks etcd whether a switchover still needs
+   * this pause. If etcd does not answer within this timeout (option etcd-get-timeout), the proxy resumes the clients.
+   */
+  readonly firstReadTimeout: Milliseconds;
+  /** See RouteApplierOptions. */
+  readonly lookInterval?: Milliseconds | undefined;
+  readonly onTurn?: (() => void) | undefined;
+}
+
+/** What is needed to hold clients (make them wait) while the primary is lost. */
+export interface HoldParts extends Pick<HoldWatchOptions, 'isHostSilent'> {
+  readonly probe: PrimaryProbe;
+  /** The option probe-interval. */
+  readonly interval: Milliseconds;
+  /** The option hold-timeout. */
+  readonly timeout: Milliseconds | 'auto';
+  /** Closes the connections of this host to a primary that is lost or was replaced. The promise never rejects. */
+  readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
+}
+
+/** The parts of `pgcm proxy`, except for its control socket and its HTTP server. */
+export interface ProxyDaemon {
+  readonly services: readonly Service[];
+  readonly control: ProxyControl;
+  readonly proxy: RouteApplier;
+  readonly pauses: PauseManager;
+  readonly hold: HoldWatch;
+  readonly outputs: readonly Latest<OutputState>[];
+  readonly rehearsal: Latest<ProxyRehearsal> | undefined;
+  readonly topology: TopologyFeed['latest'];
+}
+
+/** How long clients wait for a new primary when hold-timeout is `auto` and the cluster's failover time is unknown. */
+const HOLD_TIMEOUT: Milliseconds = 30_000;
+
+/**
+ * When `pgcm supervise` asks for a health check, the proxy waits this long for each PgBouncer. Keep this value below
+ * PROXY_TIMEOUT (member/api/local-bouncers.ts), or `pgcm supervise` may give up before the proxy answers.
+ */
+const HEALTH_TIMEOUT: Milliseconds = 1_500;
+
+/**
+ * Creates the parts of `pgcm proxy`, and wires them together. A route is the address of the primary, as published in
+ * etcd.
+ *
+ *     RouteApplier         writes each new route from etcd to pgbouncer.ini, and reloads PgBouncer
+ *     OutputUpdater        writes each new route to the config file of another program, and reloads that program
+ *     PauseRequestHandler  pauses the clients when a switchover asks for it
+ *     HoldWatch            probes the primary, and pauses the clients while the primary is lost
+ *     OverdueClients       gives waiting clients their error when hold-timeout has expired
+ *     TroubleWatch         makes HoldWatch probe immediately when there are signs of a lost primary
+ *     ProxyControl         pauses the clients when `pgcm supervise` on this host asks for it
+ *     ClientList           copies the clients' login roles from PostgreSQL to PgBouncer's auth_file
+ *     PauseManager         the only part that sends PAUSE and RESUME. Every pause above goes through it
+ *     SessionEndpoint      lets the PgBouncer for sessions follow the route, the pauses and the holds
+ *     ReadOnlyEndpoint     points the PgBouncer for readers to the healthy standbys
+ *     StandbyWatch         frees the readers of a standby whose host is silent
+ *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
+ *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
+ *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
+ *     Rehearsal            tries whether this host's clients could use each member
+ *     Registrar            publishes the state of this proxy in etcd
+ */
+export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
+  const { bouncers, config, log, timeout, routes, retryInterval } = parts;
+  const follows = (): BouncerConfig['follows'] => config.follows;
+  const ready = (signal: AbortSignal): Promise<unknown> =>
+    Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
+  const pauses: PauseManager = new PauseManager({
+    bouncers,
+    timeout,
+    log,
+    scope: follows,
+    alongside: (limit, signal): Promise<void> | undefined => others.readOnly?.pause(limit, signal),
+    mayLift: async (signal) => {
+      await ready(signal);
+      return true;
+    },
+  });
+  const topologies = new TopologyFeed(parts.topologies, log);
+  const views = new RouteViews(topologies.latest, parts.replicas, log);
+  const outage: Outage = new Outage(() => all, log);
+  const afterReload = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
+    await outage.afterReload(bouncer, on);
+    await pauses.afterReload(bouncer, on);
+  };
+  const proxy = new RouteApplier({
+    routes,
+    bouncers,
+    config,
+    views,
+    newest: topologies.newest,
+    log,
+    retryInterval,
+    lookInterval: parts.lookInterval,
+    onTurn: parts.onTurn,
+    afterReload,
+  });
+  const { verified } = proxy;
+  const primary = (): Address | undefined => verified.value?.route.address;
+  const others = endpoints(parts.endpoints ?? {}, {
+    routes: proxy.states,
+    topology: topologies.latest,
+    views,
+    pausing: pauses.pausing,
+    outage: outage.isOn,
+    ready,
+    log,
+  });
+  const all = [...bouncers, ...others.bouncers];
+  const clients =
+    parts.clients &&
+    new ClientList({
+      ...{ ...parts.clients, bouncers: all, primary, log },
+      afterReload: async (bouncer, on) => (bouncers.includes(bouncer) ? afterReload(bouncer, on) : undefined),
+      // After hold-timeout, only OverdueClients may change query_wait_timeout.
+      isPaused: (): boolean => pauses.pausing.value || hold.state.value.kind === 'over',
+    });
+  const standbys =
+    parts.probeStandby &&
+    new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
+  const requests: PauseRequestHandler = new PauseRequestHandler({
+    id: parts.identity.id,
+    requests: parts.requests,
+    pauses,
+    verified,
+    probe: parts.probe,
+    sessions: others.session,
+    outage,
+    log,
+  });
+  const holdTimeout = (): Milliseconds => {
+    const { timeout: chosen } = parts.hold;
+    return chosen === 'auto' ? (topologies.latest.value?.replacedWithin ?? HOLD_TIMEOUT) : chosen;
+  };
+  const hold = new HoldWatch({
+    ...parts.hold,
+    get timeout() {
+      return holdTimeout();
+    },
+    verified,
+    pauses,
+    pause: requests.pause,
+    isLost: () => isLost(topologies.latest.value),
+    log,
+  });
+  const overdue = new OverdueClients({
+    ...{ hold: hold.state, pausing: pauses.pausing, timeout: holdTimeout },
+    ...{ bouncers: all, primary, log },
+  });
+  const trouble = new TroubleWatch({
+    topology: topologies.latest,
+    bouncers,
+    follows,
+    isPaused: () => pauses.paused,
+    onTrouble: () => hold.probeNow(),
+  });
+  const pooled =
+    parts.connections &&
+    new PooledWatch({ connections: parts.connections, isPaused: () => pauses.paused, log });
+  const keeperOf = (bouncer: Bouncer | undefined): readonly PoolKeeper[] =>
+    bouncer?.poolReader === undefined
+      ? []
+      : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
+  const keepers = bouncers.flatMap(keeperOf);
+  const rehearsal =
+    parts.trials &&
+    new Rehearsal({
+      ...{ trials: parts.trials, verified, topology: topologies.latest, asked: requests.rehearsal, log },
+      viewOf: (host) => views.of(host),
+      isPaused: () => pauses.paused,
+    });
+  const { identity, registration } = parts;
+  const registrar = new Registrar({
+    registration,
+    identity,
+    certificateExpires: parts.certificateExpires,
+    routes: proxy,
+    requests,
+    pauses,
+    hold: hold.state,
+    bouncers,
+    follows,
+    endpoints: others.states,
+    backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
+    mostPooled: keepers.map(({ most }) => most),
+    shutOut: clients?.shutOut,
+    pooledTools: pooled?.tools,
+    rehearsal: rehearsal?.state,
+    timeout,
+  });
+  const control = new ProxyControl({
+    id: identity.id,
+    bouncers,
+    pauses,
+    primary,
+    timeout: HEALTH_TIMEOUT,
+  });
+  const holding = parts.hold.timeout === 0 ? [] : [hold, overdue, trouble];
+  const outputs = parts.outputs.map(
+    (output) => new OutputUpdater({ output, states: proxy.states, views, log }),
+  );
+  return {
+    // Start the PauseManager first: until it has started, it refuses requests from the other services.
+    services: [
+      pauses,
+      proxy,
+      topologies,
+      requests,
+      outage,
+      ...holding,
+      registrar,
+      ...others.services,
+      ...(pooled ? [pooled] : []),
+      ...keepers,
+      ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+      ...outputs,
+      ...(clients ? [clients] : []),
+      ...(standbys ? [standbys] : []),
+      ...(rehearsal ? [rehearsal] : []),
+    ],
+    control,
+    proxy,
+    pauses,
+    hold,
+    outputs: outputs.map(({ state }) => state),
+    rehearsal: rehearsal?.state,
+    topology: topologies.latest,
+  };
+}

@@ -1,0 +1,50 @@
+import type { ConfigOf } from '../../config/options.js';
+import type { Endpoint, EndpointName } from '../../domain/routing/endpoints.js';
+import type { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
+import { PgBouncer } from '../../adapters/pgbouncer/console.js';
+import { EndpointIni, type EndpointIniOptions } from '../../adapters/pgbouncer/endpoints/endpoint-ini.js';
+import { ReadOnlyBouncer } from '../../adapters/pgbouncer/endpoints/read-only-bouncer.js';
+import { readOnlyIni } from '../../adapters/pgbouncer/endpoints/read-only-ini.js';
+import { PgBouncerSessions } from '../../adapters/pgbouncer/endpoints/session-control.js';
+import { sessionIni } from '../../adapters/pgbouncer/endpoints/session-ini.js';
+import type { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
+import type { EndpointParts } from '../../proxy/endpoints/endpoints.js';
+import { places } from '../../setup/places.js';
+
+/** The endpoints that are configured on this host. */
+export function endpointsOf(
+  config: ConfigOf<'proxy'>,
+  pooled: PgBouncerIni,
+  abilities: BouncerAbilities,
+): EndpointParts & { readonly session: { readonly bouncer: PgBouncer } | undefined } {
+  const timeout = config['pgbouncer-timeout'];
+  const endpoint = (
+    name: EndpointName,
+    port: number,
+    derive: EndpointIniOptions['derive'],
+    Console = PgBouncer,
+  ): (Endpoint & { readonly bouncer: PgBouncer }) | undefined => {
+    if (port === 0) return undefined;
+    const bouncer = new Console({
+      socketDir: config['pgbouncer-socket-dir'][0] ?? '',
+      port,
+      user: config['pgbouncer-user'],
+      password: config['pgbouncer-password'],
+      database: config['pgbouncer-database'],
+      timeout,
+      staysOpen: true,
+    });
+    const options = { endpoint: name, port, derive, pooled, abilities, timeout };
+    return { name, bouncer, config: new EndpointIni(options) };
+  };
+  const session = endpoint('session', config['pgbouncer-session-port'], sessionIni);
+  return {
+    session: session && { ...session, control: new PgBouncerSessions(session.bouncer) },
+    readOnly: endpoint(
+      'read-only',
+      config['pgbouncer-read-only-port'],
+      (from) => readOnlyIni(from, places.ca),
+      ReadOnlyBouncer,
+    ),
+  };
+}

@@ -1,0 +1,34 @@
+import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { Lookout, type Peer } from '../../operations/recovery/lookout.js';
+import type { Notices } from '../../operations/recovery/notices.js';
+import { recoveryFiles } from '../../operations/recovery/places.js';
+import { clientUrl } from '../../setup/programs/configuration.js';
+import { places, ports } from '../../setup/places.js';
+import type { Pem } from '../../util/crypto/certificates.js';
+import type { Latest } from '../../util/tasks/latest.js';
+import { ANSWER_LIMIT, exchanger, hears, hostOf, isOpen } from '../recovery-contact.js';
+
+/** A proxy asks a member's etcd instead of its API, which could not take the calls of a thousand proxies. */
+export function proxyLookout(
+  etcd: Etcd,
+  notices: Notices,
+  topology: Latest<PublishedTopology | undefined>,
+  tls: Pem | undefined,
+): Promise<Lookout> {
+  const peers = (): readonly Peer[] | undefined =>
+    topology.value?.members
+      .filter(({ address }) => /^[\d.]+$/.test(address))
+      .map(({ address, up }) => ({ api: `${address}:${ports.api}`, isPresent: up }));
+  const ask = async (api: string, signal: AbortSignal): Promise<boolean> => {
+    const url = clientUrl(hostOf(api));
+    // etcd would log each bare connection.
+    const mayAnswer = etcd.knows(url) || (await isOpen(hostOf(api), ports.etcdClients, signal));
+    return mayAnswer && etcd.meet(url, ANSWER_LIMIT, signal);
+  };
+  return Lookout.open({
+    ...{ notices, ask, tell: exchanger(notices, { tls }) },
+    peers: () => (hears(etcd) ? peers() : undefined),
+    file: recoveryFiles(places.proxyState).members,
+  });
+}

@@ -1,0 +1,246 @@
+import { createManager } from '../../managers/registry.js';
+import { allowedBy } from '../../config/network-kinds.js';
+import type { Address } from '../../domain/address.js';
+import type { ClusterManager, RemoteMembers } from '../../domain/cluster/cluster.js';
+import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { managerLog } from '../../domain/log.js';
+import { EtcdLockView, EtcdMandateCheck } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { nodeRegistration } from '../../adapters/etcd/stores/cluster/node-registration.js';
+import { nodeApi } from '../../adapters/grpc/client.js';
+import type { ApiAccess } from '../../adapters/grpc/access.js';
+import { apiServer } from '../../adapters/grpc/server.js';
+import { superviseDaemon } from './daemon.js';
+import type { Sql } from '../../member/api/member-postgres.js';
+import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from './remote-daemon.js';
+import type { PostgresTls } from '../../adapters/postgres/client/login.js';
+import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
+import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
+import { PostgresReplication } from '../../adapters/postgres/replication/replication.js';
+import { places } from '../../setup/places.js';
+import { revocationCheck, type KnownHosts } from '../../setup/certificates/revocation.js';
+import type { Certificates } from '../../util/crypto/certificates.js';
+import { sdNotify } from '../../util/sd-notify.js';
+import { Vitals } from '../../util/tasks/vitals.js';
+import type { Command, CommandContext } from '../../cli/context.js';
+import { localDoctor, remoteDoctor } from './doctor.js';
+import { nativeOptions } from './native.js';
+import { evidenceReader, postgresOptions, replicationOptions } from '../local-postgres.js';
+import {
+  bouncersOf,
+  certificates,
+  coordinationStore,
+  entitlementStore,
+  isOwnEtcd,
+  openEtcd,
+  postgresTls,
+  routeStore,
+  runDaemon,
+  topologyStore,
+} from '../parts.js';
+import { memberNotices, memberRecovery, type MemberRecovery } from './recovery.js';
+import { ownLoss } from '../../operations/recovery/installed.js';
+import { remoteHttp, superviseHttp, type SuperviseHttp } from './http.js';
+import { buildId, version } from '../../util/version.js';
+import { webPage } from './web-page.js';
+import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
+
+/** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
+export const run: Command<'supervise'> = async (given) => {
+  const { config } = given;
+  const log = managerLog(given.log, () => config['cluster-manager']);
+  const context = { ...given, log };
+  const apiTls = await certificates('api', config, log);
+  const etcdTls = await certificates('etcd', config, log);
+  const toPostgres = await postgresTls(config);
+  const notices = config['cluster-manager'] === 'native' ? await memberNotices(config, log) : undefined;
+  const etcd = await openEtcd(config, log, etcdTls, notices);
+  const lost = notices && (await ownLoss(notices, config['agent-state-dir']));
+  if (lost !== undefined) {
+    const { runLostHost } = await import('./lost-host.js');
+    return runLostHost(context, etcd, lost).finally(() => etcd.close());
+  }
+  const identity = { tls: apiTls, token: config['api-token'] || undefined };
+  const coordination = (): Coordination | undefined => manager.builtIn?.coordination?.();
+  const recovery = notices && (await memberRecovery(config, { etcd, notices, identity, coordination, log }));
+  const vitals = new Vitals();
+  let hosts: KnownHosts | undefined;
+  const manager: ClusterManager = await createManager(config['cluster-manager'], {
+    config,
+    log,
+    parts: async () => {
+      const parts = await nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log });
+      hosts = parts.removals;
+      return parts;
+    },
+  });
+  const masterKey = config['etcd-postgres-master-key'];
+  const common: Common = {
+    manager,
+    routes: routeStore(etcd, config, log),
+    topologies: topologyStore(etcd, config, log),
+    lock: new EtcdLockView(etcd, masterKey),
+    mandates: new EtcdMandateCheck(etcd, masterKey),
+    ...{ log, vitals, allows: allowedBy(config['route-allow']) },
+    retryInterval: config['host-key-update-retry-interval'],
+    etcdTimeout: config['etcd-timeout'],
+  };
+  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, hosts, recovery };
+  try {
+    const { remote } = common.manager;
+    return await (remote === undefined ? besidePostgres(opened) : forRemoteMembers(opened, remote));
+  } finally {
+    await recovery?.stopIfLost();
+    etcd.close();
+  }
+};
+
+type Common = Omit<RemoteDaemonParts, 'members' | 'sql' | 'doctor'>;
+
+interface Opened {
+  readonly context: CommandContext<'supervise'>;
+  readonly etcd: Etcd;
+  readonly common: Common;
+  readonly toPostgres: PostgresTls | undefined;
+  readonly apiTls: Certificates | undefined;
+  readonly etcdTls: Certificates | undefined;
+  /** Undefined unless pgcm runs PostgreSQL. */
+  readonly hosts: KnownHosts | undefined;
+  /** Only in a native cluster. */
+  readonly recovery: MemberRecovery | undefined;
+}
+
+const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
+  [apiTls, etcdTls].filter((one) => one !== undefined);
+
+/** Runs `pgcm supervise` on the same host as PostgreSQL. See src/daemons/supervise/daemon.ts. */
+async function besidePostgres(opened: Opened): Promise<number> {
+  const { context, etcd, common, toPostgres } = opened;
+  const { config, log, signal } = context;
+  const postgres = new LocalPostgres(postgresOptions(config, toPostgres), () => daemon.monitor.now());
+  const proxy = nodeApi(`unix:${config['proxy-socket']}`);
+  const bouncers = bouncersOf(config);
+  const history = new EtcdHistoryStore(etcd);
+  const { vitals } = common;
+  const recordSeen = seenRecord(config['agent-state-dir'], config['postgres-timeout']);
+  const { manager } = common;
+  const doctor = localDoctor(
+    { config, tls: toPostgres, build: await buildId() },
+    manager.builtIn !== undefined,
+  );
+  const coordination = coordinationStore(etcd, config, log);
+  const report = async (on: AbortSignal): Promise<MemberReport | undefined> => {
+    const own = await manager.localName(on);
+    return (await coordination.read(on)).reports.find(({ name }) => name === own);
+  };
+  const daemon = superviseDaemon({
+    ...common,
+    ...{ postgres, bouncers, proxy, history, recordSeen, doctor },
+    entitlement: {
+      store: entitlementStore(etcd, config, log),
+      seen: common.manager.builtIn?.newestRecord ?? recordSeen,
+      replication: new PostgresReplication(replicationOptions(config, toPostgres)),
+      wanted: config['sync-standbys'],
+      strict: config['sync-mode'] === 'strict',
+    },
+    evidence: evidenceReader(config, toPostgres),
+    dataDirectory: config['postgres-data-dir'],
+    postgresTimeout: config['postgres-timeout'],
+    bouncerTimeout: config['pgbouncer-timeout'],
+  });
+  const http = superviseHttp({
+    ...{ config, etcd, history, vitals, log, bouncers, daemon },
+    local: { doctor, report },
+    hosts: new EtcdHostReports(etcd),
+    web: webPage(config, await buildId(), log),
+    version: await version(signal),
+    certificates: certificatesOf(opened),
+  });
+  const registration = nodeRegistration(etcd, {
+    localName: (on) => common.manager.localName(on),
+    addressOf: (member) => daemon.cluster.known(member),
+    bindAddress: config['bind-address'],
+    version: await version(signal),
+    log,
+  });
+  try {
+    const { answer, services = [] } = opened.recovery ?? {};
+    const node = Object.assign(daemon.node, answer && { recovery: answer });
+    return await serve(opened, { node, services: [...daemon.services, ...services, registration] }, http);
+  } finally {
+    proxy.close();
+    postgres.close();
+  }
+}
+
+/**
+ * Runs `pgcm supervise` in remote mode, in which it monitors the PostgreSQL servers over the network. See
+ * src/daemons/supervise/remote-daemon.ts.
+ */
+async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
+  const { context, etcd, common, toPostgres } = opened;
+  const { config, log, signal } = context;
+  const options = postgresOptions(config, toPostgres);
+  const sql = (address: Address, port: number): Sql =>
+    new LocalPostgres({ ...options, socketDir: address, port });
+  // Most clusters require a password for connections from other hosts. So pgcm connects to PostgreSQL only if
+  // postgres-password is set. Trying without a password would fill the server log with failed logins.
+  const canLogIn = config['postgres-password'] !== '';
+  const given = { config, tls: toPostgres, build: await buildId() };
+  const daemon = remoteDaemon({
+    ...common,
+    members,
+    sql: canLogIn ? sql : undefined,
+    doctor: canLogIn ? (place) => remoteDoctor(given, place) : undefined,
+  });
+  const http = remoteHttp({
+    ...{ config, etcd, log, daemon, vitals: common.vitals },
+    history: new EtcdHistoryStore(etcd),
+    web: webPage(config, given.build, log),
+    version: await version(signal),
+    certificates: certificatesOf(opened),
+  });
+  return await serve(opened, daemon, http);
+}
+
+/** Serves the failover API, and runs the background services until the process is asked to stop. */
+async function serve(
+  opened: Opened,
+  { node, services }: Pick<RemoteDaemon, 'node' | 'services'>,
+  http: SuperviseHttp | undefined,
+): Promise<number> {
+  const {
+    context: { config, log, signal, env },
+    common: { vitals },
+    apiTls,
+    etcdTls,
+  } = opened;
+  const server = apiServer(node, {
+    bindAddress: config['bind-address'],
+    access: apiAccess(opened),
+    log,
+  });
+  const watchdog = sdNotify(env, (error) => log.warn(events.watchdogError, { error: describeError(error) }), {
+    ready: Promise.all([server.listening, http?.listening]),
+    stuck: () => vitals.stuck,
+  });
+  return await runDaemon(
+    [server, ...services, apiTls, etcdTls, ...(http?.services ?? []), watchdog],
+    log,
+    signal,
+  );
+}
+
+function apiAccess({ context: { config }, apiTls: tls, etcd, hosts }: Opened): ApiAccess {
+  // pgcm can only revoke the certificates that it has issued.
+  const isExternalEtcd = !isOwnEtcd(config);
+  const isRevoked =
+    hosts && config['api-tls-ca'] === places.ca
+      ? revocationCheck({ etcd, isExternalEtcd }, hosts)
+      : undefined;
+  const names = { operators: config['api-operators'], readers: config['api-readers'] };
+  return { token: config['api-token'] || undefined, tls: tls && { certificates: tls, ...names, isRevoked } };
+}

@@ -1,0 +1,89 @@
+/** The process that collects the data of the web page. `pgcm supervise` starts and ends it: see src/web/feed.ts. */
+import { once } from 'node:events';
+import { hostname } from 'node:os';
+import parent from 'node:process';
+import type { ConfigOf } from '../../config/options.js';
+import { describeError } from '../../domain/errors.js';
+import type { Log } from '../../domain/log.js';
+import type { NodeApi } from '../../domain/cluster/node-api.js';
+import { askVoters } from '../../adapters/etcd/voters.js';
+import { etcdAlarms } from '../../adapters/etcd/alarms.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { EtcdLockView, followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
+import { runServices } from '../../util/tasks/service-group.js';
+import { Collector, type CollectorSources } from '../../web/collecting/collector.js';
+import { viewText } from '../../web/conceal.js';
+import {
+  apiEndpoints,
+  careSources,
+  certificates,
+  coordinationStore,
+  entitlementStore,
+  openEtcd,
+  pauseRequests,
+  POLL_INTERVAL,
+  proxyRegistry,
+  routeStore,
+  topologyStore,
+} from '../parts.js';
+
+type Config = ConfigOf<'supervise'>;
+
+/** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
+const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
+
+async function collect(config: Config): Promise<never> {
+  const [apiTls, etcdTls] = [await certificates('api', config, log), await certificates('etcd', config, log)];
+  const etcd = await openEtcd(config, log, etcdTls);
+  const masterKey = config['etcd-postgres-master-key'];
+  const following = { pollInterval: POLL_INTERVAL, getTimeout: config['etcd-timeout'], log };
+  const collector = new Collector({
+    sources: {
+      apis: keptApis(config, etcd, { tls: apiTls, token: config['api-token'] || undefined }),
+      routes: routeStore(etcd, config, log),
+      topology: topologyStore(etcd, config, log),
+      coordination: coordinationStore(etcd, config, log),
+      proxies: proxyRegistry(etcd, config, log),
+      requests: pauseRequests(etcd, config, log),
+      lockView: new EtcdLockView(etcd, masterKey),
+      followLock: (onLock, signal) => followLock(etcd, masterKey, following, onLock, signal),
+      history: new EtcdHistoryStore(etcd),
+      journal: new EtcdJournal(etcd),
+      entitlements: entitlementStore(etcd, config, log),
+      etcdMembers: { voters: (on) => askVoters(etcd, on) },
+      alarms: etcdAlarms(etcd),
+      ...careSources(etcd, apiTls),
+    },
+    timeouts: { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
+    host: config['member-name'] || hostname(),
+    onView: (view) => parent.send?.(viewText(view)),
+  });
+  const services = [...collector.services, apiTls, etcdTls].filter((one) => one !== undefined);
+  const [failure] = await runServices(services, new AbortController().signal);
+  throw failure?.error;
+}
+
+/** Keeps the connections to the members until the list of members changes. So they also outlast a loss of etcd. */
+function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): CollectorSources['apis'] {
+  let kept: { readonly members: string | undefined; readonly apis: readonly NodeApi[] } | undefined;
+  return async ({ coordination }, signal) => {
+    const members = coordination?.members.map(({ api }) => api).join();
+    if (kept === undefined || kept.members !== members) {
+      for (const api of kept?.apis ?? []) api.close();
+      const endpoints = await apiEndpoints(config, etcd, log, signal);
+      kept = { members, apis: endpoints.map((endpoint) => nodeApi(endpoint, identity)) };
+    }
+    return kept.apis;
+  };
+}
+
+// The channel also closes if `pgcm supervise` is killed.
+parent.once('disconnect', () => parent.exit(0));
+const [config] = (await once(parent, 'message')) as [Config];
+await collect(config).catch((error: unknown) => {
+  parent.stderr.write(`pgcm: could not collect the data of the web page: ${describeError(error)}\n`);
+  parent.exit(1);
+});

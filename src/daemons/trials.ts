@@ -1,0 +1,116 @@
+import { realpath } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import type { ConfigOf } from '../config/options.js';
+import type { ClientWay, Failure, MemberTrials, ProxyTrials, Trial } from '../domain/checks/rehearsal.js';
+import type { Milliseconds } from '../domain/time.js';
+import type { Etcd } from '../adapters/etcd/client/client.js';
+import { countProxies, proxyFailures } from '../adapters/etcd/stores/cluster/proxy-registry.js';
+import { tryEtcdLinks, tryOtherEtcd } from '../adapters/etcd/voters.js';
+import { lostFiles } from '../adapters/pgbouncer/client-ways.js';
+import type { PgBouncer } from '../adapters/pgbouncer/console.js';
+import { withConnection } from '../adapters/postgres/client/connection.js';
+import type { PostgresTls } from '../adapters/postgres/client/login.js';
+import { closedLogins } from '../adapters/postgres/rehearsal/closed-logins.js';
+import { Knocker } from '../adapters/postgres/rehearsal/knock.js';
+import { LocalTrials } from '../adapters/postgres/rehearsal/local.js';
+import { tryReplication } from '../adapters/postgres/rehearsal/replication.js';
+import { trialOf } from '../adapters/postgres/rehearsal/trial.js';
+import type { ServerOptions } from '../adapters/postgres/options.js';
+import { whyNotWritable } from '../util/files/can-write.js';
+import type { Pem } from '../util/crypto/certificates.js';
+
+/** Connects the rehearsal to the real programs. */
+
+const LOGIN_LIMIT: Milliseconds = 3_000;
+
+type ProxyConfig = Pick<
+  ConfigOf<'proxy'>,
+  'probe-port' | 'probe-user' | 'probe-database' | 'probe-password' | 'pgbouncer-config-file'
+>;
+
+/** @param bouncers the pooled PgBouncers, and the one of the session endpoint */
+export function proxyTrials(
+  config: ProxyConfig,
+  etcd: Etcd,
+  bouncers: readonly Pick<PgBouncer, 'ways'>[],
+  tls: PostgresTls | undefined,
+): ProxyTrials {
+  const { 'probe-port': port, 'probe-user': user, 'probe-database': database } = config;
+  const role = { port, user, database, password: config['probe-password'], tls, mayBePooled: true };
+  const knocker = new Knocker();
+  const login = (address: string, signal: AbortSignal): Promise<Trial> =>
+    withConnection({ ...role, socketDir: address, timeout: 0 }, LOGIN_LIMIT, signal, (connection) =>
+      connection.query('SELECT 1'),
+    ).then(
+      () => ({ kind: 'passed' }),
+      (error: unknown) => {
+        signal.throwIfAborted();
+        return trialOf(error);
+      },
+    );
+  /** These pools work only as long as their connections last. A failure of this login is reported by `login`. */
+  const doomed = async (
+    primary: string,
+    ways: readonly ClientWay[],
+    signal: AbortSignal,
+  ): Promise<readonly Failure[]> => {
+    const clients = ways.flatMap(
+      ({ client, isServed, hasClients }) => ((isServed === true || hasClients === true) && client) || [],
+    );
+    if (user === '' || clients.length === 0) return [];
+    const closed = await withConnection(
+      { ...role, socketDir: primary, timeout: 0 },
+      LOGIN_LIMIT,
+      signal,
+      (connection) => closedLogins(connection, clients),
+    ).catch(() => []);
+    return closed.map(({ user: name, database: of, why }) => ({
+      ...{ part: 'pool', member: '' },
+      ...{ about: `${name} to the database ${of}`, why },
+    }));
+  };
+  return {
+    async ways(primary, signal) {
+      const asked = bouncers.map((one) => one.ways(primary, user === '' ? undefined : port, signal));
+      const answers = await Promise.allSettled(asked);
+      // The other endpoints are still tried while one PgBouncer is down.
+      if (answers.every(({ status }) => status === 'rejected')) await Promise.all(asked);
+      return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+    },
+    knock: (address, way, signal) => knocker.knock(address, way, signal),
+    login: user === '' ? undefined : login,
+    async own(primary, ways, signal) {
+      const [way] = ways;
+      const file = config['pgbouncer-config-file'];
+      const unwritable = await whyNotWritable(dirname(await realpath(file).catch(() => file)));
+      const lost = way === undefined ? [] : await lostFiles(way.tls);
+      const route = (about: string, why: string): Failure => ({ part: 'route', member: '', about, why });
+      return [
+        ...(unwritable === undefined ? [] : [route(file, unwritable)]),
+        ...lost.map((path) => route(path, `PgBouncer needs ${path}, which is missing`)),
+        ...(await doomed(primary, ways, signal)),
+        ...(await tryOtherEtcd(etcd, primary, signal)),
+      ];
+    },
+    proxies: (signal) => countProxies(etcd, signal),
+  };
+}
+
+/** @param voter set if pgcm has created etcd. It then knows the certificate with which its members talk to each other. */
+export function memberTrials(
+  options: ServerOptions,
+  etcd: Etcd,
+  voter: { readonly address: string; readonly pem: Pem } | undefined,
+): MemberTrials {
+  const local = new LocalTrials(options);
+  return {
+    local: (extent, standbys, signal) => local.run(extent, standbys, signal),
+    replicate: (from, signal) => tryReplication(options, from, signal),
+    async etcd(primary, signal) {
+      const links = voter === undefined ? [] : [tryEtcdLinks(etcd, voter, signal)];
+      return (await Promise.all([tryOtherEtcd(etcd, primary, signal), ...links])).flat();
+    },
+    // The etcd role of an earlier release may not read the proxies.
+    ofProxies: (signal) => proxyFailures(etcd, signal).catch(() => undefined),
+  };
+}

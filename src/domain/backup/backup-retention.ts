@@ -1,0 +1,62 @@
+import { DAY, type Backup, type BackupPolicy } from './backup.js';
+import type { Coordination } from '../cluster/coordination.js';
+import { isDryRun, unfinished } from '../operations/operation.js';
+import type { Milliseconds } from '../time.js';
+
+/** Which backups expire. pgcm decides this itself, because pgBackRest knows nothing of restores, and trusts the clock. */
+
+type Retention = Pick<BackupPolicy, 'keep' | 'every'>;
+
+/** Why nothing may expire now, and how to end that. */
+export function expiryHold({
+  spec,
+  operations,
+}: Pick<Coordination, 'spec' | 'operations'>): string | undefined {
+  if (spec?.restored !== undefined)
+    return 'no backup expires while the restore can be undone or repeated. To end that, run: pgcm restore --discard';
+  if (unfinished(operations).some((one) => one.kind === 'restore' && !isDryRun(one)))
+    return 'no backup expires while a restore runs';
+  if (spec?.upgraded !== undefined)
+    return 'no backup expires while the upgrade is unfinished. To end that, run: pgcm upgrade --finish';
+  if (spec?.backup?.isKeepUnconfirmed === true)
+    return `no backup expires until you confirm or change the retention from the recovery kit. Run: pgcm backup setup --keep-backups ${spec.backup.keep}`;
+  return undefined;
+}
+
+/**
+ * The oldest backups, which the retention does not need.
+ * @param needed the label of a backup that must stay, because no later one leads to the cluster's present data
+ */
+export function surplusOf(policy: Retention, backups: readonly Backup[], needed?: string): readonly Backup[] {
+  const fulls = backups.flatMap(({ isFull }, at) => (isFull ? at : []));
+  const amount = Number.parseInt(policy.keep, 10);
+  const oldest = policy.keep.endsWith('d')
+    ? lastOlderThan(amount * DAY, policy, backups)
+    : (fulls.at(-amount) ?? 0);
+  const limit = backups.findIndex(({ label }, at) => at === oldest || label === needed);
+  return backups.slice(0, fulls.findLast((at) => at <= limit) ?? 0);
+}
+
+/**
+ * The index of the last backup that is `span` older than the newest, or 0. A long pause between two backups looks just
+ * like a clock that has jumped. So the last pause does not count, and each earlier one counts as a usual interval.
+ */
+function lastOlderThan(span: Milliseconds, { every }: Retention, backups: readonly Backup[]): number {
+  const usual = Math.max(every, DAY);
+  const times = backups.map(({ endedAt }) => Date.parse(endedAt));
+  let [age, pauses] = [0, 0];
+  for (let at = times.length - 2; at > 0; at -= 1) {
+    const interval = (times[at + 1] ?? 0) - (times[at] ?? 0);
+    if (interval <= 1.5 * usual) age += Math.max(0, interval);
+    else if ((pauses += 1) > 1) age += usual;
+    if (age >= span) return at;
+  }
+  return 0;
+}
+
+/** What the end of a hold would delete, as a sentence for a confirmation. Empty if nothing. */
+export function describeSurplus(policy: BackupPolicy, backups: readonly Backup[]): string {
+  const { length } = surplusOf(policy, backups);
+  if (length === 0 || !policy.isOn) return '';
+  return `Old backups then expire, and no time before ${backups[length]?.endedAt ?? ''} can be restored any more. To keep them, first raise the retention: pgcm backup setup --keep-backups DAYS`;
+}

@@ -1,0 +1,185 @@
+import type { MemberReport } from '../cluster/coordination.js';
+import type { SessionUse } from '../routing/session-use.js';
+import type { Milliseconds } from '../time.js';
+
+/**
+ * What a member finds out about its configuration, disks, WAL archive and slots. These are plain facts:
+ * src/checks/findings/ decides which of them are problems.
+ */
+export interface Checkup {
+  /** The ID of the build of `pgcm supervise`. */
+  readonly build: string;
+  /** Whether pgcm starts and promotes this PostgreSQL. If so, pgcm has the rights to check everything. */
+  readonly runsPostgres: boolean;
+  /** The options of pgcm that should be the same on all members. */
+  readonly options: readonly Setting[];
+  readonly disks: readonly Disk[];
+  /** The WAL files that this member wrote as the primary, and that pgcm still has to archive. */
+  readonly spool: ArchiveQueue | undefined;
+  /** Undefined if PostgreSQL did not answer. */
+  readonly server: ServerCheckup | undefined;
+  /** Why `server` is undefined. */
+  readonly failure: string | undefined;
+}
+
+export interface ServerCheckup {
+  readonly configErrors: readonly ConfigError[];
+  /** The settings whose value in the configuration files is not in effect until a restart. */
+  readonly pendingRestart: readonly PendingSetting[];
+  /** The settings that are not at their default, except those that differ between members by design. */
+  readonly settings: readonly Setting[];
+  /** The settings whose real value is not known now. They must not be compared with those of other members. */
+  readonly uncompared: readonly string[];
+  /** Whether default_transaction_read_only is on for the whole server. */
+  readonly readOnly: boolean;
+  /** Why the commits of this primary wait. Undefined if they do not. */
+  readonly commitsWait: string | undefined;
+  /** Where synchronous_commit is too weak to wait for a standby, such as `off for the role app`. */
+  readonly weakCommits: readonly string[];
+  readonly replayPaused: boolean;
+  /** How far the standbys of this server are behind with their replay. */
+  readonly replays: readonly Replay[];
+  /** Undefined if this server does not archive. */
+  readonly archive: ArchiveQueue | undefined;
+  readonly slots: readonly Slot[];
+  /** Undefined if the member runs an older version. */
+  readonly connections: ConnectionSlots | undefined;
+  /** The views and functions that pgcm's role may not use. */
+  readonly denied: readonly string[];
+  /** The rules of pg_hba.conf, in order. Empty if they are not known. */
+  readonly accessRules: readonly AccessRule[];
+  /** Who is connected from other hosts. */
+  readonly logins: readonly RemoteLogin[];
+  readonly sessionUses: readonly SessionUse[];
+}
+
+/** A row of pg_hba_file_rules. */
+export interface AccessRule {
+  readonly type: string;
+  readonly databases: readonly string[];
+  readonly users: readonly string[];
+  readonly address: string;
+  readonly netmask: string;
+  readonly method: string;
+}
+
+export interface RemoteLogin {
+  readonly user: string;
+  /** Empty for physical replication. */
+  readonly database: string;
+  readonly address: string;
+}
+
+export interface Setting {
+  readonly name: string;
+  /** A text that might contain a secret is replaced by a short checksum. */
+  readonly value: string;
+}
+
+export interface PendingSetting {
+  readonly name: string;
+  /** Whether the command line overrides the files. pgcm does this while a standby needs the primary's higher value. */
+  readonly overridden: boolean;
+}
+
+export interface ConfigError {
+  /** Empty if PostgreSQL names no file. */
+  readonly file: string;
+  /** 0 if the error concerns the whole file. */
+  readonly line: number;
+  readonly message: string;
+  /**
+   * - `reload`: PostgreSQL ignores every reload, and would not start.
+   * - `start`: PostgreSQL would not start.
+   * - `serving`: PostgreSQL would start, but other hosts could not connect.
+   * - `none`: PostgreSQL ignores the line or the file, and works.
+   */
+  readonly prevents: 'reload' | 'start' | 'serving' | 'none';
+}
+
+export interface Disk {
+  readonly holds: 'data' | 'wal';
+  readonly path: string;
+  /** In bytes. */
+  readonly free: number;
+  readonly size: number;
+}
+
+/** WAL files that wait to be archived. */
+export interface ArchiveQueue {
+  readonly files: number;
+  /** How long the oldest file has waited. */
+  readonly age: Milliseconds;
+  /** Set if the last attempt failed. */
+  readonly error: string | undefined;
+}
+
+/** The slots of max_connections. */
+export interface ConnectionSlots {
+  readonly used: number;
+  readonly total: number;
+  /** The last slots, which ordinary clients cannot take. */
+  readonly reserved: number;
+}
+
+export interface Replay {
+  /** The standby's application_name. */
+  readonly name: string;
+  readonly address: string;
+  /** Bytes of WAL that the standby has received, but not replayed. */
+  readonly backlog: number;
+  /** How long ago the primary wrote the WAL that the standby replays now. */
+  readonly delay: Milliseconds;
+}
+
+export interface Slot {
+  readonly name: string;
+  readonly logical: boolean;
+  readonly active: boolean;
+  /** Whether PostgreSQL keeps this slot in step with the slot of the primary (PostgreSQL 17 and later). */
+  readonly synced: boolean;
+  /** Whether this is a failover slot that pgcm makes the standbys copy. */
+  readonly copied: boolean;
+  /** For how many transactions the slot has held back VACUUM. */
+  readonly xminAge: number;
+  /** Bytes of WAL that the slot keeps. */
+  readonly retained: number;
+  /** Whether `retained` exceeds max_wal_size. */
+  readonly oversized: boolean;
+}
+
+/** The unlogged tables of a primary that are not empty. */
+export interface UnloggedTables {
+  /** The first tables, as DATABASE.SCHEMA.TABLE. */
+  readonly names: readonly string[];
+  readonly count: number;
+  /** The databases in which pgcm could not look. */
+  readonly skipped: readonly string[];
+}
+
+/** Examines the PostgreSQL of one member, and changes nothing. */
+export interface Doctor {
+  /** Never fails: the result lacks what could not be found out. */
+  checkup(signal: AbortSignal): Promise<Checkup>;
+  unloggedTables(signal: AbortSignal): Promise<UnloggedTables>;
+}
+
+/** The alarms of etcd, such as NOSPACE. While any alarm is set, etcd refuses writes. */
+export interface EtcdAlarms {
+  list(signal: AbortSignal): Promise<readonly string[]>;
+}
+
+/** Returns how a member's report in etcd contradicts its running PostgreSQL, or undefined if it does not. */
+export function whyOutdated(
+  { state, streams }: Pick<MemberReport, 'state' | 'streams'>,
+  { inRecovery, receiving }: { readonly inRecovery: boolean; readonly receiving: boolean },
+): string | undefined {
+  // PostgreSQL still answers queries in these states, so its answer contradicts nothing.
+  if (state === 'hanging' || state === 'giving-up' || state === 'foreign') return undefined;
+  const role = inRecovery ? 'standby' : 'primary';
+  if (state !== role) return `it says ${state}, but PostgreSQL runs as a ${role}`;
+  if (!inRecovery || streams === receiving) return undefined;
+  return streams
+    ? 'it says that this standby receives WAL, but it does not'
+    : 'it says that this standby receives no WAL, but it does';
+}

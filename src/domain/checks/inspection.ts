@@ -1,0 +1,118 @@
+import type { Checkup } from './checkup.js';
+import type { Topology } from '../cluster/topology.js';
+import type { Milliseconds } from '../time.js';
+
+/**
+ * What `pgcm supervise` reports about its node, for example before a switchover. An inspection changes nothing on the
+ * node.
+ */
+
+/** A walsender of the primary, from pg_stat_replication. */
+export interface WalSender {
+  /** The standby's application_name. The cluster manager usually uses the same name for this standby. */
+  readonly name: string;
+  readonly address: string | undefined;
+  /** The walsender's state: streaming, catchup, startup, backup or stopping. */
+  readonly state: string;
+  readonly syncState: 'sync' | 'quorum' | 'potential' | 'async';
+  /** Bytes of WAL that the standby has not flushed yet. Undefined until the standby reports its position. */
+  readonly lag: number | undefined;
+  /**
+   * Why the replication connection seems dead, or undefined if it seems alive. A dead connection delays the shutdown of
+   * PostgreSQL, even in fast mode.
+   */
+  readonly stale: string | undefined;
+}
+
+/** An open transaction on the primary. PgBouncer's PAUSE waits until this transaction ends. */
+export interface OpenTransaction {
+  readonly pid: number;
+  readonly user: string;
+  readonly database: string;
+  readonly application: string;
+  /** The client's address, or empty for a local connection. */
+  readonly address: string;
+  readonly age: Milliseconds;
+  /** The state from pg_stat_activity, such as `active` or `idle in transaction`. */
+  readonly state: string;
+  /** The beginning of the query. */
+  readonly query: string;
+}
+
+/** What PostgreSQL on a node reports about itself. */
+export interface PostgresInspection {
+  /** A decimal string, because the value can be too large for the type `number`. */
+  readonly systemIdentifier: string;
+  readonly inRecovery: boolean;
+  readonly timeline: number;
+  /** Whether this is a standby whose WAL receiver is streaming. */
+  readonly receiving: boolean;
+  readonly senders: readonly WalSender[];
+  /** The oldest first. */
+  readonly transactions: readonly OpenTransaction[];
+  /**
+   * Why pgcm cannot log in to this PostgreSQL. If this reason is set, `transactions` is empty, and a switchover runs no
+   * CHECKPOINT on this server.
+   */
+  readonly withoutRole?: string | undefined;
+  /** Roughly how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */
+  readonly writtenLately?: number | undefined;
+}
+
+/**
+ * A condition in the cluster manager that matters for a switchover. It either prevents the switchover, or is only
+ * reported to the administrator.
+ */
+export interface Obstacle {
+  /** A stable identifier for scripts, such as `maintenance`. */
+  readonly kind: string;
+  /** What was found, in the terms of the cluster manager. */
+  readonly text: string;
+  /** Which command to run, or what to wait for. */
+  readonly wayOut: string;
+  /**
+   * An `overridable` obstacle blocks a switchover unless --force is given. A `notice` is only for information. If
+   * `weight` is undefined, the obstacle always blocks a switchover.
+   */
+  readonly weight?: 'overridable' | 'notice' | undefined;
+}
+
+export interface ManagerInspection {
+  readonly topology: Topology;
+  readonly obstacles: readonly Obstacle[];
+  /**
+   * Each switchover stores a request to move the primary in the cluster manager. This field lists the id of each
+   * switchover whose request is still stored. See ClusterManager.leftovers.
+   */
+  readonly moves: readonly string[];
+}
+
+/** The properties of a PgBouncer that matter for a pause. */
+export interface BouncerInspection {
+  readonly name: string;
+  /** Why PgBouncer's admin console did not answer. Empty if it answered. */
+  readonly error: string;
+  /** The databases that point to the primary and use session pooling. A PAUSE waits until their clients disconnect. */
+  readonly sessionPooled: readonly string[];
+  /** PgBouncer's query_wait_timeout (0 means no limit), or undefined if it is unknown. */
+  readonly queryWaitTimeout: Milliseconds | undefined;
+}
+
+export interface NodeInspection {
+  /** The name of the node in the cluster manager. */
+  readonly node: string;
+  /**
+   * In some setups, `pgcm supervise` can also handle requests for members on other hosts. This field lists those
+   * members. It is undefined if `pgcm supervise` handles only its own host.
+   */
+  readonly members?: readonly string[] | undefined;
+  /** The id of the `pgcm proxy` on this node. Empty if no proxy answers. */
+  readonly proxy: string;
+  readonly manager: ManagerInspection | undefined;
+  readonly postgres: PostgresInspection | undefined;
+  readonly bouncers: readonly BouncerInspection[];
+  /** Missing if the node runs version 0.1.0 or older, or has no login for PostgreSQL. */
+  readonly checkup?: Checkup | undefined;
+  /** What could not be found out, and why. */
+  readonly problems: readonly string[];
+}

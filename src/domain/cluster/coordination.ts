@@ -1,0 +1,176 @@
+import type { Address } from '../address.js';
+import type { BackupNews, Job } from '../backup/backup.js';
+import type { LayoutLimit } from '../checks/layout.js';
+import type { Answer, Operation } from '../operations/operation.js';
+import type { Spec } from '../operations/spec.js';
+import type { ReaderState } from '../routing/readers.js';
+import type { Milliseconds } from '../time.js';
+import type { Exposure } from '../server.js';
+import type { Admission } from '../checks/serving.js';
+import type { SortOrder } from '../checks/sort-order.js';
+import type { Turn } from '../operations/upkeep.js';
+
+/**
+ * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
+ * until an administrator removes it.
+ */
+export interface ListedMember {
+  readonly name: string;
+  /** The random ID of the host. pgcm uses it to detect two hosts that have the same `member-name`. */
+  readonly host: string;
+  /** Where clients and other members reach PostgreSQL. */
+  readonly address: Address;
+  readonly port: number;
+  /** The HOST:PORT of the gRPC API of `pgcm supervise` on this member. */
+  readonly api: string;
+}
+
+/** What a member tells the others about the rehearsal. */
+export interface RehearsalStanding {
+  /** How many failures concern this standby as the primary, whichever host has found them. */
+  readonly failures: number;
+  /** The members to which this one cannot open a replication connection. */
+  readonly unreached: readonly string[];
+}
+
+/**
+ * The PostgreSQL status that a member publishes in etcd. etcd deletes this report a few seconds after the member's
+ * `pgcm supervise` exits.
+ */
+export interface MemberReport {
+  readonly name: string;
+  /** The state as shown by `pgcm status`: standby, primary, stopped, ... */
+  readonly state: string;
+  /**
+   * The timeline on which this member is the primary, or 0 if it is not a primary. A primary that hangs or cannot
+   * serve also reports 0, so that the other members no longer treat it as a working primary.
+   */
+  readonly primaryOf: number;
+  /** Whether this member is a standby that receives WAL. */
+  readonly streams: boolean;
+  /**
+   * The timeline in the newest entitlement record that this member has seen. If the record in etcd now has a higher
+   * timeline, the member wrote this report before it learned of the last promotion.
+   */
+  readonly record: number;
+  /** This standby's WAL position when it last lost contact with the primary, or 0 if unknown. */
+  readonly position: bigint;
+  /**
+   * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
+   * is the sequence number of the last such liveness check, or 0 if there has been none.
+   */
+  readonly asks: number;
+  /**
+   * The sequence number of the last liveness check (see `asks`) that this primary has answered. It is 0 before the
+   * first answer, and on members that are not the primary.
+   */
+  readonly answers: number;
+  /** What this member is doing, or what it waits for. */
+  readonly doing: string;
+  /** The ID of the build of pgcm that runs on this member. A report without it is from version 0.1.0 or older. */
+  readonly build?: string | undefined;
+  /** Why this member could not take over as the primary now. Absent if it could. At most 1000 characters. */
+  readonly unfit?: string | undefined;
+  /**
+   * Why PostgreSQL on this member died or does not start, in PostgreSQL's own words. Absent if there is no such
+   * problem. At most 1000 characters.
+   */
+  readonly problem?: string | undefined;
+  /** What this member found when it last connected to the primary. Absent in the reports of earlier releases. */
+  readonly admission?: Admission | undefined;
+  /** Set by the primary: a new number asks the other members to renew their `admission` now. */
+  readonly recheck?: number | undefined;
+  /** Why this primary does not serve as it should. Absent if it does. At most 1000 characters. */
+  readonly unserved?: string | undefined;
+  /** Whether read-only clients may use this member. Absent in the reports of earlier releases. */
+  readonly readers?: ReaderState | undefined;
+  /** Set by the primary: the standby that is about to be promoted, and should send its readers away. */
+  readonly drain?: string | undefined;
+  /** See `ProgramState`. */
+  readonly isOldProgram?: boolean | undefined;
+  readonly exposure?: Exposure | undefined;
+  /** How this member's libraries differ from those that sort the primary's text. Absent if they do not. */
+  readonly sortsOtherwise?: string | undefined;
+  /** The settings of the spec that ALTER SYSTEM overrides on this member. Absent if there is none. */
+  readonly overridden?: readonly string[] | undefined;
+  /** Absent in the reports of builds that know no operations. */
+  readonly obeys?: boolean | undefined;
+  /** The answer to this member's current order, once it is carried out. */
+  readonly answer?: Answer | undefined;
+  /** Absent in the reports of earlier builds, and with another cluster manager. */
+  readonly limits?: readonly LayoutLimit[] | undefined;
+  readonly job?: Job | undefined;
+  /** Absent if the rehearsal has found nothing, and in the reports of earlier builds. */
+  readonly rehearsal?: RehearsalStanding | undefined;
+  /** The newest format that this build can read. Absent means 1. */
+  readonly knowsFormat?: number | undefined;
+}
+
+/** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */
+export interface MoveRequest {
+  /** The id of the switchover. */
+  readonly id: string;
+  readonly from: string;
+  readonly timeline: number;
+  readonly to: string;
+  /**
+   * How long the shutdown of `from` may take. If this field is present, `to` had all commits of `from` when the request
+   * was written. Version 0.1.0 omits it, and promotes `to` while `from` still runs.
+   */
+  readonly handover?: Milliseconds | undefined;
+  /** The etcd key of the failover lock under which the request was made. The request is void without this key. */
+  readonly lock?: string | undefined;
+}
+
+export interface Coordination {
+  readonly members: readonly ListedMember[];
+  readonly reports: readonly MemberReport[];
+  readonly moves: readonly MoveRequest[];
+  /** Whether maintenance mode is on: an administrator has suspended all automatic actions. */
+  readonly maintenance: boolean;
+  /** Absent until an operation has stored one. */
+  readonly spec?: Spec;
+  readonly turn?: Turn;
+  /** Absent until a primary has stored it. */
+  readonly sortOrder?: SortOrder;
+  /** Absent if there is none. */
+  readonly operations?: readonly Operation[];
+  /** Absent in a cluster that never had backups. */
+  readonly backups?: BackupNews;
+  /** The member that runs the planner of the operations, if any does. */
+  readonly runner?: string;
+  /** One message for each key that has a newer format than this build knows. Absent if there is none. */
+  readonly newer?: readonly string[];
+}
+
+/** Stores the member list, the members' reports, the switchover requests and the maintenance flag in etcd. */
+export interface CoordinationStore {
+  /** Reads the current state (linearizable). @throws PgcmError with the code `unavailable`, `timed-out` or `aborted` */
+  read(signal: AbortSignal): Promise<Coordination>;
+
+  /** Calls `onCoordination` with the current state, immediately and after every change, like RouteStore.follow. */
+  follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void>;
+
+  /**
+   * Adds a member to the list, or updates its entry. @throws PgcmError `conflict` if another host already uses this
+   * member name, or if the member is new and would share its replication slot with another member
+   */
+  list(member: ListedMember, signal: AbortSignal): Promise<void>;
+
+  /** Removes a member from the list. @returns whether the member was on the list */
+  unlist(name: string, signal: AbortSignal): Promise<boolean>;
+
+  /**
+   * Asks the member `move.to` to become the primary. This call is idempotent. A withdrawn request never comes back.
+   * @param ready the request is written only after this promise has resolved. Its preparation does not wait.
+   */
+  requestMove(move: Omit<MoveRequest, 'lock'>, signal: AbortSignal, ready?: Promise<void>): Promise<void>;
+
+  /**
+   * Deletes the request with this id, or all requests if `id` is undefined.
+   * @returns the ids of the deleted requests
+   */
+  withdrawMoves(id: string | undefined, signal: AbortSignal): Promise<readonly string[]>;
+
+  setMaintenance(on: boolean, signal: AbortSignal): Promise<void>;
+}

@@ -1,0 +1,28 @@
+import type { Milliseconds } from '../time.js';
+
+/** The state of all members, as `pgcm supervise` publishes it in etcd. */
+export interface PublishedTopology {
+  readonly systemIdentifier: string;
+  readonly timeline: number;
+  /** How often a major upgrade, or the way back from one, has changed the system identifier. Absent means 0. */
+  readonly generation?: number | undefined;
+  readonly members: readonly PublishedMember[];
+  /** Whether there is a working primary, and since when (RFC 3339). */
+  readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
+  /** The longest time that the cluster manager needs to replace a lost primary, if known. */
+  readonly replacedWithin?: Milliseconds | undefined;
+}
+
+export interface PublishedMember {
+  readonly name: string;
+  readonly address: string;
+  readonly role: 'primary' | 'standby' | 'stopped' | 'unknown';
+  readonly syncState: 'sync' | 'potential' | 'async' | 'unknown';
+  /** The replication lag in bytes, if known. It is rounded, so that the record in etcd rarely changes. */
+  readonly lag: number | undefined;
+  readonly up: boolean;
+  /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
+  readonly draining?: boolean | undefined;
+  /** True if this member must get no read-only clients at all. Its role is then `unknown`. */
+  readonly closed?: boolean | undefined;
+}

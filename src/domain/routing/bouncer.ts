@@ -1,0 +1,85 @@
+import type { PoolReader } from './pool-limit.js';
+import type { Milliseconds } from '../time.js';
+
+/**
+ * The value of server_login_retry (in seconds) while clients are paused. PgBouncer's logins to PostgreSQL can fail
+ * during a switchover. By default, PgBouncer waits 15 s after a failed login before it retries, even if the server is
+ * already back.
+ */
+export const LOGIN_RETRY_WHILE_PAUSED = '0.1';
+
+export type PoolMode = 'session' | 'transaction' | 'statement';
+
+/** The databases to pause. `all` includes databases that PgBouncer creates later from the wildcard entry `*`. */
+export type PauseScope = 'all' | readonly string[];
+
+/** One entry of PgBouncer's SHOW DATABASES. The entry `pgbouncer`, which is the admin console itself, is left out. */
+export interface BouncerDatabase {
+  readonly name: string;
+  /** Undefined for a unix socket (no host= in the configuration). */
+  readonly host: string | undefined;
+  readonly port: number;
+  /** True only after `PAUSE <name>`. A global PAUSE does not show up in SHOW DATABASES. */
+  readonly paused: boolean;
+  /** If undefined, the global pool_mode applies. */
+  readonly poolMode?: PoolMode | undefined;
+}
+
+/** One row of SHOW POOLS: the clients of one user on one database. */
+export interface BouncerPool {
+  readonly database: string;
+  readonly user: string;
+  readonly clientsWaiting: number;
+  /** The number of connections to PostgreSQL that have completed their login. */
+  readonly servers: number;
+  /** How long the oldest waiting client has been waiting (maxwait). */
+  readonly longestWait: Milliseconds;
+  readonly poolMode: PoolMode | undefined;
+}
+
+/**
+ * A PgBouncer process, controlled through its admin console. Calls run in parallel, so that a command that hangs does
+ * not delay the next one.
+ *
+ * The methods throw a PgcmError with the code `timed-out`, `aborted`, `unavailable` (the console cannot be reached) or
+ * `refused` (PgBouncer rejected the command).
+ */
+export interface Bouncer {
+  /** The socket path, which identifies this PgBouncer in messages. Example: `/var/run/postgresql/.s.PGSQL.6432`. */
+  readonly name: string;
+
+  readonly connections?: { reconnect(database: undefined, signal: AbortSignal): Promise<void> };
+
+  readonly poolReader?: PoolReader;
+
+  databases(signal: AbortSignal): Promise<readonly BouncerDatabase[]>;
+
+  pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
+
+  /**
+   * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer
+   * is already paused, or if a database does not exist. On an abort or a timeout, this method first cancels the pause
+   * and then throws. So PgBouncer does not stay paused.
+   */
+  pause(scope: PauseScope, signal: AbortSignal): Promise<void>;
+
+  /**
+   * Sends PAUSE, but does not wait for open transactions. Use this method when the primary is lost, because
+   * transactions on a lost primary never end. Once this method has returned, PgBouncer makes all new statements wait.
+   */
+  hold(scope: PauseScope, signal: AbortSignal): Promise<void>;
+
+  /** Resumes everything that is paused, even if an administrator has paused it. */
+  resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'>;
+
+  /**
+   * Sends RELOAD. PgBouncer reports success even if pgbouncer.ini is invalid, so verify the result with `databases()`.
+   */
+  reload(signal: AbortSignal): Promise<void>;
+
+  /** The value of a setting, from SHOW CONFIG. */
+  setting(name: string, signal: AbortSignal): Promise<string>;
+
+  /** Sends SET name='value'. The change lasts until the next RELOAD. */
+  set(name: string, value: string, signal: AbortSignal): Promise<void>;
+}

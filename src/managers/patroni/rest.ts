@@ -1,0 +1,136 @@
+import { request as requestOverHttps, type RequestOptions } from 'node:https';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { Pem } from '../../util/crypto/certificates.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
+import { http } from '../../util/net/node-http.js';
+
+export interface RestOptions {
+  /** The credentials for requests that change something. Read-only requests need no authentication. */
+  readonly login: { readonly user: string; readonly password: string } | undefined;
+  /**
+   * Whether all patroni-urls use https. If so, pgcm never sends the credentials over http. This also applies to the
+   * member URLs that pgcm learns from Patroni.
+   */
+  readonly isEncrypted: boolean;
+  readonly tls: (signal: AbortSignal) => Promise<Pem | undefined>;
+  /** The timeout for one request (patroni-timeout). */
+  readonly timeout: Milliseconds;
+}
+
+export interface Answer {
+  readonly status: number;
+  readonly body: string;
+  /**
+   * The Date header of the response, in ms since 1970, or NaN if the header is missing. It comes from the server's
+   * clock, and has a resolution of one second.
+   */
+  readonly date: number;
+}
+
+/** The maximum response size, in bytes. Even for a cluster of 100 members, a response is only 50 kB. */
+const LONGEST_ANSWER = 1_024 ** 2;
+
+/**
+ * The REST API of Patroni. Each request opens a new connection, because Patroni closes the connection after each
+ * response.
+ */
+export class Rest {
+  readonly #options: RestOptions;
+
+  constructor(options: RestOptions) {
+    this.#options = options;
+  }
+
+  get timeout(): Milliseconds {
+    return this.#options.timeout;
+  }
+
+  /** @throws PgcmError with the code `unavailable`, `timed-out`, `invalid-answer` or `aborted` */
+  get(url: string, signal: AbortSignal): Promise<Answer> {
+    return this.#send(url, { method: 'GET' }, undefined, this.#options.timeout, signal);
+  }
+
+  /**
+   * Sends a request that changes something. Patroni may require a password for such a request.
+   * @throws PgcmError with the code `refused` if the password would go to an http URL although `isEncrypted` is set.
+   *   Other failures have the same codes as in `get()`.
+   */
+  change(
+    method: 'POST' | 'DELETE',
+    url: string,
+    body: object | undefined,
+    timeout: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<Answer> {
+    const { login, isEncrypted } = this.#options;
+    if (login !== undefined && isEncrypted && !isHttps(url)) {
+      const why =
+        'the password was not sent: this URL uses http, although patroni-urls lists only https URLs';
+      return Promise.reject(new PgcmError('refused', `${method} ${url}: ${why}`));
+    }
+    const text = body && JSON.stringify(body);
+    const key = login && Buffer.from(`${login.user}:${login.password}`).toString('base64');
+    const headers = {
+      ...(key === undefined ? {} : { authorization: `Basic ${key}` }),
+      // Patroni ignores a body if the header content-length is missing.
+      ...(text === undefined ? {} : { 'content-length': String(Buffer.byteLength(text)) }),
+    };
+    return this.#send(url, { method, headers }, text, timeout, signal);
+  }
+
+  async #send(
+    url: string,
+    options: RequestOptions,
+    body: string | undefined,
+    timeout: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<Answer> {
+    const what = `${options.method ?? ''} ${url}`;
+    return await runWithDeadline(what, setBy(timeout, 'patroni-timeout'), signal, async (on) => {
+      const tls = await this.#options.tls(on);
+      try {
+        return await exchange(url, { ...options, ...pemOf(tls), signal: on }, body);
+      } catch (cause) {
+        if (cause instanceof PgcmError) throw cause;
+        throw new PgcmError('unavailable', `${what}: ${describeError(cause)}`, { cause });
+      }
+    });
+  }
+}
+
+/** The TLS options for one request. They are not cached, because the certificate files can be replaced at any time. */
+function pemOf(tls: Pem | undefined): Pick<RequestOptions, keyof Pem> {
+  return tls === undefined ? {} : { ca: tls.ca, cert: tls.cert, key: tls.key };
+}
+
+export function isHttps(url: string): boolean {
+  return /^https:/i.test(url);
+}
+
+function exchange(url: string, options: RequestOptions, body: string | undefined): Promise<Answer> {
+  const request = isHttps(url) ? requestOverHttps : http.request;
+  return new Promise((resolve, reject) => {
+    const sent = request(url, { ...options, agent: false }, (response) => {
+      const parts: Buffer[] = [];
+      let length = 0;
+      response.on('data', (part: Buffer) => {
+        parts.push(part);
+        length += part.length;
+        if (length <= LONGEST_ANSWER) return;
+        sent.destroy();
+        reject(new PgcmError('invalid-answer', `${url}: the answer has more than ${LONGEST_ANSWER} bytes`));
+      });
+      response.on('error', reject);
+      response.on('close', () => reject(new Error('the connection ended in the middle of the answer')));
+      response.on('end', () => {
+        if (!response.complete) return;
+        const date = Date.parse(response.headers.date ?? '');
+        resolve({ status: response.statusCode ?? 0, body: Buffer.concat(parts).toString('utf8'), date });
+      });
+    });
+    sent.on('error', reject);
+    sent.end(body);
+  });
+}

@@ -1,0 +1,73 @@
+// Creates the adapter through which pgcm talks to the cluster manager. A process imports only the adapter that it uses.
+import type { ClusterManager } from '../domain/cluster/cluster.js';
+import type { Log } from '../domain/log.js';
+import type { OtherManager } from '../domain/cluster/other-manager.js';
+import type { ClusterConfig } from './pacemaker/cluster-config.js';
+import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
+import type { PacemakerConfig } from './pacemaker/pacemaker.js';
+import { toolsInstead as pacemakerTools } from './pacemaker/tools-instead.js';
+import type { PatroniConfig } from './patroni/patroni.js';
+import { toolsInstead as patroniTools } from './patroni/tools-instead.js';
+
+export { clusterConfigHelp } from './pacemaker/help.js';
+
+/** To add a cluster manager, create a folder for its adapter beside this file. Then add one line to this list. */
+const managers = {
+  pacemaker: async ({ config, parts }) => (await import('./pacemaker/pacemaker.js')).create(config, parts),
+  patroni: async ({ config, log }) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
+  native: async ({ parts }) => new (await import('../member/view/native.js')).Native(await parts()),
+} satisfies Record<string, (given: Given) => Promise<ClusterManager>>;
+
+/** The values of the option cluster-manager. */
+export const managerNames = Object.keys(managers) as (keyof typeof managers)[];
+
+/** For a command that needs a native cluster: what to do with this cluster manager. Undefined if the command works. */
+export function toolInstead(
+  name: keyof typeof managers,
+  task: keyof typeof patroniTools,
+): string | undefined {
+  if (name === 'native') return undefined;
+  const tools = { pacemaker: pacemakerTools, patroni: patroniTools }[name];
+  return `this command needs a native cluster, but cluster-manager is "${name}" on this host. ${tools[task]}`;
+}
+
+/** The components that an adapter needs if `pgcm supervise` starts and stops PostgreSQL on this host. */
+export type LocalParts = OwnAgentParts;
+
+interface Given {
+  readonly config: PacemakerConfig & OwnAgentConfig & PatroniConfig;
+  readonly log: Log;
+  readonly parts: () => Promise<LocalParts>;
+}
+
+export function createManager(name: keyof typeof managers, given: Given): Promise<ClusterManager> {
+  return managers[name](given);
+}
+
+/**
+ * Creates the adapter for Pacemaker, the default cluster manager. `pgcm adopt` uses this adapter unless the cluster
+ * is native, because that command does not support Patroni.
+ */
+export async function createDefaultManager(config: PacemakerConfig): Promise<ClusterManager> {
+  return new (await import('./pacemaker/pacemaker.js')).Pacemaker(config);
+}
+
+/** The output of `pgcm cluster-config`. Only Pacemaker needs such a configuration. */
+export async function clusterConfig(
+  config: ClusterConfig,
+  flags: ReadonlySet<string>,
+  signal: AbortSignal,
+): Promise<string> {
+  return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, flags, signal);
+}
+
+/** The cluster managers whose servers `pgcm init --existing` must not take over. */
+export async function otherManagers(): Promise<readonly OtherManager[]> {
+  const { repmgrSigns, autoFailoverSigns } = await import('./unsupported-managers.js');
+  return [
+    (await import('./patroni/signs.js')).patroniSigns,
+    (await import('./pacemaker/signs.js')).pacemakerSigns,
+    repmgrSigns,
+    autoFailoverSigns,
+  ];
+}

@@ -1,0 +1,336 @@
+import type { MoveRequest } from '../../domain/cluster/coordination.js';
+import { describeError, hasCode } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import { withHeartbeat } from '../../util/time/heartbeat.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import { backoffDelay } from '../../util/time/retry.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import { DataRepair, upstreamOf, type DataRepairOptions } from './data-repair.js';
+import { decide, type Action, type DecisionName, type View } from '../decide/decide.js';
+import { Deaths } from '../duties/deaths.js';
+import type { Handover } from './handover.js';
+import type { LocalView } from '../observe/local-view.js';
+import type { Observer } from '../observe/observer.js';
+import { becomePrimary, type PromotionOptions } from './promotion.js';
+import type { ReaderDrain } from './reader-drain.js';
+import type { SettingsKeeper } from '../duties/settings-keeper.js';
+import { MAX_REPAIR_DELAY } from '../shared.js';
+import { SlotKeeper } from '../duties/slot-keeper.js';
+import type { Upgrading } from './upgrading.js';
+
+export interface ControlLoopOptions extends DataRepairOptions {
+  readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
+  readonly promotion: PromotionOptions;
+  readonly handover?: Pick<Handover, 'due' | 'shutDown'> | undefined;
+  readonly readers?: Pick<ReaderDrain, 'delaysStop'> | undefined;
+  readonly upgrading?: Pick<Upgrading, 'keep' | 'settle'> | undefined;
+}
+
+/** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
+const INTERVAL: Milliseconds = 250;
+
+/** How long the loop sleeps if this member and the primary are healthy. */
+const HEALTHY_INTERVAL: Milliseconds = 500;
+
+const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
+
+/** Clients wait for these actions. */
+const URGENT: readonly Action[] = ['promote', 'hand-over'];
+
+/** These actions are safe with any record, so they do not wait until this member has stored the newest one. */
+const PLAIN_STOPS: readonly Action[] = ['stop', 'hand-over'];
+
+const GIVING_UP: DecisionName = 'giving-up';
+
+/** These actions stop a standby that still works, so its readers can leave first. */
+const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
+
+/** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
+const LONG_PROMOTION: Milliseconds = 1_000;
+
+/**
+ * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
+ * it out. The decision depends only on the current state, so pgcm can be restarted at any time.
+ */
+export class ControlLoop implements Service {
+  readonly name = 'running PostgreSQL';
+  readonly #options: ControlLoopOptions;
+  readonly #wake = new WakeUp();
+  readonly #problems = new LogOnce();
+  readonly #slots: SlotKeeper;
+  readonly #deaths: Deaths;
+  readonly #data: DataRepair;
+  #logged = '';
+  /** Why the last iteration failed. */
+  #problem: string | undefined;
+  #isTimeout = false;
+  /** True if etcd names this member as the primary, or if this member streams from a working primary. */
+  #isHealthy = false;
+  #local: LocalView = {
+    ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
+  };
+  #view: View | undefined;
+  /** Whether the record has confirmed this primary at some time since it was promoted. */
+  #wasConfirmed = false;
+  /** Whether this member was giving its role away when it last was the confirmed primary. */
+  #gaveUp = false;
+  #failures = 0;
+  /**
+   * Set while this member postpones its actions (see `#shouldPostpone()`). `since` is the time at which the delay
+   * began. `reason` identifies the cause: a switchover by its id, or a failover by the timeline of the old primary.
+   */
+  #postponed: { readonly reason: string; readonly since: Milliseconds } | undefined;
+
+  constructor(options: ControlLoopOptions) {
+    this.#options = options;
+    this.#slots = new SlotKeeper(options);
+    this.#deaths = new Deaths(options);
+    this.#data = new DataRepair(options, () => this.#failures > 0);
+  }
+
+  /** Starts the next iteration immediately. */
+  wake(): void {
+    this.#wake.now();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    // A director restarts the loop for each order. The failure of an earlier order must not fail this one.
+    this.#problem = undefined;
+    try {
+      await this.#run(signal);
+    } finally {
+      await this.#endBackgroundWork();
+    }
+  }
+
+  #endBackgroundWork(): Promise<unknown> {
+    return Promise.all([this.#slots.end(), this.#options.settings.end(), this.#options.orders?.end()]);
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      this.#options.onTurn();
+      if (this.#options.shared.clientsWaitForAnother && this.#options.handover?.due === undefined) {
+        await this.#wake.wait(INTERVAL, signal);
+        continue;
+      }
+      try {
+        const action = await this.#runIteration(signal);
+        if (this.#problems.settle('turn')) this.#failures = 0;
+        [this.#problem, this.#isTimeout] = [undefined, false];
+        if (action === 'wait') {
+          if (this.#options.observer.acceptsQueries) this.#slots.keep();
+          if (this.#local.state === 'standby') this.#prepareForPromotion();
+          await this.#wake.wait(this.#isHealthy ? HEALTHY_INTERVAL : INTERVAL, signal);
+        }
+      } catch (error) {
+        if ((signal as { aborted: boolean }).aborted) return;
+        await this.#onFailure(error, signal);
+      }
+    }
+  }
+
+  #report(local: LocalView, doing: string): void {
+    const failedStart = local.state === 'stopped' ? this.#problem : undefined;
+    this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
+    this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
+  }
+
+  /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
+  #prepareForPromotion(): void {
+    this.#options.server.keepReady();
+    this.#options.promotion.replication.keepReady();
+  }
+
+  /** A handover begins from the last view of a healthy primary, because a new look would make clients wait. */
+  async #look(signal: AbortSignal): ReturnType<Observer['look']> {
+    const { observer, handover } = this.#options;
+    const last = this.#view;
+    this.#view = undefined;
+    if (last?.isConfirmed === true && handover?.due !== undefined) {
+      return { view: { ...last, isHandingOver: true }, local: this.#local };
+    }
+    const found = await observer.look(signal);
+    this.#view = found.view;
+    return found;
+  }
+
+  async #runIteration(signal: AbortSignal): Promise<Action> {
+    const { director, log, shared, settings, readers } = this.#options;
+    const { view, local: found } = await this.#look(signal);
+    await this.#deaths.note(found.state, signal);
+    const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const local = name === GIVING_UP ? { ...found, givesUp: true } : found;
+    if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
+    const advice = local.advice ?? this.#deaths.recent;
+    const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;
+    const why = advice === undefined ? cause : `${cause}. ${advice}`;
+    this.#local = local;
+    this.#wasConfirmed = view.isConfirmed || (this.#wasConfirmed && local.state === 'primary');
+    this.#isHealthy =
+      view.record === 'good' && (view.isConfirmed || (view.primary === 'works' && local.streams));
+    if (!URGENT.includes(action)) this.#report(local, this.#problem ?? why);
+    if (why !== this.#logged) {
+      this.#logged = why;
+      const text = `${action}: ${why}`;
+      const level = local.advice === undefined ? 'info' : 'warn';
+      log[level](events.nativeDecision, { state: local.state, action }, text);
+    }
+    if (action === 'wait') {
+      settings.keep(view);
+      this.#options.upgrading?.keep();
+      this.#options.orders?.keep(view);
+    }
+    const hasReaders = readers?.delaysStop(
+      PLANNED_STOPS.includes(action) && local.state === 'standby' && view.isHalted !== true,
+    );
+    if (action === 'wait' || this.#shouldPostpone(action)) return 'wait';
+    if (hasReaders === true && view.primary === 'works') return 'wait';
+    if (!PLAIN_STOPS.includes(action)) await shared.remembered;
+    await this.#endBackgroundWork();
+    await this.#carryOut(action, view, local, signal);
+    return action;
+  }
+
+  /**
+   * Whether to postpone this action. While clients wait for a new primary, all but the URGENT actions are postponed,
+   * so that they do not slow down the promotion. The delay is at most MAX_REPAIR_DELAY.
+   */
+  #shouldPostpone(action: Action): boolean {
+    const { shared, member } = this.#options;
+    const [move] = shared.coordination?.moves ?? [];
+    const record = shared.trusted;
+    const successors = [...(record?.entitled.keys() ?? [])].filter(
+      (name) => name !== member && shared.report(name)?.state === 'standby',
+    );
+    // If this member is the primary and its PostgreSQL has stopped, delay the restart so that another member is
+    // promoted first. pgcm always starts PostgreSQL as a read-only standby. Without the delay, clients that are still
+    // routed to this host would connect to this standby, and their writes would fail.
+    const isReplaced =
+      action === 'start' &&
+      record?.primary === member &&
+      successors.length > 0 &&
+      shared.returning !== member;
+    const reason = move?.id ?? (isReplaced ? `timeline ${record.timeline}` : undefined);
+    if (reason !== this.#postponed?.reason) {
+      this.#postponed = reason === undefined ? undefined : { reason, since: monotonic() };
+    }
+    return (
+      !URGENT.includes(action) &&
+      this.#postponed !== undefined &&
+      monotonic() - this.#postponed.since < MAX_REPAIR_DELAY
+    );
+  }
+
+  async #carryOut(action: Action, view: View, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, shared, observer, orders } = this.#options;
+    const primary = shared.trusted?.primary ?? '';
+    switch (action) {
+      case 'wait':
+        return;
+      case 'start': {
+        await orders?.beforeStart(view);
+        const from = shared.source;
+        await server.start(from, signal);
+        observer.stream.follows = from;
+        return;
+      }
+      case 'stop':
+        await server.stop('immediate', signal);
+        if (view.local === 'primary' && this.#wasConfirmed && !view.isConfirmed) this.#noteReplacement(view);
+        return;
+      case 'restart':
+        // The next iteration starts PostgreSQL.
+        if (view.order === 'restart' || view.order === 'restart-primary') {
+          await orders?.obey(() => server.stop('fast', signal), signal);
+        } else await server.stop('fast', signal);
+        return;
+      case 'rebuild':
+        await this.#data.rebuild(primary, local, signal);
+        return;
+      case 'hand-over':
+        await withHeartbeat(this.#options.onTurn, this.#options.handover?.shutDown(signal));
+        return;
+      case 'settle':
+        await withHeartbeat(this.#options.onTurn, this.#options.upgrading?.settle(signal));
+        return;
+      case 'follow': {
+        const from = upstreamOf(shared, primary);
+        await server.follow(from, signal);
+        observer.stream.follows = from;
+        return;
+      }
+      case 'copy':
+        await this.#data.fill(primary, local, signal);
+        return;
+      case 'repair':
+        await this.#data.repair(primary, local, signal);
+        return;
+      case 'promote':
+        await this.#promote(local, view.isRequested ? shared.requested : undefined, signal);
+    }
+  }
+
+  /** A primary that still runs when it learns of its successor was only frozen or cut off. */
+  #noteReplacement({ isFrozen }: View): void {
+    const { member, shared, chronicle } = this.#options;
+    const primary = shared.trusted?.primary;
+    if (
+      isFrozen === true ||
+      this.#gaveUp ||
+      primary === undefined ||
+      primary === member ||
+      shared.coordination?.moves.length !== 0
+    )
+      return;
+    const text =
+      `PostgreSQL on ${member} kept running while ${primary} replaced it. So the host was only paused or cut off. ` +
+      'If that happens often, raise silence-timeout';
+    chronicle?.note('needless-failover', text);
+  }
+
+  /**
+   * Promotes this member. Writes a status report to etcd only if the promotion is slow. Reports are costly, because
+   * each one wakes the control loops of all members.
+   */
+  async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<void> {
+    const { member, shared, observer, promotion, chronicle, onReport, log } = this.#options;
+    const [old, loss] = [shared.trusted?.primary, request === undefined ? observer.loss : undefined];
+    const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
+    try {
+      const promoted = await becomePrimary(promotion, request, signal, local.state === 'starting');
+      log.info(
+        events.nativePromoted,
+        { ...promoted },
+        `this member is the primary of timeline ${promoted.timeline}`,
+      );
+      if (loss === undefined) return;
+      if (old === member) chronicle?.note('promotion', `${member} has started, and is the primary`);
+      else
+        chronicle?.note(
+          'failover',
+          `${member} has replaced ${old ?? ''}: ${loss.why}`,
+          monotonic() - loss.since,
+        );
+    } finally {
+      clearTimeout(report);
+    }
+  }
+
+  async #onFailure(error: unknown, signal: AbortSignal): Promise<void> {
+    const text = describeError(error);
+    const delay = backoffDelay(this.#failures, RETRY);
+    this.#failures += 1;
+    this.#problem = text;
+    this.#isTimeout = hasCode(error, 'timed-out');
+    this.#report(this.#local, text);
+    if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
+    // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end
+    // `#wake.wait()` early, and cut the backoff short. So use `sleep()` here.
+    await sleep(delay, signal);
+  }
+}

@@ -1,0 +1,174 @@
+import type { LocalBackups } from '../../operations/backup/local.js';
+import { newsOf } from '../../domain/backup/backup-schedule.js';
+import type { EntitlementReading, EntitlementStore } from '../../domain/replication/entitlement.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { CopyProgress, Server, Upstream } from '../../domain/server.js';
+import { monotonic } from '../../util/time/clock.js';
+import { withHeartbeat } from '../../util/time/heartbeat.js';
+import type { LocalView } from '../observe/local-view.js';
+import type { Observer } from '../observe/observer.js';
+import type { Chronicle } from '../duties/chronicle.js';
+import type { Director } from '../director.js';
+import { leaveRecord } from './leave-record.js';
+import type { Orders } from './orders.js';
+import type { SharedState } from '../shared.js';
+
+export interface DataRepairOptions {
+  readonly member: string;
+  readonly shared: SharedState;
+  readonly observer: Observer;
+  readonly server: Server;
+  readonly store: Pick<EntitlementStore, 'read' | 'write'>;
+  readonly director?: Director | undefined;
+  readonly orders?: Orders | undefined;
+  readonly backups?: (() => Promise<Pick<LocalBackups, 'data' | 'configure'>>) | undefined;
+  readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
+  /** Called after each check of the cluster's state, and while this member copies data. */
+  readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
+  /** Tells systemd's watchdog that the loop is alive: in each iteration, and every second during a copy or rewind. */
+  readonly onTurn: () => void;
+  readonly log: Log;
+}
+
+/** The actions of the control loop that replace this member's data. Each first gives up the right to be promoted. */
+export class DataRepair {
+  readonly #options: DataRepairOptions;
+  readonly #isRetry: () => boolean;
+
+  constructor(options: DataRepairOptions, isRetry: () => boolean) {
+    this.#options = options;
+    this.#isRetry = isRetry;
+  }
+
+  /** Copies the data to a member that has none. */
+  async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    await this.#leaveRecord(signal);
+    // If the primary has lost the WAL that follows the backup, a later repair copies from the primary.
+    if (local.state === 'empty' && (await this.#fromBackup(primary, local, signal))) return;
+    await this.#copy(primary, local, signal);
+  }
+
+  /** @returns false if there is no backup, or its restore has failed */
+  async #fromBackup(primary: string, local: LocalView, signal: AbortSignal): Promise<boolean> {
+    const { member, shared, backups, server, orders, chronicle, onReport, onTurn, log } = this.#options;
+    const known = shared.coordination;
+    const policy = known?.spec?.backup;
+    if (backups === undefined || policy?.isOn !== true || !newsOf(known ?? {}).state?.backups.length)
+      return false;
+    const began = monotonic();
+    const onProgress = (step: string, percent: number): void => {
+      orders?.answerWithoutData();
+      onReport(local, `${step}: ${percent} % of the newest backup`);
+    };
+    try {
+      const tool = await backups();
+      await tool.configure(policy, signal);
+      await withHeartbeat(
+        onTurn,
+        server.replacing(() => tool.data.fill(upstreamOf(shared, primary), onProgress, signal), signal),
+      );
+    } catch (error) {
+      signal.throwIfAborted();
+      log.warn(
+        events.nativeCopy,
+        { primary, error: describeError(error) },
+        `the backup could not be restored. So pgcm copies the data of ${primary}`,
+      );
+      return false;
+    }
+    chronicle?.note('repair', `${member} has got its data from the newest backup`, monotonic() - began);
+    return true;
+  }
+
+  /** The primary from before a restore keeps its data, whenever it returns. */
+  async #keepsOldData(signal: AbortSignal): Promise<boolean> {
+    const { member, shared, backups, server } = this.#options;
+    const restored = shared.coordination?.spec?.restored;
+    if (
+      restored?.keeper !== member ||
+      backups === undefined ||
+      (shared.trusted?.timeline ?? 0) <= restored.before
+    )
+      return false;
+    const { data } = await backups();
+    return server.replacing(() => data.keepIfOlder(restored, signal), signal);
+  }
+
+  async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, orders } = this.#options;
+    const work = async (on: AbortSignal): Promise<void> => {
+      await this.#leaveRecord(on);
+      await server.stop('fast', signal);
+      await this.#keepsOldData(signal);
+      const stopped = { ...local, state: 'stopped', streams: false } as const;
+      if (orders?.wantsBackup !== true || !(await this.#fromBackup(primary, stopped, on)))
+        await this.#copy(primary, stopped, on);
+    };
+    // After any other error, such as the loss of the primary, the copy begins again.
+    await orders?.obey(work, signal).catch((error: unknown) => {
+      if (!hasCode(error, 'refused')) throw error;
+      orders.refuse(error);
+    });
+  }
+
+  /**
+   * Repairs this member's data with pg_rewind, or with a full copy from the primary. Stops PostgreSQL cleanly first, as
+   * pg_rewind requires.
+   */
+  async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { server, shared, observer, director, log } = this.#options;
+    const { difference: why, needsCopy } = observer.stream;
+    const began = monotonic();
+    const allowed = director?.repairs ?? { rewind: true, copy: true };
+    await this.#leaveRecord(signal);
+    await server.stop('fast', signal);
+    if ((await this.#keepsOldData(signal)) || needsCopy || !allowed.rewind)
+      return this.#copy(primary, local, signal);
+    try {
+      await withHeartbeat(this.#options.onTurn, server.rewind(upstreamOf(shared, primary), signal));
+      log.info(
+        events.nativeRepaired,
+        { primary, why },
+        `pg_rewind has repaired the following problem: ${why}`,
+      );
+      this.#options.chronicle?.note(
+        'repair',
+        `pg_rewind has repaired ${this.#options.member}: ${why}`,
+        monotonic() - began,
+      );
+    } catch (error) {
+      if (!hasCode(error, 'refused') || !allowed.copy) throw error;
+      const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
+      log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
+      await this.#copy(primary, local, signal);
+    }
+  }
+
+  async #copy(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+    const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
+    const began = monotonic();
+    if (!this.#isRetry()) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
+    const onProgress = ({ copied, total }: CopyProgress): void => {
+      const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
+      orders?.answerWithoutData();
+      onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
+    };
+    await withHeartbeat(this.#options.onTurn, server.copy(upstreamOf(shared, primary), onProgress, signal));
+    log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
+    chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
+  }
+
+  #leaveRecord(signal: AbortSignal): Promise<void> {
+    const { store, member, shared } = this.#options;
+    return leaveRecord(store, member, (reading: EntitlementReading) => shared.see(reading), signal);
+  }
+}
+
+/** @throws PgcmError `unavailable` if the member is not in the member list in etcd */
+export function upstreamOf(shared: SharedState, name: string): Upstream {
+  const found = shared.upstream(name);
+  if (found === undefined) throw new PgcmError('unavailable', `the address of ${name} is not known yet`);
+  return found;
+}

@@ -1,0 +1,126 @@
+import type { HandoverControl } from '../../domain/cluster/cluster.js';
+import type { CoordinationStore, MoveRequest } from '../../domain/cluster/coordination.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { OldPrimary } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { formatDuration } from '../../util/text/durations.js';
+import type { SharedState } from '../shared.js';
+
+export interface HandoverOptions {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'trusted' | 'move' | 'isClaimed' | 'upstream'>;
+  readonly postgres: OldPrimary;
+  readonly coordination: Pick<CoordinationStore, 'requestMove'>;
+  /** Called when `due` has become true. */
+  readonly onDue: () => void;
+  readonly log: Log;
+}
+
+/**
+ * For how long this process acts on its own request: `unseen` without the word of etcd's watch, and `seen` while the
+ * watch shows the request. After that, the command may be dead, and its clients may have resumed.
+ */
+const OWN_REQUEST_VALID = { unseen: 1_000, seen: 5_000 } satisfies Record<string, Milliseconds>;
+
+type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds };
+
+/**
+ * Requests a planned switchover, and plays the part of the old primary in it: see "A planned switchover" in
+ * docs/concepts.md. test/model/handover.ts checks the order of the steps.
+ */
+export class Handover implements HandoverControl {
+  readonly #options: HandoverOptions;
+  /** The last request that this process has written while it was the primary. */
+  #own: (Due & { readonly at: Milliseconds }) | undefined;
+  /** The last shutdown for a switchover. `isClean` is undefined while it lasts. */
+  #last: { readonly id: string; readonly timeline: number | undefined; isClean?: boolean } | undefined;
+
+  constructor(options: HandoverOptions) {
+    this.#options = options;
+  }
+
+  untilReplayed(member: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
+    return this.#options.postgres.untilReplayed(member, limit, signal);
+  }
+
+  /** Sends all WAL to the target, and writes the request. Works on every member. */
+  async request(to: string, id: string, handover: Milliseconds, signal: AbortSignal): Promise<void> {
+    const { member, shared, coordination, onDue } = this.#options;
+    const { trusted } = shared;
+    if (trusted === undefined)
+      throw new PgcmError('unavailable', 'this member has no usable entitlement record');
+    const { primary: from, timeline } = trusted;
+    // A retry finds the primary shutting down, so it must not try to commit there.
+    if (shared.move?.id === id && shared.move.to === to) return;
+    let at = monotonic();
+    const drained = this.#drain(from, to, signal).then(() => void (at = monotonic()));
+    await coordination.requestMove({ id, from, timeline, to, handover }, signal, drained);
+    // A late request can name the member that has already become the primary.
+    if (from !== member || to === member) return;
+    this.#own = { id, to, handover, at };
+    onDue();
+  }
+
+  async #drain(from: string, to: string, signal: AbortSignal): Promise<void> {
+    const { member, shared, postgres } = this.#options;
+    try {
+      const primary = from === member ? undefined : shared.upstream(from);
+      if (from !== member && primary === undefined)
+        throw new PgcmError('unavailable', 'its address is not known');
+      await postgres.drain(to, signal, primary);
+    } catch (cause) {
+      const text = `the primary ${from} could not send its last WAL to ${to}: ${describeError(cause)}. To see why, run: pgcm status`;
+      throw new PgcmError('refused', text, { cause });
+    }
+    if (shared.trusted?.entitled.has(to) === true) return;
+    throw new PgcmError(
+      'no-sync-standby',
+      `${to} is no longer a synchronous standby of ${from}. To see why, run: pgcm status`,
+    );
+  }
+
+  /**
+   * The switchover for which this primary should shut down now. Its own request counts at once, which saves time. Any
+   * other request may be left over from a dead command, so it counts only while its target is being promoted.
+   */
+  get due(): Due | undefined {
+    const { member, shared } = this.#options;
+    const { move, trusted } = shared;
+    if (trusted?.primary !== member || this.#last?.timeline === trusted.timeline) return undefined;
+    const own = this.#own;
+    if (own && monotonic() - own.at < OWN_REQUEST_VALID[move?.id === own.id ? 'seen' : 'unseen']) return own;
+    const isClaimed = shared.isClaimed && trusted.claim?.member === move?.to;
+    return isClaimed && move?.handover !== undefined ? { ...move, handover: move.handover } : undefined;
+  }
+
+  async shutDown(signal: AbortSignal): Promise<void> {
+    const { shared, postgres, log } = this.#options;
+    const { due } = this;
+    if (due === undefined) return;
+    const { id, to, handover } = due;
+    const began = monotonic();
+    this.#last = { id, timeline: shared.trusted?.timeline };
+    const last = this.#last;
+    try {
+      last.isClean = await postgres.shutDown(handover, signal);
+    } finally {
+      last.isClean ??= false;
+    }
+    const fields = { switchover: id, to, clean: last.isClean, elapsed_ms: Math.round(monotonic() - began) };
+    const late = `PostgreSQL did not shut down within ${formatDuration(handover)} (handover-timeout), so pgcm has stopped it immediately. No commit is lost, but it may need a repair`;
+    if (last.isClean)
+      log.info(events.nativeHandedOver, fields, `PostgreSQL has shut down for the switchover to ${to}`);
+    else log.warn(events.nativeHandedOver, fields, late);
+  }
+
+  get isUnderWay(): boolean {
+    return this.#last !== undefined && this.#last.isClean === undefined;
+  }
+
+  wasClean(switchover: string): boolean {
+    return this.#last?.id === switchover && this.#last.isClean === true;
+  }
+}

@@ -1,0 +1,55 @@
+import { randomUUID } from 'node:crypto';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Journal, JournalEntry } from '../../domain/operations/operation.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { sleep } from '../../util/time/deadline.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+
+/** Right after a promotion, clients wait for other writes to etcd. */
+const DELAY: Milliseconds = 1_000;
+const ATTEMPTS = 30;
+
+/** Adds what this member does by itself to the cluster's history, in the background. */
+export class Chronicle implements Service {
+  readonly name = 'writing the history';
+  readonly #journal: Pick<Journal, 'add'>;
+  readonly #log: Log;
+  readonly #waiting: JournalEntry[] = [];
+  readonly #wake = new WakeUp();
+
+  constructor(journal: Pick<Journal, 'add'>, log: Log) {
+    this.#journal = journal;
+    this.#log = log;
+  }
+
+  /** Call this at the end of what `text` describes. */
+  note(kind: string, text: string, elapsed?: Milliseconds): void {
+    const at = new Date(Date.now() - (elapsed ?? 0)).toISOString();
+    this.#waiting.push({ id: randomUUID(), at, kind, by: '', text, elapsed, outcome: undefined });
+    this.#wake.now();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const entry = this.#waiting.shift();
+      await (entry === undefined ? this.#wake.wait(undefined, signal) : this.#add(entry, signal));
+    }
+  }
+
+  async #add(entry: JournalEntry, signal: AbortSignal): Promise<void> {
+    for (let attempt = 1; (await sleep(DELAY, signal)) === 'elapsed'; attempt += 1) {
+      try {
+        await this.#journal.add(entry, signal);
+        return;
+      } catch (error) {
+        if (attempt < ATTEMPTS) continue;
+        const text = `pgcm could not add this to the history: ${entry.text}`;
+        this.#log.warn(events.historyError, { error: describeError(error) }, text);
+        return;
+      }
+    }
+  }
+}

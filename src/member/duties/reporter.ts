@@ -1,0 +1,121 @@
+import type { Job } from '../../domain/backup/backup.js';
+import type { MemberReport } from '../../domain/cluster/coordination.js';
+import { NEWEST_FORMAT } from '../../domain/formats.js';
+import type { Registration } from '../../domain/stores.js';
+import { UNKNOWN, type LocalView } from '../observe/local-view.js';
+import type { Orders } from '../act/orders.js';
+import type { ReaderDrain } from '../act/reader-drain.js';
+import type { SecondOpinion } from '../observe/second-opinion.js';
+import type { SharedState } from '../shared.js';
+
+export interface ReporterOptions {
+  /** The name of this member. */
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
+  readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
+  /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
+  readonly diskHangs: () => boolean;
+  readonly serving: () => Pick<MemberReport, 'admission' | 'recheck' | 'unserved'>;
+  readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
+  /** Undefined if an external cluster manager decides when PostgreSQL runs. */
+  readonly orders?: Pick<Orders, 'answer' | 'overridden'> | undefined;
+  readonly registration: Pick<Registration<MemberReport>, 'set'>;
+}
+
+/** The maximum length of each text in a report, in characters. */
+const MAX_DOING_LENGTH = 1_000;
+
+/** Writes the status report of this member to etcd. */
+export class Reporter {
+  readonly #options: ReporterOptions;
+  /** The latest state reported by the control loop, which manages the local PostgreSQL. */
+  #lastReport: MemberReport | undefined;
+  /** How much WAL this member had when it last lost contact with the primary. */
+  #position = 0n;
+  #missesPrimary = false;
+  #job: Job | undefined;
+  #limits: MemberReport['limits'];
+  #rehearsal: MemberReport['rehearsal'];
+
+  constructor(options: ReporterOptions) {
+    this.#options = options;
+  }
+
+  /** Reports what the control loop has found, and what it is doing. */
+  report(local: LocalView, doing: string, problem?: string): void {
+    const { member: name, shared, diskHangs, orders } = this.#options;
+    const { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } =
+      local;
+    const lost =
+      diskHangs() && state === 'primary' ? 'hanging' : local.givesUp === true ? 'giving-up' : undefined;
+    this.#notePosition(position);
+    this.#lastReport = {
+      ...{ name, streams, position: this.#position, doing: doing.slice(0, MAX_DOING_LENGTH) },
+      state: lost ?? (isKnown ? state : UNKNOWN),
+      primaryOf: lost === undefined ? timeline : 0,
+      record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
+      ...{ asks: 0, answers: 0 },
+      ...(isOldProgram === true && { isOldProgram }),
+      ...(exposure !== undefined && { exposure }),
+      ...(sortsOtherwise !== undefined && { sortsOtherwise }),
+      ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
+      // An answer goes out only together with the state that has followed the order.
+      ...(orders && { obeys: true, knowsFormat: NEWEST_FORMAT, answer: orders.answer }),
+      ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
+    };
+    this.publish();
+  }
+
+  showLimits(limits: MemberReport['limits']): void {
+    this.#limits = limits;
+    this.publish();
+  }
+
+  showRehearsal(standing: MemberReport['rehearsal']): void {
+    this.#rehearsal = standing;
+    this.publish();
+  }
+
+  /** Each new report wakes all members, so the progress is rounded. */
+  showJob(job: Job | undefined): void {
+    this.#job = job && { ...job, percent: job.percent - (job.percent % 5) };
+    this.publish();
+  }
+
+  /**
+   * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
+   * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
+   * and `readers`, see ReaderDrain. For `admission` and `recheck`, see ServingCheck.
+   */
+  publish(): void {
+    if (this.#lastReport === undefined) return;
+    const { member, shared, opinion, readers, serving, registration } = this.#options;
+    const { question, answer } = opinion;
+    const isPrimary = shared.trusted?.primary === member;
+    registration.set({
+      ...this.#lastReport,
+      ...{ asks: question, answers: isPrimary ? answer : 0 },
+      ...{ readers: readers.state, drain: readers.request },
+      ...serving(),
+      ...(this.#limits && { limits: this.#limits }),
+      ...(this.#rehearsal && { rehearsal: this.#rehearsal }),
+      ...(this.#job && { job: this.#job }),
+    });
+  }
+
+  /**
+   * Saves this member's WAL position at the moment the primary stops answering. The standbys compare these positions to
+   * decide which of them is promoted.
+   *
+   * Reports contain this saved position instead of the current one, which keeps changing. Every changed report wakes
+   * the control loop. With the current position, the loop would then change the report again, and never be idle.
+   */
+  #notePosition(position: bigint): void {
+    const { shared, opinion } = this.#options;
+    const record = shared.trusted;
+    const isUp = record !== undefined && shared.report(record.primary)?.primaryOf === record.timeline;
+    const isMissed = !isUp || opinion.isUnanswered;
+    if (isMissed && (!this.#missesPrimary || this.#position === 0n)) this.#position = position;
+    this.#missesPrimary = isMissed;
+  }
+}

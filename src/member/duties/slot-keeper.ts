@@ -1,0 +1,80 @@
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Server } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { SharedState } from '../shared.js';
+
+const UPDATE_INTERVAL: Milliseconds = 10_000;
+
+export interface SlotKeeperOptions {
+  readonly member: string;
+  readonly shared: SharedState;
+  readonly server: Pick<Server, 'keepSlots'>;
+  readonly log: Log;
+}
+
+/**
+ * Maintains a replication slot for each of the other members, so that the local PostgreSQL retains the WAL that they
+ * still need. To update its slots, a standby has to query the primary, and that can take a while. The update runs in
+ * the background so that it does not block the control loop, which has to detect a lost primary.
+ */
+export class SlotKeeper {
+  readonly #options: SlotKeeperOptions;
+  readonly #problems = new LogOnce();
+  #work: { readonly done: Promise<void>; readonly abort: AbortController } | undefined;
+  #dueAt: Milliseconds = 0;
+  #members = '';
+
+  constructor(options: SlotKeeperOptions) {
+    this.#options = options;
+  }
+
+  /** Starts an update of the slots if one is due, or if the list of members has changed. */
+  keep(): void {
+    const { shared, member } = this.#options;
+    const record = shared.trusted;
+    const others = (shared.coordination?.members ?? [])
+      .map(({ name }) => name)
+      .filter((name) => name !== member);
+    // A new member cannot replicate without a slot, and an upgrade drops all slots. So both trigger an update at once.
+    const key = [record?.system, ...others].join();
+    const isDue = monotonic() >= this.#dueAt || key !== this.#members;
+    if (record === undefined || !isDue || this.#work !== undefined) return;
+    this.#dueAt = monotonic() + UPDATE_INTERVAL;
+    this.#members = key;
+    const primary = record.primary === member ? undefined : shared.upstream(record.primary);
+    const abort = new AbortController();
+    this.#work = { abort, done: this.#update(others, primary, abort.signal) };
+  }
+
+  /**
+   * Cancels a running update. Call this before any other operation on PostgreSQL, because operations must not overlap.
+   */
+  async end(): Promise<void> {
+    this.#work?.abort.abort();
+    await this.#work?.done;
+  }
+
+  async #update(
+    others: readonly string[],
+    primary: Parameters<Server['keepSlots']>[1],
+    signal: AbortSignal,
+  ): Promise<void> {
+    try {
+      await this.#options.server.keepSlots(others, primary, signal);
+      this.#problems.settle('slots');
+    } catch (thrown) {
+      const error = describeError(thrown);
+      // During a switchover, it is normal that the primary refuses connections.
+      const isExpected = signal.aborted || (this.#options.shared.coordination?.moves ?? []).length > 0;
+      if (!isExpected && this.#problems.isNew('slots', error)) {
+        this.#options.log.warn(events.nativeError, { error }, 'the replication slots could not be updated');
+      }
+    } finally {
+      this.#work = undefined;
+    }
+  }
+}

@@ -1,0 +1,95 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { standbysOf } from '../../domain/replication/entitlement-plan.js';
+import type { Upstream } from '../../domain/server.js';
+import { MOST_REFUSAL_LENGTH, type Admission, type AdmissionProbes } from '../../domain/checks/serving.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import type { SharedState } from '../shared.js';
+
+export interface AdmissionCheckOptions {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'trusted' | 'report' | 'upstream' | 'move' | 'isClaimed'>;
+  readonly probes: AdmissionProbes;
+  /** Called when `admission` changes. */
+  readonly onChange: () => void;
+}
+
+const INTERVAL: Milliseconds = 2_000;
+
+/** A login starts psql, so it is tried less often than the port. */
+const LOGIN_INTERVAL: Milliseconds = 15_000;
+
+/** On every member but the primary: finds out whether the primary's PostgreSQL admits new connections from here. */
+export class AdmissionCheck implements Service {
+  readonly name = 'connecting to the primary';
+  readonly #options: AdmissionCheckOptions;
+  readonly #wake = new WakeUp();
+  #admission: Admission | undefined;
+  #loginAt: Milliseconds = 0;
+
+  constructor(options: AdmissionCheckOptions) {
+    this.#options = options;
+  }
+
+  get admission(): Admission | undefined {
+    return this.#admission;
+  }
+
+  /** Call this when something has changed in etcd. */
+  wake(): void {
+    const { shared } = this.#options;
+    const recheck = shared.report(shared.trusted?.primary ?? '')?.recheck;
+    if (recheck !== undefined && recheck !== this.#admission?.recheck) this.#wake.now();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    try {
+      while ((await this.#wake.wait(INTERVAL, signal)) !== 'aborted') await this.#check(signal);
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    }
+  }
+
+  async #check(signal: AbortSignal): Promise<void> {
+    const { shared, probes, onChange } = this.#options;
+    const [record, primary] = [shared.trusted, this.#workingPrimary()];
+    if (record === undefined || primary === undefined) return;
+    const { timeline } = record;
+    const recheck = shared.report(primary.name)?.recheck ?? 0;
+    const last = this.#admission;
+    // Right after a promotion, the new primary has more urgent work than a login.
+    if (last?.timeline !== timeline) this.#loginAt = monotonic() + INTERVAL;
+    const isInDoubt = last !== undefined && (last.refusal !== '' || last.recheck < recheck);
+    const logsIn = isInDoubt || monotonic() >= this.#loginAt;
+    if (logsIn) this.#loginAt = monotonic() + LOGIN_INTERVAL;
+    const refusal = (await probes.whyClosed(primary, logsIn, signal))?.slice(0, MOST_REFUSAL_LENGTH) ?? '';
+    const reaches = refusal === '' ? [] : await this.#reached(record, signal);
+    const found = { timeline, recheck, refusal, reaches };
+    if (this.#workingPrimary()?.name !== primary.name || isDeepStrictEqual(found, last)) return;
+    this.#admission = found;
+    onChange();
+  }
+
+  /** A primary that is down or is being replaced admits nobody, and reports about that would only delay the promotion. */
+  #workingPrimary(): Upstream | undefined {
+    const { member, shared } = this.#options;
+    const record = shared.trusted;
+    if (record === undefined || record.primary === member) return undefined;
+    const works = shared.report(record.primary)?.primaryOf === record.timeline;
+    return works && shared.move === undefined && !shared.isClaimed
+      ? shared.upstream(record.primary)
+      : undefined;
+  }
+
+  async #reached(record: Entitlement, signal: AbortSignal): Promise<readonly string[]> {
+    const { member, shared, probes } = this.#options;
+    const others = standbysOf(record, record.primary).flatMap((name) =>
+      name === member ? [] : (shared.upstream(name) ?? []),
+    );
+    const admits = await Promise.all(others.map((other) => probes.admits(other, signal)));
+    return others.filter((_, i) => admits[i]).map(({ name }) => name);
+  }
+}

@@ -1,0 +1,66 @@
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import { describeError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
+import type { Service } from '../../util/tasks/service-group.js';
+
+export interface BouncerWatchOptions {
+  readonly bouncers: readonly Bouncer[];
+  /** How long to wait for each PgBouncer to answer (the pgbouncer-timeout option). */
+  readonly timeout: Milliseconds;
+  /** The time between two checks. By default 5 s. */
+  readonly interval?: Milliseconds;
+}
+
+export type BouncerReading =
+  | { readonly kind: 'unknown' }
+  /** `problems` has one error message for each PgBouncer that did not answer. */
+  | { readonly kind: 'asked'; readonly problems: readonly string[] };
+
+const INTERVAL: Milliseconds = 5_000;
+
+/** Checks regularly whether the PgBouncers on this host answer. The health check /readyz uses the result. */
+export class BouncerWatch implements Service {
+  readonly name = 'bouncer-watch';
+  readonly #options: BouncerWatchOptions;
+  #lastResult: BouncerReading = { kind: 'unknown' };
+  #answeredAt: Milliseconds | undefined;
+
+  constructor(options: BouncerWatchOptions) {
+    this.#options = options;
+  }
+
+  get reading(): BouncerReading {
+    return this.#lastResult;
+  }
+
+  /** The start time of the last check in which all PgBouncers answered. */
+  get answeredAt(): Milliseconds | undefined {
+    return this.#answeredAt;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { bouncers, interval = INTERVAL } = this.#options;
+    do {
+      const at = monotonic();
+      const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));
+      const problems = answers.filter((problem) => problem !== undefined);
+      if (problems.length === 0) this.#answeredAt = at;
+      this.#lastResult = { kind: 'asked', problems };
+    } while ((await sleep(interval, signal)) === 'elapsed');
+  }
+
+  async #ask(bouncer: Bouncer, signal: AbortSignal): Promise<string | undefined> {
+    const { timeout } = this.#options;
+    try {
+      await runWithDeadline(bouncer.name, setBy(timeout, 'pgbouncer-timeout'), signal, (on) =>
+        bouncer.databases(on),
+      );
+      return undefined;
+    } catch (error) {
+      return describeError(error);
+    }
+  }
+}

@@ -1,0 +1,41 @@
+import { describeError } from '../../domain/errors.js';
+import type { LayoutLimit } from '../../domain/checks/layout.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import type { Service } from '../../util/tasks/service-group.js';
+
+export interface Disks {
+  /** What the member's disks and host rule out. */
+  limits(signal: AbortSignal): Promise<readonly LayoutLimit[]>;
+  /** Finishes a replacement of the data that a crash has interrupted. */
+  finish(): Promise<void>;
+}
+
+const INTERVAL: Milliseconds = 10_000;
+const LIMIT: Milliseconds = 10_000;
+
+/** Reports the limits long before a command needs to know them. */
+export class LayoutWatch implements Service {
+  readonly name = 'looking at the disks';
+  readonly #disks: Disks;
+  readonly #onLimits: (limits: readonly LayoutLimit[]) => void;
+
+  constructor(disks: Disks, onLimits: (limits: readonly LayoutLimit[]) => void) {
+    this.#disks = disks;
+    this.#onLimits = onLimits;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    do await this.look(signal);
+    while ((await sleep(INTERVAL, signal)) === 'elapsed');
+  }
+
+  async look(signal: AbortSignal): Promise<void> {
+    try {
+      this.#onLimits(await runWithDeadline(this.name, LIMIT, signal, (on) => this.#disks.limits(on)));
+    } catch (error) {
+      if (!signal.aborted)
+        this.#onLimits([{ prevents: [], text: `pgcm could not look at the disks: ${describeError(error)}` }]);
+    }
+  }
+}

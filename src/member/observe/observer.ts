@@ -1,0 +1,401 @@
+import type { Address } from '../../domain/address.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import type { Fitness, Server, ServerState } from '../../domain/server.js';
+import { memberIn } from '../../domain/operations/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { LocalRole, LocalRoles } from '../../domain/replication/local-role.js';
+import { tryPort } from '../../util/net/listens.js';
+import { monotonic } from '../../util/time/clock.js';
+import { formatDuration } from '../../util/text/durations.js';
+import type { View } from '../decide/decide.js';
+import type { HostWatch } from './host-watch.js';
+import { UNKNOWN, type LocalView } from './local-view.js';
+import type { LoginCheck } from './login-check.js';
+import type { SecondOpinion } from './second-opinion.js';
+import type { SharedState } from '../shared.js';
+import { StreamCheck } from './stream-check.js';
+import { placeOf } from '../decide/succession.js';
+import type { SortVerdict } from '../../domain/checks/sort-order.js';
+
+export interface ObserverOptions {
+  readonly member: string;
+  readonly shared: SharedState;
+  readonly server: Pick<Server, 'look' | 'compare' | 'recovery' | 'hasWal'>;
+  /** The result of the last check of PostgreSQL's settings. */
+  readonly fitness: () => Fitness;
+  readonly local: Pick<LocalRoles, 'read'>;
+  readonly host: Pick<HostWatch, 'watch' | 'state'> & { readonly heardAt?: Milliseconds };
+  readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
+  readonly logins: Pick<LoginCheck, 'isFrozen'>;
+  /** Whether at least one promotable standby is not streaming from this member. */
+  readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
+  /** Whether this primary should shut down for a switchover now. */
+  readonly isHandingOver?: () => boolean;
+  /** Whether this primary cannot serve, while an entitled standby could. */
+  readonly cannotServe?: () => boolean;
+  /** The order that this member has yet to carry out. */
+  readonly order?: () => View['order'];
+  readonly isHalted?: () => boolean;
+  readonly sorting?: () => SortVerdict | undefined;
+  /** @param system that of the local data, if it is known */
+  readonly upgrade?: (system?: string) => View['upgrade'];
+  /** Called after this member has compared its data with the data of the primary. */
+  readonly onCompared: () => void;
+  /** The option isolation-timeout. */
+  readonly isolation: Milliseconds;
+  /** The option hang-timeout. */
+  readonly hang: Milliseconds;
+  /** The option postgres-data-dir. It is used only in messages. */
+  readonly dataDirectory: string;
+}
+
+/** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
+const PROMOTION_STAGGER: Milliseconds = 300;
+
+const PORT_TIMEOUT: Milliseconds = 500;
+
+/**
+ * pgcm warns if the clock skew between a standby and the primary reaches this value. The skew is measured as the time
+ * between sending and receiving the last replication message. If a host froze between these two moments, the freeze
+ * looks like clock skew. pgcm then warns although the clocks are right. This warning can last until PostgreSQL closes
+ * the connection between the standby and the primary.
+ */
+const MINUTE: Milliseconds = 60_000;
+
+/** Collects the state of PostgreSQL, etcd and the primary. `decide()` chooses the next action from this state. */
+export class Observer {
+  readonly #options: ObserverOptions;
+  readonly stream: StreamCheck;
+  /** PostgreSQL's last answer. While PostgreSQL is unresponsive, pgcm assumes that its role has not changed. */
+  #answered: LocalView | undefined;
+  /**
+   * The time at which PostgreSQL stopped answering. Undefined while PostgreSQL is responsive, stopped or starting up.
+   */
+  unansweredSince: Milliseconds | undefined;
+  /** The last time at which this standby was streaming. */
+  #streamedAt: Milliseconds = monotonic();
+  #lostSince: Milliseconds | undefined;
+  /** The system identifier of the local data, if that differs from the record's. */
+  #foreign: string | undefined;
+  /**
+   * Whether this member can be sure who the primary is. Always true while etcd answers. While etcd does not answer:
+   * - On a primary, true as long as all promotable standbys stream from it.
+   * - On a standby, true as long as the standby is streaming.
+   */
+  isSure = true;
+  /**
+   * True if pg_rewind failed before it changed any data. This member may then still have changes that no other member
+   * has. A full copy from the primary would destroy those changes.
+   */
+  hasOwnChanges = false;
+  /** PostgreSQL's answer to the last query, and the time of that query. */
+  role: { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined;
+  /** Whether PostgreSQL answered the last query. */
+  get acceptsQueries(): boolean {
+    return this.#answered !== undefined && this.unansweredSince === undefined;
+  }
+
+  /** Whether PostgreSQL was a primary when it last answered. */
+  get isPrimary(): boolean {
+    return this.#answered?.state === 'primary';
+  }
+
+  /** Why this member takes the primary for lost, and since when it has had no sign of life. */
+  get loss(): { readonly why: string; readonly since: Milliseconds } {
+    const { shared, host } = this.#options;
+    const since = this.#lostSince ?? monotonic();
+    if (host.state === 'silent')
+      return {
+        why: 'its host did not answer within silence-timeout',
+        since: Math.min(since, host.heardAt ?? since),
+      };
+    const { state = 'gone', problem, unserved } = shared.report(shared.trusted?.primary ?? '') ?? {};
+    return {
+      why: problem ?? unserved ?? `its PostgreSQL was ${state === 'primary' ? 'gone' : state}`,
+      since,
+    };
+  }
+
+  constructor(options: ObserverOptions) {
+    this.#options = options;
+    this.stream = new StreamCheck(options);
+  }
+
+  async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {
+    const { shared, member, isolation } = this.#options;
+    // In an upgrade, the data directory has a server of pg_upgrade, or lacks its control file.
+    this.#foreign = undefined;
+    const before = this.#options.upgrade?.();
+    const looked = before === undefined ? await this.#lookLocally(signal) : undefined;
+    const upgrade = before ?? this.#options.upgrade?.(this.#foreign);
+    const found = upgrade === undefined && looked !== undefined ? looked : this.#withoutLook();
+    const record = shared.trusted;
+    const { local, role } = found;
+    // `isClaimed` means that a standby has reserved the next promotion. Read the flag only once, because the
+    // reservation can expire while this method runs.
+    const { isClaimed } = shared;
+    const primary = await this.#primary(record, local.state, isClaimed, signal);
+    this.isSure =
+      shared.hearsEtcd ||
+      (local.state === 'primary' ? !(await this.#options.lacksStandby(signal)) : local.streams);
+    const fitness = local.state === 'standby' || local.state === 'primary' ? this.#options.fitness() : {};
+    const sorting = this.#options.sorting?.();
+    // A primary that returns is no worse than it would be without pgcm.
+    const barred = record?.primary === member ? undefined : sorting?.barred;
+    const view: View = {
+      maintenance: shared.maintenance,
+      record: this.#recordState(),
+      local: local.state,
+      isFrozen: this.#options.logins.isFrozen,
+      isConfirmed: record?.primary === member && record.timeline === local.timeline,
+      isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
+      primary,
+      stream: this.stream.look(local, record, primary, signal),
+      isPromotable:
+        barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
+      needsRestart: fitness.needsRestart === true,
+      isClaimed,
+      // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
+      isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
+      isReserved: shared.isMoveYoung || (shared.returning ?? member) !== member,
+      ...(upgrade && { upgrade }),
+      ...(barred !== undefined && { sortsOtherwise: true }),
+      isHandingOver: this.#options.isHandingOver?.() === true,
+      ...(this.#options.cannotServe?.() === true && { cannotServe: true }),
+      isLeftAlone: memberIn(shared.coordination?.spec, member).maintenance,
+      order: this.#options.order?.(),
+      isHalted: this.#options.isHalted?.() === true,
+    };
+    const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
+    const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
+    const { isOldProgram, exposure } = fitness;
+    const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
+    const sorts = sorting && { sortsOtherwise: sorting.difference };
+    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts } };
+  }
+
+  /**
+   * Whether this member may be promoted. The entitlement record lists each promotable member with a WAL position. The
+   * member must be listed, and must have reached its listed position. A member whose disk was restored from a backup
+   * can be behind that position, and lack acknowledged commits.
+   */
+  async #isPromotable(
+    record: Entitlement | undefined,
+    { recovery }: LocalView,
+    role: LocalRole | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const position = record?.entitled.get(this.#options.member);
+    if (position === undefined) return false;
+    if (recovery === 'waits') return this.#options.server.hasWal(position, signal);
+    return role?.kind === 'answered' && role.inRecovery && role.position >= position;
+  }
+
+  #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {
+    const { shared, member } = this.#options;
+    if (shared.record?.kind === 'bad' && shared.record.isNewer === true) return shared.record.why;
+    if (record === 'untrusted') {
+      return `${shared.whyUntrusted ?? 'etcd has no record'}. On the member whose data you want to keep, run: pgcm adopt NAME`;
+    }
+    if (local !== 'standby' || primary !== 'works') return undefined;
+    const upstream = shared.trusted?.primary ?? '';
+    const { whyUnknown } = this.stream;
+    if (whyUnknown !== undefined) return `This standby does not stream from ${upstream}: ${whyUnknown}`;
+    if (Math.abs(clockAhead) < MINUTE) return undefined;
+    const minutes = Math.round(Math.abs(clockAhead) / MINUTE) * MINUTE;
+    const how = `${formatDuration(minutes)} ${clockAhead > 0 ? 'ahead of' : 'behind'}`;
+    return `The clock of ${member} is ${how} the clock of ${upstream}. To see which clock is wrong: timedatectl`;
+  }
+
+  #recordState(): View['record'] {
+    const { shared } = this.#options;
+    const isMember = shared.seen !== undefined;
+    if (!isMember && shared.record?.kind !== 'record') return 'missing';
+    // pgcm must not act on the record in maintenance mode. `coordination` says whether this mode is on. So treat the
+    // record as 'unreadable' until pgcm has also read `coordination` from etcd.
+    const isKnown = shared.record !== undefined && shared.coordination !== undefined;
+    if (!isKnown || !shared.hearsEtcd) return 'unreadable';
+    if (shared.record.kind === 'missing') return 'untrusted';
+    return shared.whyUntrusted === undefined ? 'good' : 'untrusted';
+  }
+
+  async #lookLocally(signal: AbortSignal): Promise<{
+    readonly local: LocalView;
+    readonly role: LocalRole | undefined;
+    readonly isGuarded: boolean;
+    readonly clockAhead: Milliseconds;
+  }> {
+    const { server, local } = this.#options;
+    const state = await server.look(signal);
+    this.hasOwnChanges = state.kind === 'unfinished' && state.isIntact;
+    if (state.kind !== 'running') {
+      [this.#answered, this.role] = [undefined, undefined];
+      this.unansweredSince = undefined;
+      this.stream.forget();
+      return { ...nothing, local: this.#withoutPostmaster(state) };
+    }
+    const at = monotonic();
+    const role = await local.read(signal);
+    this.role = role.kind === 'answered' ? { inRecovery: role.inRecovery, at } : undefined;
+    if (role.kind === 'starting') {
+      const starting = { ...this.#withoutAnswer(role), recovery: await server.recovery() };
+      return { ...nothing, local: starting, isGuarded: state.isGuarded };
+    }
+    if (role.kind !== 'answered') return { ...nothing, local: this.#withoutAnswer(role) };
+    this.unansweredSince = undefined;
+    const advice = this.#whyForeign(role.system);
+    if (advice !== undefined) return { ...nothing, local: { ...only('foreign'), advice } };
+    if (role.receives) this.#streamedAt = monotonic();
+    this.#answered = {
+      ...only(role.inRecovery ? 'standby' : 'primary'),
+      received: role.received,
+      ...{ timeline: role.timeline, streams: role.receives, position: role.inRecovery ? role.position : 0n },
+    };
+    return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };
+  }
+
+  #withoutLook(): typeof nothing & { readonly local: LocalView } {
+    [this.#answered, this.role, this.unansweredSince] = [undefined, undefined, undefined];
+    this.stream.forget();
+    return { ...nothing, local: only('stopped') };
+  }
+
+  #withoutPostmaster(state: Exclude<ServerState, { kind: 'running' }>): LocalView {
+    if (state.kind === 'stopped') {
+      const advice = this.#whyForeign(state.systemIdentifier);
+      return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
+    }
+    const lost = state.kind === 'empty' && this.#options.order?.() !== 'rebuild' ? state.lost : undefined;
+    // `lost` is set if the data directory is empty but used to hold data. Report 'vanished' only if that data
+    // belonged to this cluster. Another cluster's data was probably removed on purpose by an administrator.
+    return lost !== undefined && lost.systemIdentifier === this.#system
+      ? { ...only('vanished'), advice: lost.advice }
+      : only(state.kind);
+  }
+
+  #withoutAnswer({ kind }: LocalRole): LocalView {
+    if (kind === 'starting') {
+      this.#answered = undefined;
+      this.unansweredSince = undefined;
+      return only('starting');
+    }
+    if (kind === 'full') {
+      this.unansweredSince = undefined;
+      return this.#answered ?? { ...only('starting'), isKnown: false };
+    }
+    const now = monotonic();
+    this.unansweredSince ??= now;
+    const isKnown = now - this.unansweredSince >= this.#options.hang;
+    return this.#answered ?? { ...only('starting'), isKnown };
+  }
+
+  /** The system identifier of the cluster, or undefined if this member does not belong to a cluster yet. */
+  get #system(): string | undefined {
+    const { shared } = this.#options;
+    return shared.trusted?.system ?? shared.seen?.system;
+  }
+
+  /** Returns advice for the administrator if the local data belongs to another cluster, and undefined otherwise. */
+  #whyForeign(system: string): string | undefined {
+    const own = this.#system;
+    if (own === undefined || own === system) return undefined;
+    this.#foreign = system;
+    const { dataDirectory: data } = this.#options;
+    return (
+      `${data} belongs to another cluster: its system identifier is ${system} instead of ${own}. ` +
+      `If you do not need this data here, stop the PostgreSQL that uses it, and run: mv ${data} ${data}.${system}`
+    );
+  }
+
+  /** Checks whether the primary works, as far as this member can tell. The entitlement record names the primary. */
+  async #primary(
+    record: Entitlement | undefined,
+    local: View['local'],
+    isClaimed: boolean,
+    signal: AbortSignal,
+  ): Promise<View['primary']> {
+    const { member } = this.#options;
+    if (record === undefined || local === 'primary') {
+      this.#options.host.watch(undefined);
+      return 'unknown';
+    }
+    const state = record.primary === member ? 'lost' : await this.#otherPrimary(record, signal);
+    if (state !== 'lost') {
+      this.#lostSince = undefined;
+      return state;
+    }
+    const now = monotonic();
+    // Each standby waits for its turn before it reports the primary as lost. The wait starts at `#lostSince`. While a
+    // promotion is in progress, keep restarting the wait. If that promotion fails, the standbys then take turns again
+    // from the beginning, in a new order.
+    if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
+    return now - this.#lostSince >= this.#place(record) * PROMOTION_STAGGER ? 'lost' : 'unknown';
+  }
+
+  async #otherPrimary(record: Entitlement, signal: AbortSignal): Promise<View['primary']> {
+    const { shared, host, opinion } = this.#options;
+    const listed = shared.member(record.primary);
+    const [, apiPort = ''] = /:(\d+)$/.exec(listed?.api ?? '') ?? [];
+    host.watch(listed && { host: listed.address, port: Number(apiPort) });
+    if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
+    const report = shared.report(record.primary);
+    if (report?.primaryOf === record.timeline) {
+      // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. In that
+      // case, nothing updates the primary's status report in etcd. So check directly whether PostgreSQL still listens.
+      const isAlone = host.state === 'refuses' && listed !== undefined;
+      return isAlone && (await this.#isClosed(listed, record, signal)) ? 'lost' : 'works';
+    }
+    // The record names a primary, but that member does not report itself as the primary. If its report is up to date,
+    // the primary is lost. A report from before the member's promotion proves nothing.
+    const isCurrent = report !== undefined && report.state !== UNKNOWN && report.record >= record.timeline;
+    if (isCurrent) return 'lost';
+    // Check PostgreSQL's port only if the primary's host is reachable. Otherwise, a network fault could fail the check.
+    if (listed === undefined || host.state === 'unknown' || host.state === 'silent') return 'unknown';
+    if (await this.#isClosed(listed, record, signal)) return 'lost';
+    // PostgreSQL's port is not closed, but that only proves that the kernel is alive. The primary counts as
+    // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
+    // hang-timeout.
+    const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
+    return isFrozen ? 'lost' : 'unknown';
+  }
+
+  /**
+   * Whether the primary's PostgreSQL refuses connections. Silence proves nothing here: the queue of a busy PostgreSQL
+   * fills up. Each attempt adds to that queue, so a standby that streams from the primary makes none.
+   */
+  async #isClosed(
+    { address, port }: { readonly address: Address; readonly port: number },
+    { timeline }: Entitlement,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    if (this.acceptsQueries && this.#answered?.received === timeline) return false;
+    return (await tryPort(address, port, PORT_TIMEOUT, signal)) === 'closed';
+  }
+
+  /** How many other standbys come before this member in the order of promotion. */
+  #place(record: Entitlement): number {
+    const { member, shared } = this.#options;
+    if (shared.returning === member) return 0;
+    const standbys = [...record.entitled.keys()].filter(
+      (name) => name === member || (name !== record.primary && shared.report(name)?.state === 'standby'),
+    );
+    return placeOf(
+      member,
+      standbys.map((name) => ({
+        ...{
+          name,
+          failedClaims: shared.failedClaims(name),
+          isUnfit: shared.report(name)?.unfit !== undefined,
+          failures: shared.report(name)?.rehearsal?.failures,
+        },
+        position: shared.report(name)?.position ?? 0n,
+      })),
+    );
+  }
+}
+
+const nothing = { role: undefined, isGuarded: false, clockAhead: 0 };
+
+function only(state: View['local']): LocalView {
+  return { state, timeline: 0, streams: false, position: 0n, isKnown: true };
+}

@@ -1,0 +1,141 @@
+import { isDeepStrictEqual } from 'node:util';
+import type { RehearsalStanding } from '../../domain/cluster/coordination.js';
+import type { Log } from '../../domain/log.js';
+import {
+  MOST_FAILURES,
+  type Extent,
+  type Failure,
+  type MemberRehearsal,
+  type MemberTrials,
+} from '../../domain/checks/rehearsal.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { Evidence } from '../../util/net/evidence.js';
+import { logRehearsal } from '../../util/rehearsal-log.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import type { SharedState } from '../shared.js';
+import { isPromotable } from '../../domain/operations/spec.js';
+
+export interface RehearsalOptions {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'coordination' | 'trusted' | 'report'>;
+  readonly trials: MemberTrials;
+  /** Called when `standing` has changed. */
+  readonly onChange: (standing: RehearsalStanding | undefined) => void;
+  readonly log: Log;
+}
+
+const INTERVAL: Milliseconds = 30_000;
+/** After a failure. A member that has passed again should soon be chosen again. */
+const RETRY_INTERVAL: Milliseconds = 10_000;
+const TICK: Milliseconds = 2_000;
+const ROUND_LIMIT: Milliseconds = 30_000;
+
+/** The records of all proxies are read at once, so the more there are, the less often. */
+const proxiesInterval = (proxies: number): Milliseconds => Math.max(10_000, proxies * 120);
+
+const NOTHING: MemberRehearsal = { failures: [], untried: 0 };
+
+/** The member's share of the rehearsal. It also counts what all hosts have found about this member. */
+export class Rehearsal implements Service {
+  readonly name = 'rehearsing a failover';
+  readonly #options: RehearsalOptions;
+  readonly #questions = new SharedQuestions();
+  readonly #evidence = new Evidence();
+  #result = NOTHING;
+  #triedAt: Milliseconds = Number.NEGATIVE_INFINITY;
+  #extent: Extent = 'some';
+  #ofProxies = 0;
+  #standing: RehearsalStanding | undefined;
+
+  constructor(options: RehearsalOptions) {
+    this.#options = options;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { member, shared, trials } = this.#options;
+    let proxiesDueAt: Milliseconds = 0;
+    while ((await sleep(TICK, signal)) === 'elapsed') {
+      // Clients wait during a move.
+      if ((shared.coordination?.moves ?? []).length > 0) continue;
+      if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
+      else if (monotonic() - this.#triedAt >= (this.#result.failures.length > 0 ? RETRY_INTERVAL : INTERVAL))
+        // A round that hangs proves nothing. Other checks report a hanging disk or server.
+        await this.#ask(signal).catch(() => undefined);
+      if (monotonic() >= proxiesDueAt && shared.report(member)?.state === 'standby') {
+        const found = await trials.ofProxies(signal);
+        if (found !== undefined)
+          this.#ofProxies = found.failures.filter((one) => one.member === member).length;
+        proxiesDueAt = monotonic() + proxiesInterval(found?.proxies ?? 0);
+      }
+      this.#count();
+    }
+  }
+
+  /** Returns the last result if it began within `maxAge`. Otherwise rehearses now, with all databases. */
+  result(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal> {
+    if (!this.#runs(this.#options.member)) return Promise.resolve(NOTHING);
+    if (monotonic() - this.#triedAt < maxAge) return Promise.resolve(this.#result);
+    this.#extent = 'all';
+    return this.#ask(signal);
+  }
+
+  #ask(signal: AbortSignal): Promise<MemberRehearsal> {
+    return runWithDeadline(this.name, ROUND_LIMIT, signal, (on) =>
+      this.#questions.ask(this.name, on, (within) => this.#round(within)),
+    );
+  }
+
+  #runs(name: string): boolean {
+    return ['standby', 'primary'].includes(this.#options.shared.report(name)?.state ?? '');
+  }
+
+  async #round(signal: AbortSignal): Promise<MemberRehearsal> {
+    const { member, shared, trials, log } = this.#options;
+    const [began, extent] = [monotonic(), this.#extent];
+    this.#extent = 'some';
+    const others = (shared.coordination?.members ?? []).filter(({ name }) => name !== member);
+    const running = others.filter(({ name }) => this.#runs(name));
+    const primary = others.find(({ name }) => name === shared.trusted?.primary);
+    this.#evidence.keep((key) => running.some(({ name }) => name === key));
+    const [local, ...found] = await Promise.all([
+      trials.local(extent, others.length, signal),
+      trials.etcd(primary?.address, signal),
+      ...running.map(async (other): Promise<readonly Failure[]> => {
+        const trial = await this.#evidence.of(
+          other.name,
+          () => trials.replicate(other, signal),
+          began,
+          signal,
+        );
+        return trial.kind === 'failed'
+          ? [{ part: 'replication', member: other.name, about: '', why: trial.why }]
+          : [];
+      }),
+    ]);
+    const failures = [...found.flat(), ...local.failures].slice(0, MOST_FAILURES);
+    logRehearsal(this.#result.failures, failures, log);
+    [this.#result, this.#triedAt] = [{ failures, untried: local.untried }, began];
+    this.#count();
+    return this.#result;
+  }
+
+  #count(): void {
+    const { member, shared, onChange } = this.#options;
+    const { failures: found } = this.#result;
+    const own = found.filter((one) => one.member === member || one.part === 'etcd').length;
+    const ofMembers = (shared.coordination?.reports ?? []).filter(({ rehearsal }) =>
+      rehearsal?.unreached.includes(member),
+    ).length;
+    const isCandidate =
+      shared.report(member)?.state === 'standby' && isPromotable(shared.coordination?.spec, member);
+    const failures = isCandidate ? own + ofMembers + this.#ofProxies : 0;
+    const unreached = found.flatMap((one) => (one.part === 'replication' ? one.member : []));
+    const standing = failures + unreached.length === 0 ? undefined : { failures, unreached };
+    if (isDeepStrictEqual(standing, this.#standing)) return;
+    this.#standing = standing;
+    onChange(standing);
+  }
+}

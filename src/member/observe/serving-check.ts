@@ -1,0 +1,302 @@
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { standbysOf } from '../../domain/replication/entitlement-plan.js';
+import {
+  isOpen,
+  isShutOut,
+  type AdmissionProbes,
+  type LocalClients,
+  type ServingWatch,
+  type Witness,
+} from '../../domain/checks/serving.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import { memberIn } from '../../domain/operations/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import type { SharedState } from '../shared.js';
+
+export interface ServingCheckOptions {
+  readonly member: string;
+  readonly shared: Pick<
+    SharedState,
+    'trusted' | 'coordination' | 'report' | 'upstream' | 'maintenance' | 'move'
+  >;
+  readonly probes: Pick<AdmissionProbes, 'admits'>;
+  readonly clients: LocalClients;
+  /** Whether the local PostgreSQL runs as a primary. */
+  readonly isPrimary: () => boolean;
+  /** Whether pgcm on this standby has answered the last request. Its report outlives it by some seconds. */
+  readonly answers: (member: string) => boolean;
+  /** The option hang-timeout. */
+  readonly hang: Milliseconds;
+  /** Called when `unserved`, `cannotServe` or `recheck` changes. */
+  readonly onChange: () => void;
+  readonly log: Log;
+}
+
+/** The time between two looks while something is wrong. Otherwise only a change causes a look. */
+const INTERVAL: Milliseconds = 500;
+
+/** How long the other members may take to answer a `recheck`. */
+const ANSWER_LIMIT: Milliseconds = 4_000;
+
+/** How long the proxies may take to log in again. */
+const LOGIN_LIMIT: Milliseconds = 3_000;
+
+/** If no standby has taken over within this time, the primary carries on. */
+const OFFER_LIMIT: Milliseconds = 20_000;
+
+/** The pause after an offer that nobody took, or after a client's login. Each trial disturbs the proxies a little. */
+const REST: Milliseconds = 30_000;
+
+/** Longer than the replication manager's longest pause between two attempts. */
+const UNWRITABLE_FOR: Milliseconds = 45_000;
+
+/** The replication manager wants to remove the last entitled standby from the record with this counter. */
+interface Keeping {
+  readonly counter: number;
+  readonly since: Milliseconds;
+  isOver: boolean;
+}
+
+/** For as long as a trial lasts, everything has spoken for a move. */
+interface Trial {
+  readonly since: Milliseconds;
+  probesEndedAt?: Milliseconds;
+  /** The commits that have been waiting since the trial began. */
+  waiting?: readonly string[];
+  offeredAt?: Milliseconds;
+}
+
+interface Verdict {
+  /** What is wrong, and why this member is still the primary. */
+  readonly unserved?: string | undefined;
+  /** Whether the role may yet move, so that the last standby must stay entitled. */
+  readonly isPending?: boolean;
+}
+
+/**
+ * On the primary: finds out whether it runs but cannot serve, while an entitled standby could. See domain/serving.ts.
+ * No commit depends on this class. It only makes the primary look lost, and delays changes of the record.
+ */
+export class ServingCheck implements Service, ServingWatch {
+  readonly name = 'checking that the primary serves';
+  readonly #options: ServingCheckOptions;
+  readonly #wake = new WakeUp();
+  readonly #logged = new LogOnce();
+  #keeping: Keeping | undefined;
+  #recheck: number | undefined;
+  #trial: Trial | undefined;
+  #rest: { readonly why: string; readonly until: Milliseconds } | undefined;
+  #unwritable: { readonly why: string; readonly at: Milliseconds } | undefined;
+  #unserved: string | undefined;
+
+  constructor(options: ServingCheckOptions) {
+    this.#options = options;
+  }
+
+  /** Why this primary does not serve as it should. */
+  get unserved(): string | undefined {
+    return this.#unserved;
+  }
+
+  get cannotServe(): boolean {
+    return this.#trial?.offeredAt !== undefined;
+  }
+
+  /** A new number asks the other members to connect to this primary now. */
+  get recheck(): number | undefined {
+    return this.#recheck;
+  }
+
+  /** Call this when something has changed in etcd. */
+  wake(): void {
+    this.#wake.now();
+  }
+
+  noteSteady(): void {
+    this.#keeping = undefined;
+  }
+
+  noteUnwritable(why: string | undefined): void {
+    this.#unwritable = why === undefined ? undefined : { why, at: monotonic() };
+    this.#wake.now();
+  }
+
+  keepsLastStandby(): boolean {
+    const { shared, answers, hang, onChange } = this.#options;
+    const record = this.#ownRecord();
+    if (record === undefined) return false;
+    const canAnswer = (name: string): boolean =>
+      answers(name) && shared.report(name)?.admission?.timeline === record.timeline;
+    if (!this.#successors(record).some(canAnswer)) return false;
+    const now = monotonic();
+    let keeping = this.#currentKeeping(record);
+    if (keeping === undefined) {
+      const seen = shared.coordination?.reports.map(({ admission }) => admission?.recheck ?? 0) ?? [];
+      this.#recheck = 1 + Math.max(this.#recheck ?? 0, ...seen);
+      keeping = { counter: record.counter, since: now, isOver: false };
+      [this.#keeping, this.#rest] = [keeping, undefined];
+      this.#wake.now();
+      onChange();
+    }
+    return !keeping.isOver && now - keeping.since < ANSWER_LIMIT + hang + LOGIN_LIMIT + OFFER_LIMIT;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    for (let isBusy = false; (await this.#wake.wait(isBusy ? INTERVAL : undefined, signal)) !== 'aborted';) {
+      await this.#look(signal);
+      isBusy = this.#unserved !== undefined || this.#keeping?.isOver === false;
+    }
+  }
+
+  async #look(signal: AbortSignal): Promise<void> {
+    const { log, onChange } = this.#options;
+    const [keeping, couldNotServe] = [this.#keeping, this.cannotServe];
+    const { unserved, isPending = false } = await this.#judge(signal).catch((error: unknown): Verdict => {
+      // A PostgreSQL that does not answer is a matter for the other checks.
+      if (!signal.aborted && this.#logged.isNew('error', describeError(error)))
+        log.warn(events.nativeError, { error: describeError(error) }, 'pgcm could not check its clients');
+      return { unserved: this.#unserved };
+    });
+    if (!isPending) this.#trial = undefined;
+    if (!isPending && keeping !== undefined) keeping.isOver = true;
+    if (unserved === this.#unserved && couldNotServe === this.cannotServe) return;
+    if (unserved !== undefined && unserved !== this.#unserved) log.warn(events.postgresWarning, {}, unserved);
+    this.#unserved = unserved;
+    onChange();
+  }
+
+  async #judge(signal: AbortSignal): Promise<Verdict> {
+    const record = this.#ownRecord();
+    if (record === undefined) {
+      this.#rest = undefined;
+      return {};
+    }
+    // A promotion may have begun. It disturbs the successor, so new evidence would mislead.
+    if (this.cannotServe && this.#whyNoMove(record) === undefined)
+      return { unserved: this.#unserved, isPending: true };
+    const keeping = this.#currentKeeping(record);
+    const isKeeping = keeping?.isOver === false;
+    const all = this.#witnesses(record);
+    const witnesses = isKeeping ? all.filter(({ recheck }) => recheck === this.#recheck) : all;
+    const isClosed = isShutOut(witnesses);
+    const awaitsAnswer =
+      isKeeping && witnesses.length < all.length && monotonic() - keeping.since < ANSWER_LIMIT;
+    if (awaitsAnswer && (isClosed || witnesses.length === 0) && !this.cannotServe)
+      return { unserved: this.#unserved, isPending: true };
+    const fault = isClosed ? closedText(witnesses) : this.#unwritableText();
+    if (fault === undefined) return {};
+    const obstacle =
+      this.#whyNoMove(record) ??
+      (await (isClosed ? this.#tryClosed(record, witnesses, signal) : this.#tryUnwritable(record, signal)));
+    if (obstacle !== undefined) return { unserved: `${fault}. It stays the primary, because ${obstacle}` };
+    // Each new text is a write to etcd, so a trial that may end as the last one did keeps the old text.
+    return { unserved: this.cannotServe ? fault : (this.#unserved ?? fault), isPending: true };
+  }
+
+  #whyNoMove(record: Entitlement): string | undefined {
+    if (this.#options.shared.maintenance) return 'maintenance mode is on';
+    if (this.#successors(record).length === 0) return 'no standby that has every commit could take over';
+    const offeredAt = this.#trial?.offeredAt;
+    if (offeredAt !== undefined && monotonic() - offeredAt >= OFFER_LIMIT)
+      return this.#beginRest('no standby has taken over');
+    return this.#rest !== undefined && monotonic() < this.#rest.until ? this.#rest.why : undefined;
+  }
+
+  /** @returns what speaks against a move */
+  async #tryClosed(
+    record: Entitlement,
+    witnesses: readonly Witness[],
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    const { clients, hang } = this.#options;
+    if (!(await this.#hasOpenSuccessor(record, witnesses, signal)))
+      return 'the standby that could take over cannot be reached either';
+    const trial = (this.#trial ??= { since: monotonic() });
+    const age = monotonic() - trial.since;
+    if (await clients.hasNewLogin(age, signal)) return this.#beginRest('clients on other hosts still log in');
+    // Clients with open connections prove nothing, so some proxies must log in again. That is left until late, because
+    // a proxy that fails holds its clients. But while the last standby is kept, their commits wait anyway.
+    if (trial.probesEndedAt === undefined) {
+      if (age < hang - LOGIN_LIMIT && this.#currentKeeping(record) === undefined) return undefined;
+      await clients.endProbes(signal);
+      trial.probesEndedAt = monotonic();
+    } else if (age >= hang && monotonic() - trial.probesEndedAt >= LOGIN_LIMIT)
+      trial.offeredAt ??= monotonic();
+    return undefined;
+  }
+
+  async #hasOpenSuccessor(
+    record: Entitlement,
+    witnesses: readonly Witness[],
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const { shared, probes } = this.#options;
+    for (const name of this.#successors(record)) {
+      const upstream = shared.upstream(name);
+      if (isOpen(name, witnesses) ?? (upstream !== undefined && (await probes.admits(upstream, signal))))
+        return true;
+    }
+    return false;
+  }
+
+  /** @returns what speaks against a move */
+  async #tryUnwritable(record: Entitlement, signal: AbortSignal): Promise<string | undefined> {
+    const { shared, clients, hang } = this.#options;
+    if (!this.#successors(record).some((name) => shared.report(name)?.streams === true))
+      return 'no standby that has every commit streams from it';
+    const now = await clients.waitingCommits(signal);
+    const trial = (this.#trial ??= { since: monotonic() });
+    trial.waiting = trial.waiting?.filter((id) => now.includes(id)) ?? now;
+    if (trial.waiting.length === 0) return 'no commit is stuck';
+    if (monotonic() - trial.since >= hang) trial.offeredAt ??= monotonic();
+    return undefined;
+  }
+
+  #beginRest(why: string): string {
+    this.#rest = { why, until: monotonic() + REST };
+    return why;
+  }
+
+  /** The record, if this member is its working primary, and no switchover is under way. */
+  #ownRecord(): Entitlement | undefined {
+    const { member, shared, isPrimary } = this.#options;
+    const record = shared.trusted;
+    return record?.primary === member && isPrimary() && shared.move === undefined ? record : undefined;
+  }
+
+  #currentKeeping({ counter }: Entitlement): Keeping | undefined {
+    return this.#keeping?.counter === counter ? this.#keeping : undefined;
+  }
+
+  /** The standbys that would promote themselves if this primary were lost. */
+  #successors(record: Entitlement): readonly string[] {
+    const { member, shared } = this.#options;
+    return standbysOf(record, member).filter((name) => {
+      const { state, unfit } = shared.report(name) ?? {};
+      const isLeftAlone = shared.maintenance || memberIn(shared.coordination?.spec, name).maintenance;
+      return state === 'standby' && unfit === undefined && !isLeftAlone;
+    });
+  }
+
+  #witnesses({ timeline }: Entitlement): readonly (Witness & { readonly recheck: number })[] {
+    return (this.#options.shared.coordination?.reports ?? []).flatMap(({ name, admission }) =>
+      admission?.timeline === timeline ? [{ name, ...admission }] : [],
+    );
+  }
+
+  #unwritableText(): string | undefined {
+    const last = this.#unwritable;
+    if (last === undefined || monotonic() - last.at >= UNWRITABLE_FOR) return undefined;
+    return `pgcm cannot change the synchronous standbys of ${this.#options.member}: ${last.why}`;
+  }
+}
+
+function closedText([first]: readonly Witness[]): string {
+  return `no other member can open a connection to the primary's PostgreSQL (${first?.name ?? ''}: ${first?.refusal ?? ''})`;
+}

@@ -1,0 +1,98 @@
+import { isDeepStrictEqual } from 'node:util';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import { sortVerdict, type Collations, type SortOrderStore } from '../../domain/checks/sort-order.js';
+import type { SortVerdict, SortVersions } from '../../domain/checks/sort-order.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { SharedState } from '../shared.js';
+
+export interface SortOrderWatchOptions {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'coordination' | 'trusted' | 'report'>;
+  readonly collations: Collations;
+  readonly store: SortOrderStore;
+  /** Called when this member's libraries have changed. */
+  readonly onChange: () => void;
+  readonly log: Log;
+}
+
+const INTERVAL: Milliseconds = 5_000;
+/** How often the primary looks into its databases, unless an administrator waits for a change. */
+const SURVEY_INTERVAL: Milliseconds = 60_000;
+
+/** The primary stores how it sorts text, and every member compares its own libraries with that. */
+export class SortOrderWatch implements Service {
+  readonly name = 'comparing the sort order';
+  readonly #options: SortOrderWatchOptions;
+  readonly #problems = new LogOnce();
+  #own: readonly SortVersions[] = [];
+  #dueAt: Milliseconds = 0;
+
+  constructor(options: SortOrderWatchOptions) {
+    this.#options = options;
+  }
+
+  get verdict(): SortVerdict | undefined {
+    const { shared, member } = this.#options;
+    return sortVerdict(shared.coordination ?? {}, member, ...this.#own);
+  }
+
+  /** Call this before the member can be promoted. */
+  measure(signal: AbortSignal): Promise<void> {
+    return this.#attempt('measure', signal, async () => {
+      const { collations } = this.#options;
+      const [before, own] = [
+        this.#own,
+        [await collations.running(signal), await collations.installed(signal)],
+      ];
+      this.#own = own;
+      if (!isDeepStrictEqual(before, own)) this.#options.onChange();
+    });
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while ((await sleep(INTERVAL, signal)) === 'elapsed') {
+      await this.measure(signal);
+      if (!this.#isSettledPrimary) this.#dueAt = 0;
+      else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
+    }
+  }
+
+  get #isSettledPrimary(): boolean {
+    const { shared, member } = this.#options;
+    const record = shared.trusted;
+    const isPrimary = record?.primary === member && shared.report(member)?.primaryOf === record.timeline;
+    return isPrimary && shared.coordination?.moves.length === 0;
+  }
+
+  async #survey(signal: AbortSignal): Promise<void> {
+    const { shared, collations, store } = this.#options;
+    const [found, running] = [await collations.inUse(signal), await collations.running(signal)];
+    const known = shared.coordination?.sortOrder;
+    const glibc = running.glibc || (known ?? (await collations.installed(signal))).glibc;
+    const order = { ...found, ...running, glibc };
+    if (!this.#isSettledPrimary) return;
+    if (!isDeepStrictEqual(order, known)) await store.put(order, signal);
+    this.#dueAt = order.stale.length > 0 ? 0 : monotonic() + SURVEY_INTERVAL;
+  }
+
+  async #attempt(name: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+      this.#problems.settle(name);
+    } catch (thrown) {
+      const error = describeError(thrown);
+      if (!signal.aborted && this.#problems.isNew(name, error))
+        this.#options.log.warn(
+          events.nativeError,
+          { error },
+          'pgcm could not find out how this member sorts text',
+        );
+    }
+  }
+}

@@ -1,0 +1,86 @@
+import type { Topology } from '../../domain/cluster/topology.js';
+import type { WalSender } from '../../domain/checks/inspection.js';
+import type { PublishedMember, PublishedTopology } from '../../domain/cluster/published-topology.js';
+
+/** The input of `viewOf`, which builds the topology (the state of all members) that pgcm publishes in etcd. */
+export interface ViewParts {
+  readonly systemIdentifier: string;
+  readonly timeline: number;
+  readonly topology: Topology;
+  /** The name of the primary, or undefined if there is no working primary. */
+  readonly primary: string | undefined;
+  readonly addressOf: (member: string) => string | undefined;
+  /** The walsenders of the primary. The list is empty if the primary was not queried. */
+  readonly senders: readonly WalSender[];
+  readonly previous: PublishedTopology | undefined;
+  /** The current time, in RFC 3339 format. */
+  readonly now: string;
+}
+
+export function viewOf(parts: ViewParts): PublishedTopology {
+  const { systemIdentifier, timeline, topology, primary, previous, now } = parts;
+  const state = primary === undefined ? 'lost' : 'up';
+  const name = primary ?? previous?.primary.name ?? '';
+  const same = previous?.primary.state === state && previous.primary.name === name;
+  return {
+    systemIdentifier,
+    timeline,
+    ...(topology.data?.generation === undefined ? {} : { generation: topology.data.generation }),
+    members: topology.members.map((member) => viewOfMember(member, parts)),
+    primary: { state, name, since: same ? previous.primary.since : now },
+    ...(topology.replacedWithin === undefined ? {} : { replacedWithin: topology.replacedWithin }),
+  };
+}
+
+function viewOfMember(
+  { name, role, syncState, online, unclean, lag: knownLag, draining, closed }: Topology['members'][number],
+  { primary, addressOf, senders, previous }: ViewParts,
+): PublishedMember {
+  // If this process does not know the member's address yet, keep the one that was last published.
+  const address = addressOf(name) ?? previous?.members.find((one) => one.name === name)?.address ?? '';
+  const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
+  const isPrimary = name === primary;
+  const lag = sender?.lag ?? knownLag;
+  // A standby keeps running while its pgcm is down.
+  const staysClosed = !online && previous?.members.find((one) => one.name === name)?.closed === true;
+  const isClosed = !isPrimary && (closed === true || staysClosed);
+  return {
+    name,
+    address,
+    // The cluster manager may still show the old primary as 'primary' when pgcm publishes the new one. To avoid
+    // publishing two primaries, give the old primary the role 'unknown'.
+    role: isPrimary
+      ? 'primary'
+      : isClosed || (role === 'primary' && primary !== undefined)
+        ? 'unknown'
+        : role,
+    syncState: isPrimary ? 'unknown' : syncState,
+    lag: isPrimary || lag === undefined ? undefined : rounded(lag),
+    up: online && !unclean,
+    ...(isClosed ? { closed: true } : draining === true && !isPrimary ? { draining } : {}),
+  };
+}
+
+const MEGABYTE = 1_048_576;
+
+/**
+ * Rounds the lag, so that the published value rarely changes. A lag below 1 MB becomes 0. A larger lag is rounded up to
+ * a power of two, so that a large lag never seems smaller than it is.
+ */
+function rounded(bytes: number): number {
+  return bytes < MEGABYTE ? 0 : 2 ** Math.ceil(Math.log2(bytes));
+}
+
+/**
+ * Compares two topologies. Returns 'lag' if they differ only in replication lag, and 'more' for any other difference.
+ */
+export function compareTopologies(
+  one: PublishedTopology,
+  other: PublishedTopology | undefined,
+): 'none' | 'lag' | 'more' {
+  if (other === undefined) return 'more';
+  if (JSON.stringify(one) === JSON.stringify(other)) return 'none';
+  const withoutLag = (view: PublishedTopology): string =>
+    JSON.stringify({ ...view, members: view.members.map((member) => ({ ...member, lag: undefined })) });
+  return withoutLag(one) === withoutLag(other) ? 'lag' : 'more';
+}

@@ -1,0 +1,25 @@
+import type { Obstacle } from '../../domain/checks/inspection.js';
+
+export const MAINTENANCE: Obstacle = {
+  kind: 'maintenance',
+  text: 'an administrator has stopped all automatic actions',
+  wayOut: 'run: pgcm maintenance off',
+};
+
+/** The obstacle to report when etcd is unavailable. `silent` lists the URLs of the etcd members that do not answer. */
+export function withoutEtcd(silent: readonly string[]): Obstacle {
+  const kind = 'no-quorum';
+  return silent.length === 0
+    ? {
+        kind,
+        text: 'etcd did not answer in time, although all its members are running. Perhaps they cannot elect a leader',
+        wayOut:
+          'look for network problems between the etcd hosts, and run there: journalctl --unit pgcm-etcd --unit etcd',
+      }
+    : {
+        kind,
+        text: `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.join(', ')}`,
+        wayOut:
+          'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd). If the hosts are lost for good, run on a surviving database host: pgcm recover --dry-run',
+      };
+}

@@ -1,0 +1,197 @@
+import type { BackupPolicy, BackupStore, Job } from '../../domain/backup/backup.js';
+import { expiryHold } from '../../domain/backup/backup-retention.js';
+import {
+  backupToRepeat,
+  isVerifyDue,
+  lastSlot,
+  mustYield,
+  newsOf,
+  openRequest,
+  verifier,
+} from '../../domain/backup/backup-schedule.js';
+import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import { running, type Journal } from '../../domain/operations/operation.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import { Jobs, type JobKind, type Try } from './jobs.js';
+import type { LocalBackups } from './local.js';
+import { Term } from './term.js';
+
+export interface KeeperOptions {
+  readonly member: string;
+  readonly shared: {
+    readonly coordination: Coordination | undefined;
+    readonly trusted: Entitlement | undefined;
+    report(name: string): MemberReport | undefined;
+  };
+  readonly store: Pick<BackupStore, 'putState' | 'putVerified'>;
+  readonly journal: Pick<Journal, 'add'>;
+  readonly local: () => Promise<LocalBackups>;
+  readonly onJob: (job: Job | undefined) => void;
+  readonly log: Log;
+}
+
+/** How often the primary looks at the repository. */
+const INTERVAL: Milliseconds = 60_000;
+
+const RETRY: Milliseconds = 5_000;
+
+/** A new primary first lets its clients catch up, and its predecessor archive what it has. */
+const SETTLE_TIME: Milliseconds = 3_000;
+
+/** After a promotion or an operation, archiving must be in effect within this time. */
+const ARCHIVING_LIMIT: Milliseconds = 60_000;
+
+/** Makes backups on the primary, and verifies them on a standby. Every member runs this service. */
+export class BackupKeeper implements Service {
+  readonly name = 'keeping the backups';
+  readonly #options: KeeperOptions;
+  readonly #wake = new WakeUp();
+  readonly #problems = new LogOnce();
+  readonly #jobs: Jobs;
+  #configured = '';
+  #role: { readonly key: string; readonly since: Milliseconds; term?: Term } | undefined;
+  /** When archiving last had a good reason not to be in effect. */
+  #excusedAt: Milliseconds = -Infinity;
+  /** The verification that this member's own result has replaced. The watch of etcd shows that only after a moment. */
+  #replaced: string | undefined;
+  #seen = '';
+
+  constructor(options: KeeperOptions) {
+    this.#options = options;
+    this.#jobs = new Jobs({
+      ...options,
+      mayRun: (kind, policy) => this.#mayRun(kind, policy),
+      onEnd: () => this.#wake.now(),
+    });
+  }
+
+  /** Call this when something has changed in etcd. */
+  wake(): void {
+    const known = this.#options.shared.coordination;
+    if (known?.spec?.backup === undefined) return;
+    this.#jobs.review();
+    const { requests, state, verified } = newsOf(known);
+    const news = [requests, state?.backups.at(-1)?.label, verified?.last.at];
+    const facts = [known.spec.backup, mustYield(known), expiryHold(known)];
+    const seen = JSON.stringify([news, facts, this.#timeline, this.#isVerifier(known)]);
+    if (seen !== this.#seen) this.#wake.now();
+    this.#seen = seen;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const known = this.#options.shared.coordination;
+      const policy = known?.spec?.backup;
+      let pause: Milliseconds | undefined;
+      try {
+        if (known !== undefined && policy !== undefined) pause = await this.#turn(known, policy, signal);
+        this.#problems.settle('backups');
+      } catch (thrown) {
+        const error = describeError(thrown);
+        if (!(signal as { aborted: boolean }).aborted && this.#problems.isNew('backups', error))
+          this.#options.log.warn(
+            events.backupError,
+            { error },
+            'pgcm could not look after the backups, and tries again',
+          );
+        pause = RETRY;
+      }
+      await this.#wake.wait(pause, signal);
+    }
+    await this.#jobs.running?.done;
+  }
+
+  /** The timeline, if this member is the working primary. */
+  get #timeline(): number | undefined {
+    const { shared, member } = this.#options;
+    const { primary, timeline } = shared.trusted ?? {};
+    return primary === member && shared.report(member)?.primaryOf === timeline ? timeline : undefined;
+  }
+
+  #isVerifier(known: Coordination): boolean {
+    const { shared, member } = this.#options;
+    return verifier(known, shared.trusted?.primary ?? '') === member;
+  }
+
+  #mayRun(kind: JobKind, { repository, keep }: BackupPolicy): boolean {
+    const { shared } = this.#options;
+    const { primary = '', timeline } = shared.trusted ?? {};
+    const known = shared.coordination;
+    const policy = known?.spec?.backup;
+    if (known === undefined || mustYield(known) || shared.report(primary)?.primaryOf !== timeline)
+      return false;
+    // A job that waits for a full repository must make way for the expiry.
+    if (policy?.repository !== repository || policy.keep !== keep) return false;
+    if (kind === 'verify') return this.#isVerifier(known);
+    return (
+      this.#timeline !== undefined && policy.isOn && (kind === 'backup' || expiryHold(known) === undefined)
+    );
+  }
+
+  /** @returns the time until the next turn */
+  async #turn(known: Coordination, policy: BackupPolicy, signal: AbortSignal): Promise<Milliseconds> {
+    const local = await this.#options.local();
+    const wanted = JSON.stringify([policy.repository, policy.keep, policy.toolOptions]);
+    if (wanted !== this.#configured) {
+      await local.configure(policy, signal);
+      if (this.#jobs.running === undefined) await local.tidy(policy);
+      this.#configured = wanted;
+    }
+    if (running(known.operations)?.kind !== 'restore') await local.data.dropPrepared();
+    const { shared, store, log } = this.#options;
+    const record = shared.trusted;
+    const key = `${record?.system} ${this.#timeline} ${policy.repository} ${policy.isOn}`;
+    if (this.#role?.key !== key) this.#role = { key, since: monotonic() };
+    const role = this.#role;
+    if (known.moves.length > 0) return RETRY;
+    let isSettled = true;
+    if (record !== undefined && this.#timeline !== undefined && policy.isOn) {
+      if (monotonic() - role.since < SETTLE_TIME) return SETTLE_TIME - (monotonic() - role.since);
+      if (mustYield(known)) this.#excusedAt = monotonic();
+      const isExcused = monotonic() - Math.max(role.since, this.#excusedAt) < ARCHIVING_LIMIT;
+      if (isExcused && !(await local.isArchiving(signal))) return SETTLE_TIME;
+      const news = newsOf(known);
+      role.term ??= new Term({ record, local, store, log, jobs: this.#jobs }, policy.repository, news.state);
+      isSettled = await role.term.turn(policy, news, signal);
+    }
+    this.#startVerification(local, policy, signal);
+    return Math.min(
+      isSettled ? INTERVAL : RETRY,
+      lastSlot(policy, Date.now()) + policy.every - Date.now(),
+      policy.verifyEvery || INTERVAL,
+    );
+  }
+
+  #startVerification(local: LocalBackups, policy: BackupPolicy, signal: AbortSignal): void {
+    const { shared, store } = this.#options;
+    const news = newsOf(shared.coordination ?? {});
+    const stored = news.verified?.last;
+    const shown = `${policy.repository} ${stored?.at}`;
+    if (shown === this.#replaced) return;
+    this.#replaced = undefined;
+    const request = openRequest(news, 'verify', stored?.request);
+    if (request === undefined && !(policy.isOn && isVerifyDue(policy, news, Date.now()))) return;
+    const label = backupToRepeat(news)?.label;
+    const job: Try = {
+      kind: 'verify',
+      request,
+      work: (onProgress, on) => local.verify(policy, label, onProgress, on),
+      onResult: async (result) => {
+        const last = { ...result, request: request?.id ?? stored?.request ?? '' };
+        const lastGood = last.problem === '' ? last : news.verified?.lastGood;
+        const tried = label ?? news.state?.backups.at(-1)?.label;
+        await store.putVerified({ repository: policy.repository, last, lastGood, tried }, signal);
+        this.#replaced = shown;
+      },
+    };
+    this.#jobs.attempt(job, policy, signal);
+  }
+}

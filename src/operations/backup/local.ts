@@ -1,0 +1,231 @@
+import { readFile, statfs, unlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Backup, BackupPolicy, BackupStore } from '../../domain/backup/backup.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
+import {
+  textOf,
+  withConnection,
+  WRITTEN_TIMELINE,
+  type Row,
+} from '../../adapters/postgres/client/connection.js';
+import { parentIn } from '../../adapters/postgres/wal/histories.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { quoteText } from '../../adapters/postgres/settings/settings.js';
+import { historyName } from '../../adapters/postgres/wal/timeline-history.js';
+import {
+  beginOf,
+  isComplete,
+  lastCommitIn,
+  SEGMENT_NAME,
+  timelineOf,
+} from '../../adapters/postgres/wal/wal-segment.js';
+import { WalSpool } from '../../adapters/postgres/archive/wal-spool.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { roundedSize } from '../../util/text/sizes.js';
+import { until } from '../../util/time/until.js';
+import { expire } from './expiry.js';
+import { GapWatch } from './gaps.js';
+import { labelZone } from '../../adapters/pgbackrest/labels.js';
+import { MemberData } from '../restore/member-data.js';
+import { PgBackRest, type Contents, type OnPercent } from '../../adapters/pgbackrest/pgbackrest.js';
+import type { OnProgress } from '../restore/recover.js';
+import { untilDelivered, untilLeft } from './spool-wait.js';
+import { Tasks, type TaskParts } from './tasks.js';
+import { removeVerified, verify } from './verify.js';
+
+const FLUSH_LIMIT: Milliseconds = 20_000;
+const FILE_LIMIT: Milliseconds = 20_000;
+const CHECKPOINT_LIMIT: Milliseconds = 3_600_000;
+
+const SEGMENT_SIZE = 'SELECT bytes_per_wal_segment AS size FROM pg_control_init()';
+
+export interface Archiver {
+  /** PostgreSQL takes all segments before this position for archived. */
+  readonly position: bigint;
+  /** How long the oldest file has been waiting. */
+  readonly backlog: Milliseconds;
+  readonly problem: string;
+}
+
+/** All that a member does with the repository. Only a cluster with backups loads this code. */
+export class LocalBackups {
+  readonly data: MemberData;
+  readonly tasks: Tasks;
+  readonly #options: ServerOptions;
+  readonly #store: Pick<BackupStore, 'repository'>;
+  readonly #record: TaskParts['record'];
+  readonly #tool: PgBackRest;
+
+  constructor(options: ServerOptions, parts: TaskParts) {
+    this.#options = options;
+    this.#store = parts.store;
+    this.#record = parts.record;
+    this.#tool = new PgBackRest(options);
+    this.data = new MemberData(options, this.#tool);
+    this.tasks = new Tasks(options, this.data, parts);
+  }
+
+  async configure(policy: BackupPolicy, signal: AbortSignal): Promise<void> {
+    await this.#tool.configure(await this.#store.repository(policy.repository, signal), policy);
+  }
+
+  /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */
+  async contents({ system, formerSystems }: Entitlement, signal: AbortSignal): Promise<Contents> {
+    const found = await this.#tool.inventory(signal);
+    const stored = found.database?.system ?? system;
+    if (stored === system) return found;
+    if (formerSystems?.includes(stored) !== true)
+      throw new PgcmError(
+        'conflict',
+        `${this.#options.member} finds the backups of another cluster in it. Is the right disk mounted there?`,
+      );
+    await this.#tool.upgradeStanza(signal);
+    return this.#tool.inventory(signal);
+  }
+
+  /** @returns a warning if the repository will soon be full, or '' */
+  async roomProblem(
+    { location }: BackupPolicy,
+    backups: readonly Backup[],
+    signal: AbortSignal,
+  ): Promise<string> {
+    if (!location.startsWith('/')) return '';
+    const { bavail, bsize } = await this.#read(location, (path) => statfs(path), signal);
+    if (bavail * bsize >= 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0)) return '';
+    return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more room, or a lower retention (pgcm backup setup --keep-backups)`;
+  }
+
+  /** False for a moment after a promotion, and until the restart that turns archive_mode on. */
+  async isArchiving(signal: AbortSignal): Promise<boolean> {
+    const [row] = await this.#ask('SHOW archive_command', signal);
+    return textOf(row?.['archive_command']).includes('pgbackrest');
+  }
+
+  async archiver(signal: AbortSignal): Promise<Archiver> {
+    // In this order, because PostgreSQL marks a segment as ready before the position leaves it.
+    const [wal] = await this.#ask(
+      `SELECT pg_current_wal_flush_lsn()::text AS position, (${SEGMENT_SIZE})`,
+      signal,
+    );
+    const [waiting] = await this.#ask(
+      `SELECT 1000 * extract(epoch FROM now() - min(modification))::float8 AS age,
+              min(name COLLATE "C") FILTER (WHERE name ~ '^[0-9A-F]{24}[.]ready$') AS first
+       FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`,
+      signal,
+    );
+    const [first, flushed] = [waiting?.['first'], parsePosition(textOf(wal?.['position'])) ?? 0n];
+    const oldest = typeof first === 'string' ? beginOf(first, Number(wal?.['size'])) : flushed;
+    const idle = `PostgreSQL on ${this.#options.member} sends it no WAL. A restart is pending (pgcm restart --pending), or another setting overrides archive_command`;
+    return {
+      position: oldest < flushed ? oldest : flushed,
+      backlog: Number(waiting?.['age'] ?? 0),
+      problem: (await this.isArchiving(signal)) ? '' : idle,
+    };
+  }
+
+  /** When this primary has last archived a file. */
+  async archivedAt(signal: AbortSignal): Promise<string | undefined> {
+    const [row] = await this.#ask(
+      'SELECT 1000 * extract(epoch FROM last_archived_time)::float8 AS at FROM pg_stat_archiver',
+      signal,
+    );
+    return typeof row?.['at'] === 'number' ? new Date(row['at']).toISOString() : undefined;
+  }
+
+  /** Archives all WAL so far. A restore to a time needs a commit after that time, so this makes one. */
+  async flush(signal: AbortSignal): Promise<void> {
+    await this.#ask(
+      'BEGIN READ WRITE; SET LOCAL synchronous_commit = local; SELECT pg_current_xact_id(); COMMIT',
+      signal,
+    );
+    const [row] = await this.#ask('SELECT pg_walfile_name(pg_switch_wal()) AS name', signal);
+    const [last, end] = [textOf(row?.['name']), monotonic() + FLUSH_LIMIT];
+    const waiting = `SELECT FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready' AND name <= ${quoteText(`${last}.ready`)}`;
+    const polling = { what: 'waiting for the archiver', every: 100, limit: FLUSH_LIMIT };
+    await until(async () => (await this.#ask(waiting, signal)).length === 0, polling, signal);
+    // Files move from pg_wal to the spool, so this order misses none.
+    const spool = await WalSpool.of(this.#options);
+    if (spool !== undefined)
+      await untilDelivered(this.#options, spool, timelineOf(last), end - monotonic(), signal);
+  }
+
+  /** @param timeline that of this primary */
+  async gapWatch(timeline: number, signal: AbortSignal): Promise<GapWatch> {
+    const pathOf = (name: string): string => join(this.#options.dataDirectory, 'pg_wal', name);
+    const segmentSize = Number((await this.#ask(SEGMENT_SIZE, signal))[0]?.['size']);
+    const text = (path: string): Promise<string> => readFile(path, 'utf8');
+    const history = timeline === 1 ? '' : await this.#read(pathOf(historyName(timeline)), text, signal);
+    const push = async (name: string, on: AbortSignal): Promise<boolean> => {
+      const isWhole = async (path: string): Promise<boolean> =>
+        SEGMENT_NAME.test(name)
+          ? isComplete(path, beginOf(name, segmentSize))
+          : parentIn((await ifExists(text(path))) ?? '') !== undefined;
+      const spool = await WalSpool.of(this.#options);
+      if (spool !== undefined && (await untilLeft(spool, name, FILE_LIMIT, on))) return true;
+      if (!(await this.#read(pathOf(name), isWhole, on))) return false;
+      await this.#tool.push(pathOf(name), on);
+      return true;
+    };
+    const lastCommit = async (name: string, on: AbortSignal): Promise<number | undefined> => {
+      const file = join(this.#options.stateDirectory, 'fetched-segment');
+      try {
+        await this.#tool.fetch(name, file, this.#options.dataDirectory, on);
+        return lastCommitIn(await this.#read(file, (path) => readFile(path), on), beginOf(name, segmentSize));
+      } finally {
+        await ifExists(unlink(file));
+      }
+    };
+    return new GapWatch(this.#tool, { timeline, history, segmentSize, push, lastCommit });
+  }
+
+  expire(surplus: readonly Backup[], signal: AbortSignal): Promise<void> {
+    return expire(this.#tool, surplus, signal);
+  }
+
+  /** @returns the label of the new backup */
+  async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<string> {
+    // pgBackRest refuses a new primary until its first checkpoint has ended, and PostgreSQL spreads that one.
+    const outdated = `SELECT FROM pg_control_checkpoint() WHERE timeline_id <> ${WRITTEN_TIMELINE}`;
+    if ((await this.#ask(outdated, signal)).length > 0)
+      await this.#ask('CHECKPOINT', signal, CHECKPOINT_LIMIT);
+    // pgBackRest takes the time from PostgreSQL.
+    const [clock] = await this.#ask('SELECT 1000 * extract(epoch FROM now())::float8 AS now', signal);
+    const file = join(this.#options.stateDirectory, 'pgbackrest-zone');
+    const zone = await labelZone(this.#tool, file, Number(clock?.['now']), signal);
+    await this.#tool.backUp(isFull, zone, onPercent, signal);
+    return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';
+  }
+
+  async verify(
+    policy: BackupPolicy,
+    newest: string | undefined,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<string> {
+    return verify(
+      { options: this.#options, tool: this.#tool, record: this.#record, policy, newest, onProgress },
+      signal,
+    );
+  }
+
+  /** Removes what a verification has left when pgcm was killed. */
+  async tidy(policy: BackupPolicy): Promise<void> {
+    await removeVerified(this.#options, policy.scratch);
+  }
+
+  #read<T>(path: string, read: (path: string) => Promise<T>, signal: AbortSignal): Promise<T> {
+    return runWithDeadline(`reading ${path} on ${this.#options.member}`, FILE_LIMIT, signal, () =>
+      read(path),
+    );
+  }
+
+  #ask(sql: string, signal: AbortSignal, limit = FLUSH_LIMIT): Promise<readonly Row[]> {
+    const { local } = this.#options;
+    return withConnection(local, limit, signal, (connection) => connection.query(sql));
+  }
+}

@@ -1,0 +1,158 @@
+import type { Coordination, ListedMember } from '../../domain/cluster/coordination.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Spec } from '../../domain/operations/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import {
+  BEAT_INTERVAL,
+  heartbeatName,
+  heartbeatText,
+  isHeartbeat,
+  type HeartbeatFiles,
+} from '../../adapters/pgbackrest/heartbeats.js';
+import { SITE_RECORD } from './site-record.js';
+
+export interface PresenceParts {
+  readonly files: HeartbeatFiles;
+  readonly isConfiguredFor: (repository: string) => Promise<boolean>;
+  readonly readSite: (spec: Spec, signal: AbortSignal) => Promise<string>;
+}
+
+export interface PresenceOptions {
+  readonly self: Pick<ListedMember, 'name' | 'host'>;
+  /** Undefined until etcd has been read. */
+  readonly known: () => Pick<Coordination, 'spec' | 'members'> | undefined;
+  readonly isPrimary: () => boolean;
+  /** Whether PostgreSQL's files say that backups are on. This counts while etcd cannot say it. */
+  readonly wasOn: () => Promise<boolean>;
+  /** Only a cluster with backups loads these. */
+  readonly parts: () => Promise<PresenceParts>;
+  readonly log: Log;
+}
+
+export interface Pace {
+  /** Between two looks at the spec and the rules, between two heartbeats, and after a failure. */
+  readonly look: Milliseconds;
+  readonly beat: Milliseconds;
+  readonly retry: Milliseconds;
+}
+
+const PACE: Pace = { look: 1_000, beat: BEAT_INTERVAL, retry: 5_000 };
+
+const TURN_LIMIT: Milliseconds = 120_000;
+
+/**
+ * Shows in the repository that this cluster lives, and how it is set up. Every member writes a heartbeat, whatever its
+ * PostgreSQL does. The primary also writes the record of the site.
+ */
+export class Presence implements Service {
+  readonly name = 'keeping the heartbeat in the repository';
+  readonly #options: PresenceOptions;
+  readonly #pace: Pace;
+  readonly #problems = new LogOnce();
+  /** The heartbeats of this cluster's members. One that has just left may have written once more. */
+  readonly #own = new Set<string>();
+  /** The top folder of the repository at the last heartbeat. */
+  #seen: { readonly repository: string | undefined; readonly files: ReadonlyMap<string, Date> } | undefined;
+  /** The record that is known to be stored, and the time of its file at the last heartbeat. */
+  #recorded = '';
+
+  constructor(options: PresenceOptions, pace: Pace = PACE) {
+    this.#options = options;
+    this.#pace = pace;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    await Promise.all([
+      this.#repeat('write its heartbeat to the repository', (on) => this.#beat(on), signal),
+      this.#repeat('save the access rules in the repository', (on) => this.#record(on), signal),
+    ]);
+  }
+
+  async #beat(signal: AbortSignal): Promise<Milliseconds> {
+    const { self, known, wasOn, parts } = this.#options;
+    const { isOn = known() === undefined && (await wasOn()), repository } = known()?.spec?.backup ?? {};
+    if (!isOn) return this.#pace.look;
+    const { files, isConfiguredFor } = await parts();
+    if (repository !== undefined && !(await isConfiguredFor(repository))) return this.#pace.look;
+    const found = await listRepository(files, signal);
+    for (const { host } of known()?.members ?? []) this.#own.add(heartbeatName(host));
+    if (repository !== undefined && this.#seen?.repository === repository)
+      this.#warnOfStrangers(this.#seen.files, found);
+    this.#seen = { repository, files: found };
+    await files.writeText(heartbeatName(self.host), heartbeatText(self.name), signal);
+    return this.#pace.beat;
+  }
+
+  #warnOfStrangers(before: ReadonlyMap<string, Date>, now: ReadonlyMap<string, Date>): void {
+    const { known, log } = this.#options;
+    for (const [name, time] of now) {
+      if (!isHeartbeat(name) || this.#own.has(name) || time.getTime() === before.get(name)?.getTime())
+        continue;
+      if (!this.#problems.isNew('strangers', name)) continue;
+      const text =
+        `another cluster writes to the repository ${known()?.spec?.backup?.location ?? ''}, so a restore may get its data. ` +
+        'Stop that cluster, and give this one a new repository: pgcm backup setup FOLDER';
+      log.warn(events.backupError, { file: name }, text);
+    }
+  }
+
+  async #record(signal: AbortSignal): Promise<Milliseconds> {
+    const { known, isPrimary, parts } = this.#options;
+    const spec = known()?.spec;
+    if (spec?.backup?.isOn !== true || !isPrimary()) {
+      this.#recorded = '';
+      return this.#pace.look;
+    }
+    const { files, isConfiguredFor, readSite } = await parts();
+    const text = await readSite(spec, signal);
+    const wanted = JSON.stringify([spec.backup.repository, this.#seen?.files.get(SITE_RECORD), text]);
+    if (wanted === this.#recorded || !(await isConfiguredFor(spec.backup.repository))) return this.#pace.look;
+    await listRepository(files, signal);
+    // A damaged record is replaced too.
+    const stored = await files.readText(SITE_RECORD, signal).catch(() => undefined);
+    if (stored !== text) await files.writeText(SITE_RECORD, text, signal);
+    this.#recorded = wanted;
+    return this.#pace.look;
+  }
+
+  /** @param turn returns the time until the next one */
+  async #repeat(
+    what: string,
+    turn: (signal: AbortSignal) => Promise<Milliseconds>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { self, log } = this.#options;
+    let failures = 0;
+    for (let pause = this.#pace.look; (await sleep(pause, signal)) === 'elapsed';) {
+      try {
+        pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
+        failures = 0;
+      } catch (error) {
+        if (signal.aborted) return;
+        pause = this.#pace.retry;
+        // A single failure is normal: PostgreSQL may have just been stopped.
+        if ((failures += 1) === 2)
+          log.warn(
+            events.backupError,
+            { error: describeError(error) },
+            `${self.name} could not ${what}, and keeps trying`,
+          );
+      }
+    }
+  }
+}
+
+/** pgBackRest would also write into an empty mount point, or create a folder that is gone. */
+async function listRepository(
+  files: HeartbeatFiles,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Date>> {
+  const found = await files.list('', signal);
+  if (found.has('archive')) return found;
+  throw new PgcmError('unavailable', 'the repository is empty, or is not mounted. See: pgcm backup list');
+}

@@ -1,0 +1,43 @@
+import type { BackupStore } from '../../domain/backup/backup.js';
+import type { EntitlementStore } from '../../domain/replication/entitlement.js';
+import type { Operation, TaskKind } from '../../domain/operations/operation.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import type { MemberData } from '../restore/member-data.js';
+import { Probe } from './probe.js';
+import type { OnProgress } from '../restore/recover.js';
+import { RestoreTasks } from '../restore/restore-tasks.js';
+
+export interface TaskParts {
+  readonly store: Pick<BackupStore, 'repository'>;
+  readonly record: Pick<EntitlementStore, 'read' | 'write'>;
+}
+
+/** A member's part in `pgcm backup setup` and `pgcm restore`. Each task can be repeated after a crash. */
+export class Tasks {
+  readonly #data: MemberData;
+  readonly #probe: Probe;
+  readonly #restore: RestoreTasks;
+
+  constructor(options: ServerOptions, data: MemberData, parts: TaskParts) {
+    this.#data = data;
+    this.#probe = new Probe(options, parts);
+    this.#restore = new RestoreTasks(options, data, parts.record);
+  }
+
+  /**
+   * @returns warnings
+   * @throws PgcmError with the problem for the answer
+   */
+  async carryOut(
+    kind: TaskKind,
+    operation: Operation,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    if (kind === 'prepare') return this.#restore.prepare(operation, onProgress, signal);
+    if (kind === 'swap') await this.#restore.swap(operation, signal);
+    else if (kind === 'discard') await this.#data.dropKept();
+    else await this.#probe.carryOut(kind, operation, signal);
+    return [];
+  }
+}

@@ -1,0 +1,95 @@
+import { forkOf, type LostCommits, type LostHost } from '../../domain/replication/recovery.js';
+import type { WalFiles, WalRecord } from './wal-files.js';
+
+/** Finds commits in the WAL. */
+
+const COMMIT = /^COMMIT(?:_PREPARED (\d+):)? (\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d\.\d{3})/;
+
+interface Commit {
+  readonly at: string;
+  readonly xid: number;
+  readonly subtransactions: readonly number[];
+}
+
+function commitIn({ manager, xid, text }: WalRecord): Commit | undefined {
+  const [, prepared, day, time] = (manager === 'Transaction' && COMMIT.exec(text)) || [];
+  if (day === undefined || time === undefined) return undefined;
+  const subtransactions = /; subxacts:((?: \d+)+)/.exec(text)?.[1]?.trim().split(' ').map(Number) ?? [];
+  return { at: `${day}T${time}Z`, xid: Number(prepared ?? xid), subtransactions };
+}
+
+export async function lastCommitTime(wal: WalFiles, signal: AbortSignal): Promise<string | undefined> {
+  const found = await wal.findLast((record) => commitIn(record) !== undefined, signal, 'Transaction');
+  return found && commitIn(found)?.at;
+}
+
+const ROW_CHANGE = /^(?:MULTI_INSERT|INSERT|UPDATE|HOT_UPDATE|DELETE)\b/;
+
+/** The files of pg_statistic, pg_statistic_ext_data and their TOAST tables, which autovacuum's ANALYZE writes. */
+const STATISTICS = /blkref #0: rel \d+\/\d+\/(?:2619|2840|3429|3430) /;
+
+const changesRows = ({ manager, text }: WalRecord): boolean =>
+  manager.startsWith('Heap') && ROW_CHANGE.test(text) && !STATISTICS.test(text);
+
+const isHousekeeping = ({ manager, text }: WalRecord): boolean =>
+  manager === 'LogicalMessage' ? text.includes('prefix "pgcm"') : STATISTICS.test(text);
+
+/** Transaction IDs wrap around. */
+const precedes = (a: number, b: number): boolean => ((a - b) | 0) < 0;
+
+/** After this many records, the highest transaction ID so far is known well enough. */
+const FIRST_RECORDS = 100;
+
+/** Tells the commits that changed a table from those with which pgcm tests its standbys. Give it all records, in order. */
+class Changes {
+  readonly #changed = new Set<number>();
+  readonly #housekeeping = new Set<number>();
+  /** A transaction up to this ID may have made all its changes before the first record. */
+  #horizon: number | undefined;
+  #records = 0;
+
+  see(record: WalRecord, isBeforeFork: boolean): void {
+    const next = /^RUNNING_XACTS nextXid (\d+)/.exec(record.text)?.[1];
+    const xid = next === undefined ? record.xid : Number(next) - 1;
+    if (xid === 0) return;
+    if (this.#horizon === undefined || (isBeforeFork && this.#records < FIRST_RECORDS)) {
+      if (this.#horizon === undefined || precedes(this.#horizon, xid)) this.#horizon = xid;
+      this.#records += 1;
+    }
+    if (changesRows(record)) this.#changed.add(xid);
+    else if (isHousekeeping(record)) this.#housekeeping.add(xid);
+  }
+
+  /** Also forgets the transaction. In doubt, the answer is true. */
+  madeBy({ xid, subtransactions }: Commit): boolean {
+    const isSeen = [xid, ...subtransactions].filter((one) => this.#changed.delete(one)).length > 0;
+    const isKnown = this.#housekeeping.delete(xid) || precedes(this.#horizon ?? xid, xid);
+    return isSeen || !isKnown;
+  }
+}
+
+/** Counts the commits that the recovered cluster lacks, and that changed a table. */
+export async function countLostCommits(
+  wal: WalFiles,
+  { name, system, kept }: LostHost,
+  signal: AbortSignal,
+): Promise<LostCommits> {
+  const none = { name, count: 0, first: undefined, last: undefined };
+  const fork = wal.control.systemIdentifier === system ? forkOf(wal.lineage, kept) : undefined;
+  if (fork === undefined)
+    return { ...none, doubt: 'its data is too old to compare it with that of the cluster' };
+  const { first: oldest, last } = await wal.span();
+  const doubt = fork < oldest ? 'PostgreSQL has removed the first WAL that it wrote after the loss' : '';
+  let found: LostCommits = { ...none, doubt };
+  if (wal.segmentOf(fork) > last) return found;
+  const before = wal.segmentOf(fork) - wal.size;
+  const changes = new Changes();
+  const onRecord = (record: WalRecord): void => {
+    changes.see(record, record.position < fork);
+    const commit = commitIn(record);
+    if (commit !== undefined && changes.madeBy(commit) && record.position >= fork)
+      found = { ...found, count: found.count + 1, first: found.first ?? commit.at, last: commit.at };
+  };
+  await wal.read({ first: before > oldest ? before : oldest, last }, onRecord, signal);
+  return found;
+}

@@ -1,0 +1,148 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Target } from '../../domain/backup/restore-target.js';
+import type { ServerState } from '../../domain/server.js';
+import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { prepareRunning } from '../../adapters/postgres/data/create.js';
+import { replaceDurably } from '../../adapters/postgres/files.js';
+import { inheritance, inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { quoteText } from '../../adapters/postgres/settings/settings.js';
+import { rulesIn, storedSettings } from '../../adapters/postgres/settings/spec-files.js';
+import { rememberNew, unfinishedWork } from '../../adapters/postgres/data/state-files.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { configureFirst, type OldRules } from './first-rules.js';
+import { mayStillRun, requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
+import { MemberData } from './member-data.js';
+import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import type { OnProgress } from './recover.js';
+import { findRoute } from './route.js';
+import type { SeparateServer } from './separate-server.js';
+import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
+
+/** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
+const RECENT_WAL: Milliseconds = 3 * 60_000;
+
+export interface Source {
+  readonly repository: Repository;
+  readonly policy: BackupPolicy;
+  readonly target: Target;
+  /** Whether the administrator vouches that the old cluster is gone. */
+  readonly isForced: boolean;
+  /** Whether the old cluster is known to have had its configuration outside the data directory. */
+  readonly hadOuterFiles?: boolean;
+  readonly onProgress: OnProgress;
+}
+
+/** Restores the data of a new cluster's first member. Data from an interrupted attempt is used if it is complete. */
+export async function restoreFirstMember(
+  options: ServerOptions,
+  state: ServerState,
+  source: Source,
+  signal: AbortSignal,
+): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
+  const { dataDirectory, stateDirectory, binDir, local } = options;
+  const controlOf = (data: string): Promise<DataControlFile> =>
+    readControlFile(data, { binDir, timeout: local.timeout }, signal);
+  if (state.kind !== 'stopped' || state.isNew !== true) {
+    if (state.kind !== 'empty' && (await unfinishedWork(options)) !== 'create')
+      throw new PgcmError(
+        'refused',
+        `${dataDirectory} is not empty, so nothing was restored. Move its content away`,
+      );
+    const tool = new PgBackRest(options);
+    await tool.configure(source.repository, source.policy);
+    const route = await findRoute(tool, source.target, signal);
+    if (!source.isForced) {
+      if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
+        throw mayStillRun(options.member, `has archived WAL at ${route.lastAt.toISOString()}`);
+      source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
+      await requireSilence(tool, options.member, signal);
+    }
+    const { site, rules } = await readSite(tool, source, signal);
+    const data = async (folder: string, warnings: readonly string[]): Promise<void> => {
+      const notes = [
+        ...(await configureFirst(options, folder, rules, signal)),
+        ...syncNotes(site),
+        ...warnings,
+        keepNote(source.policy),
+      ];
+      await replaceDurably(
+        inheritanceFile(stateDirectory),
+        JSON.stringify(inheritance.parse({ ...site, notes })),
+      );
+      await rememberNew(options, (await controlOf(folder)).systemIdentifier);
+    };
+    await new MemberData(options, tool).create(
+      route,
+      { server: (server) => prepareRoles(options, server, signal), data },
+      source.onProgress,
+      signal,
+    );
+  }
+  const stored = await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'));
+  const { syncMode, syncStandbys, notes } = inheritance.parse(JSON.parse(stored ?? '{}'));
+  const spec = { ...(await specIn(options, source.policy)), syncMode, syncStandbys };
+  return { control: await controlOf(dataDirectory), spec, notes };
+}
+
+/** A record that cannot be read must not keep anybody from their data. But the backup's rules may be looser than its. */
+async function readSite(
+  tool: PgBackRest,
+  { hadOuterFiles = false }: Source,
+  signal: AbortSignal,
+): Promise<{ readonly site: Site | undefined; readonly rules: OldRules }> {
+  const text = await tool.readText(SITE_RECORD, signal).catch(() => '');
+  signal.throwIfAborted();
+  if (text === undefined) return { site: undefined, rules: hadOuterFiles ? 'unknown' : 'backup' };
+  const site = parseSite(text);
+  return { site, rules: site?.rules ?? 'unknown' };
+}
+
+async function prepareRoles(
+  options: ServerOptions,
+  server: SeparateServer,
+  signal: AbortSignal,
+): Promise<void> {
+  const { standbyUser, standbyPassword } = options;
+  await prepareRunning({ ...options, local: server.local }, signal);
+  if (standbyPassword === undefined) return;
+  const quiet =
+    'SET log_statement = none; SET log_min_error_statement = panic; SET default_transaction_read_only = off';
+  await server.query(
+    `${quiet}; COMMIT; ALTER ROLE "${standbyUser.replaceAll('"', '""')}" PASSWORD ${quoteText(standbyPassword)}`,
+    signal,
+  );
+}
+
+const keepNote = ({ keep }: BackupPolicy): string =>
+  `No backup expires until you confirm or change the retention from the kit. Run: pgcm backup setup --keep-backups ${keep}`;
+
+function syncNotes(site: Site | undefined): readonly string[] {
+  if (site === undefined)
+    return [
+      'The sync-mode of the old cluster is unknown. If it was strict, add a standby, and run: pgcm config set sync-mode=strict',
+    ];
+  if (site.syncMode !== 'strict') return [];
+  return [
+    'sync-mode is strict, as in the old cluster, so commits wait for a standby. Join a second host, or run: pgcm config set sync-mode=async',
+  ];
+}
+
+/** etcd is lost, but the settings and rules of the spec are in the member's files. */
+async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spec> {
+  const { revision = 0, settings = {} } = (await storedSettings(options)) ?? {};
+  const hba = rulesIn((await ifExists(readFile(join(options.dataDirectory, 'pg_hba.conf'), 'utf8'))) ?? '');
+  const own = without(settings, ['archive_mode', 'archive_command']);
+  return {
+    ...EMPTY_SPEC,
+    revision: revision + 1,
+    settings: own,
+    hba,
+    backup: { ...backup, isOn: true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() },
+  };
+}

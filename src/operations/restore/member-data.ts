@@ -1,0 +1,274 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Restored } from '../../domain/backup/backup.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Target } from '../../domain/backup/restore-target.js';
+import type { Upstream } from '../../domain/server.js';
+import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { saveOldData } from '../../adapters/postgres/data/copy.js';
+import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
+import { exists } from '../../adapters/postgres/disk/layout.js';
+import { requireMovable } from '../../adapters/postgres/disk/limits.js';
+import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
+import { FOR_HOST, FOR_RUNNING_MEMBER, Room, type Reserve } from '../../adapters/postgres/disk/room.js';
+import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
+import { KEPT, sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
+import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { restoreConfiguration, saveConfiguration } from '../../adapters/postgres/data/own-configuration.js';
+import { readPrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
+import { endOrphans, replaceData } from '../../adapters/postgres/data/replace-data.js';
+import { makeStandby, writeSettings } from '../../adapters/postgres/settings/settings.js';
+import { isConfigurationValid } from '../../adapters/postgres/process/start-settings.js';
+import { moveTree, removeFile, removeTree } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { closedDatabases } from './databases.js';
+import { memberGround, needsOf } from './ground.js';
+import { disableSubscriptions } from './logical.js';
+import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { recover, SAVED_SETTINGS, type OnProgress, type Recovery } from './recover.js';
+import { findRoute, type Route } from './route.js';
+import { killRestored, SeparateServer } from './separate-server.js';
+import { trialStart } from './trial-start.js';
+
+/** Failovers can use up timelines while a restore is prepared. */
+const TIMELINES_AHEAD = 16;
+
+/** In restored data, this file says that the data is complete. It has the id of the operation, and then the warnings. */
+const READY = 'pgcm-restored';
+
+export interface ClusterRestore {
+  readonly id: string;
+  readonly target: Target;
+  readonly record: Pick<Entitlement, 'system' | 'timeline' | 'highest'>;
+  /** Whether a database that accepts no login is only a warning. */
+  readonly isForced: boolean;
+}
+
+interface Build extends Pick<Recovery, 'route' | 'as' | 'onProgress'> {
+  readonly reserve: Reserve;
+  /** Gets the running server. */
+  readonly use?: (server: SeparateServer, signal: AbortSignal) => Promise<void>;
+}
+
+/** Restores that become the data of this member. */
+export class MemberData {
+  readonly #options: ServerOptions;
+  readonly #tool: PgBackRest;
+  #isSwapping = false;
+
+  constructor(options: ServerOptions, tool: PgBackRest) {
+    this.#options = options;
+    this.#tool = tool;
+  }
+
+  /** Replaces the data with the newest backup, replayed so far that streaming can take over. */
+  async fill(from: Upstream, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+    const options = this.#options;
+    const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
+    const route = await findRoute(this.#tool, { kind: 'end' }, signal, { system, timeline });
+    await saveOldData(options, from, signal);
+    const build = async (folder: string): Promise<void> => {
+      await this.#build(folder, { route, as: 'standby', reserve: FOR_HOST, onProgress }, signal);
+      await restoreConfiguration(options, folder);
+      await makeStandby(options, from, folder);
+      // A new member has only the backup's configuration, which may name files that are gone.
+      if (!(await isConfigurationValid({ ...options, dataDirectory: folder }, signal)))
+        throw new PgcmError(
+          'refused',
+          `PostgreSQL on ${options.member} rejects the configuration of the restored data`,
+        );
+    };
+    await replaceData(options, 'copy', build, signal);
+  }
+
+  /**
+   * Builds the data of a new cluster's first primary.
+   * @param finish gets the running server, and then the stopped data
+   */
+  async create(
+    route: Route,
+    finish: {
+      readonly server: (server: SeparateServer) => Promise<void>;
+      readonly data: (folder: string, warnings: readonly string[]) => Promise<void>;
+    },
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const warnings: string[] = [];
+    const use: Build['use'] = async (server, on) => {
+      warnings.push(...(await closedDatabases(server, on)), ...(await disableSubscriptions(server, on)));
+      await finish.server(server);
+    };
+    const build = async (folder: string): Promise<void> => {
+      const as = route.highest + TIMELINES_AHEAD;
+      await this.#build(folder, { route, as, reserve: FOR_HOST, onProgress, use }, signal);
+      await finish.data(folder, warnings);
+      await makeStandby(this.#options, undefined, folder);
+    };
+    await replaceData(this.#options, 'create', build, signal);
+  }
+
+  /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
+  async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<Route> {
+    const options = this.#options;
+    await requireMovable(options);
+    await requireSandbox(options, signal);
+    const route = await findRoute(this.#tool, target, signal, record);
+    const [{ label, size }] = route.backups;
+    const ground = await memberGround(options, await sideFolder(options, 'restore'));
+    const needs = await needsOf(ground, size, await this.#tool.tablespaces(label, signal));
+    await new Room('the restore', options.member, FOR_RUNNING_MEMBER).require(needs);
+    return route;
+  }
+
+  /** Builds the restored data beside the present data, which goes on serving. @returns warnings */
+  async prepare(
+    restore: ClusterRestore,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    const { id, record, isForced } = restore;
+    const folder = await sideFolder(this.#options, 'restore');
+    const [preparedFor, ...known] =
+      (await ifExists(readFile(join(folder, READY), 'utf8')))?.split('\n') ?? [];
+    if (preparedFor === id) return known;
+    await this.dropPrepared();
+    const route = await this.examine(restore, signal);
+    const warnings: string[] = [];
+    const use: Build['use'] = async (server, on) => {
+      const closed = await closedDatabases(server, on);
+      if (closed.length > 0 && !isForced)
+        throw new PgcmError('refused', `${closed.join('. ')}. To go on all the same, add --force`);
+      warnings.push(...(await disableSubscriptions(server, on)), ...closed);
+    };
+    try {
+      const as = Math.max(record.highest, route.highest) + TIMELINES_AHEAD;
+      await this.#build(folder, { route, as, reserve: FOR_RUNNING_MEMBER, onProgress, use }, signal);
+      onProgress('starting the restored data', 0);
+      await this.prove(folder, record.system, signal);
+    } catch (error) {
+      await this.dropPrepared();
+      throw error;
+    }
+    await replaceDurably(join(folder, READY), [id, ...warnings].join('\n'));
+    return warnings;
+  }
+
+  /** Checks that the data in a side folder can become this member's, and changes nothing. @throws PgcmError `refused` */
+  async requireFitting(folder: string, system: string, signal: AbortSignal): Promise<DataControlFile> {
+    const control = await this.#control(folder, signal);
+    if (control === undefined) throw new PgcmError('refused', `${folder} does not exist, or has no data`);
+    if (control.systemIdentifier !== system)
+      throw new PgcmError(
+        'refused',
+        `the data in ${folder} is from before a major upgrade, or of another cluster. To delete it, run: pgcm restore --discard`,
+      );
+    await requireExchangeable(this.#options, folder);
+    return control;
+  }
+
+  /** Gives the data in a side folder this member's configuration, and starts it once. @throws PgcmError `refused` */
+  async prove(folder: string, system: string, signal: AbortSignal): Promise<void> {
+    const options = this.#options;
+    const control = await this.requireFitting(folder, system, signal);
+    await requireSandbox(options, signal);
+    await this.#configure(folder);
+    await trialStart(options, await this.#serverOn(folder), control, signal);
+  }
+
+  /**
+   * Keeps the present data under the id of the operation, and puts `folder` in its place. It can be repeated.
+   * @param commit is called after all that can be refused, and before the first rename
+   */
+  async swap(
+    { id, record }: Pick<ClusterRestore, 'id' | 'record'>,
+    folder: string,
+    commit: (control: DataControlFile) => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const options = this.#options;
+    this.#isSwapping = true;
+    try {
+      await finishExchange(options);
+      if ((await this.#control(folder, signal)) !== undefined) {
+        const control = await this.requireFitting(folder, record.system, signal);
+        await endOrphans(options, signal);
+        await this.#configure(folder);
+        await commit(control);
+        await exchangeData(options, { aside: await sideFolder(options, `kept-${id}`), next: folder });
+      }
+      await removeFile(join(options.dataDirectory, READY));
+    } finally {
+      this.#isSwapping = false;
+    }
+  }
+
+  /** Lets the primary from before a restore keep its data. It must be stopped. @returns whether it has moved the data */
+  async keepIfOlder({ id, keeper, before }: Restored, signal: AbortSignal): Promise<boolean> {
+    const options = this.#options;
+    const aside = await sideFolder(options, `kept-${id}`);
+    if (options.member !== keeper || (await exists(aside))) return false;
+    const control = await this.#control(options.dataDirectory, signal).catch(() => undefined);
+    // Data that was not read must not pass for data that need not be kept.
+    signal.throwIfAborted();
+    if (control === undefined || control.timeline > before) return false;
+    await saveConfiguration(options);
+    await exchangeData(options, { aside });
+    return true;
+  }
+
+  /** A swap that has begun goes on even if its operation is cancelled, and keeps its data. */
+  async dropPrepared(): Promise<void> {
+    if (this.#isSwapping) return;
+    const folder = await sideFolder(this.#options, 'restore');
+    await killRestored(folder);
+    await dropData(this.#options, folder);
+  }
+
+  async dropKept(): Promise<void> {
+    for (const folder of await sideFolders(this.#options, KEPT)) {
+      await killRestored(folder);
+      await dropRetired(this.#options, folder);
+    }
+  }
+
+  /** @returns undefined if there is no such data, for example because it is in use already */
+  async #control(folder: string, signal: AbortSignal): Promise<DataControlFile | undefined> {
+    const { binDir, local } = this.#options;
+    if (!(await exists(join(folder, 'global', 'pg_control')))) return undefined;
+    return readControlFile(folder, { binDir, timeout: local.timeout }, signal);
+  }
+
+  async #configure(folder: string): Promise<void> {
+    await killRestored(folder);
+    await saveConfiguration(this.#options);
+    await restoreConfiguration(this.#options, folder);
+    await makeStandby(this.#options, undefined, folder);
+  }
+
+  async #serverOn(data: string): Promise<SeparateServer> {
+    // A member can be rebuilt while it prepares a restore.
+    const name = data.endsWith('.pgcm-new') ? 'rebuild' : 'restore';
+    const server = new SeparateServer(this.#options, data, join(this.#options.stateDirectory, name));
+    await removeTree(server.folder);
+    await makeFolder(server.folder);
+    return server;
+  }
+
+  /** After a failure, the caller deletes the data. */
+  async #build(data: string, { reserve, use, ...how }: Build, signal: AbortSignal): Promise<void> {
+    const [options, tool] = [this.#options, this.#tool];
+    const [server, ground] = [await this.#serverOn(data), await memberGround(options, data)];
+    const room = new Room('the restore', options.member, reserve);
+    await room.watching(signal, async (on) => {
+      await recover({ options, tool, server, ground, room, ...how }, on);
+      await use?.(server, on);
+      await server.shutDown(on);
+    });
+    await ground.finish?.();
+    await moveTree(join(data, SAVED_SETTINGS), join(data, 'postgresql.auto.conf'));
+    await writeSettings(data, { restore_command: undefined, recovery_target_timeline: undefined });
+  }
+}

@@ -1,0 +1,225 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { PgcmError } from '../../domain/errors.js';
+import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
+import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
+import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { namesIn, OF_WAL, WAL } from '../../adapters/postgres/disk/layout.js';
+import { moveWalOut } from '../../adapters/postgres/disk/places.js';
+import type { Room } from '../../adapters/postgres/disk/room.js';
+import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
+import { makeFolder } from '../../adapters/postgres/files.js';
+import { ancestorHistory, reserveTimelines } from '../../adapters/postgres/wal/histories.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import type { Settings } from '../../adapters/postgres/settings/settings.js';
+import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
+import { historyName, parseTimelineHistory } from '../../adapters/postgres/wal/timeline-history.js';
+import { moveTree, removeTree } from '../../util/files/folders.js';
+import { lastSegment, untilArchived } from '../backup/archive-end.js';
+import { needsOf, type Ground } from './ground.js';
+import { beforeDrop } from './half-dropped.js';
+import type { PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
+import { replay } from './replay.js';
+import type { Route } from './route.js';
+import type { SeparateServer } from './separate-server.js';
+
+export type OnProgress = (step: string, percent: number) => void;
+
+export interface Recovery {
+  readonly options: ServerOptions;
+  readonly tool: PgBackRest;
+  readonly route: Route;
+  readonly server: SeparateServer;
+  readonly ground: Ground;
+  /** The caller watches it. */
+  readonly room: Room;
+  /** A position that the cluster has reached. A replay to the end fails if the archive lacks a segment before it. */
+  readonly written?: bigint | undefined;
+  /**
+   * - `copy`: the server runs, and is writable. Nothing of it reaches the archive.
+   * - `standby`: the server is stopped, and still in recovery.
+   * - a number: like `copy`, but on this timeline, and with its WAL marked for the archive.
+   */
+  readonly as: 'copy' | 'standby' | number;
+  readonly settings?: Settings;
+  readonly onProgress: OnProgress;
+}
+
+/** ALTER SYSTEM's values from the backup, such as an archive_command, must not apply to the separate server. */
+export const SAVED_SETTINGS = 'postgresql.auto.conf.backup';
+
+/**
+ * Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted.
+ * @returns the backup that was used
+ */
+export async function recover(recovery: Recovery, signal: AbortSignal): Promise<Stored> {
+  const { options, route, ground } = recovery;
+  await requireSandbox(options, signal);
+  try {
+    for (const backup of route.backups) {
+      if (await recoverFrom(recovery, backup, signal)) return backup;
+    }
+    const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
+    const hint =
+      route.target.kind === 'time'
+        ? `That line of history has no later commit${at === undefined ? '' : ` than the one at ${at}`}, for example because nobody wrote. To get all of it, use: --to latest`
+        : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
+    throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
+  } catch (error) {
+    await ground.clear();
+    throw error;
+  }
+}
+
+/**
+ * @param before a position that replaces the target
+ * @returns false if the WAL has ended before the target
+ */
+async function recoverFrom(
+  recovery: Recovery,
+  backup: Stored,
+  signal: AbortSignal,
+  before?: bigint,
+): Promise<boolean> {
+  const { options, tool, route, server, ground, room, as, written = 0n, onProgress } = recovery;
+  const [{ data }, { target }] = [server, route];
+  const places = await copyFiles(recovery, backup, signal);
+  const control = await readControlFile(
+    data,
+    { binDir: options.binDir, timeout: options.local.timeout },
+    signal,
+  );
+  const segmentSize = BigInt(control.segmentSize);
+  onProgress('replaying the WAL', 0);
+  const last = await lastSegment(tool, route, segmentSize, written, signal);
+  // A segment that is still on its way would look like a gap, whatever the target.
+  await untilArchived(tool, route, segmentSize, [backup.end, last], signal);
+  if (typeof as === 'number') await steerTimeline(data, route, as);
+  const settings = {
+    ...(await neededSettings(options, control, signal)),
+    restore_command: tool.restoreCommand(data),
+    recovery_target_timeline: String(route.timeline),
+    ...(as === 'standby' ? stopNear(last, backup) : targetSettings(target, before)),
+    ...(typeof as === 'number' && { archive_mode: 'on' }),
+    ...recovery.settings,
+  };
+  const newPlace = async (part: string, location: string): Promise<string> => {
+    const place = await ground.placeFor(part, location);
+    await room.require([[place, 0]]);
+    return place;
+  };
+  const isReady = await replay(server, settings, places, newPlace, signal);
+  const log = await server.log();
+  const lastRecord = parsePosition(/redo done at (\S+)/.exec(log)?.[1] ?? '') ?? backup.end;
+  if (!isReady) {
+    if (as === 'standby' && log.includes('shutdown at recovery target')) return true;
+    if (!log.includes('recovery ended before configured recovery target'))
+      throw new PgcmError(
+        'unavailable',
+        `the replay of the backup ${backup.label} has failed on ${options.member}: ${await server.failure()}`,
+      );
+    // A restore point may still be before the gap, and follow an older backup.
+    if (lastRecord < last && target.kind !== 'point') throw gap('refused', lastRecord, last);
+    return false;
+  }
+  const reached = await endOfReplay(server, signal);
+  if (target.kind === 'end' && reached <= last) throw gap('unavailable', lastRecord, last);
+  if (target.kind === 'end' || before !== undefined) return true;
+  const earlier = await beforeDrop(
+    { tool, route, server, segmentSize, range: [backup.end, reached] },
+    signal,
+  );
+  return earlier === undefined || recoverFrom(recovery, backup, signal, earlier);
+}
+
+/** @returns the folders that the data has besides its directory */
+async function copyFiles(
+  { tool, ground, room, onProgress }: Recovery,
+  backup: Stored,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const { data, wal } = ground;
+  await ground.clear();
+  const tablespaces = await tool.tablespaces(backup.label, signal);
+  await room.require(await needsOf(ground, backup.size, tablespaces));
+  await makeFolder(data);
+  const folders = new Map<string, string>();
+  for (const { part, location } of tablespaces)
+    folders.set(basename(part), await ground.placeFor(part, location));
+  const places = [...folders].map(([oid, folder]) => `--tablespace-map=${oid}=${folder}`);
+  const onPercent = (percent: number): void => onProgress('copying the backup', percent);
+  onPercent(0);
+  await tool.restore(backup.label, { data, places }, onPercent, signal);
+  await moveTree(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));
+  await moveTree(join(data, 'standby.signal'), join(data, 'recovery.signal'));
+  // pgBackRest brings back every folder that was on the disk of the WAL.
+  for (const name of await namesIn(join(data, WAL)))
+    if (!OF_WAL.test(name)) await removeTree(join(data, WAL, name));
+  if (wal === undefined) return [...folders.values()];
+  const place = await ground.placeFor(WAL, wal);
+  await moveWalOut(data, place, signal);
+  return [...folders.values(), place];
+}
+
+/** The position at which the new timeline begins. */
+async function endOfReplay(server: SeparateServer, signal: AbortSignal): Promise<bigint> {
+  const timeline = await server.timeline(signal);
+  const text = await readFile(join(server.data, WAL, historyName(timeline)), 'utf8');
+  return parseTimelineHistory(text, timeline, server.data).at(-1)?.position ?? 0n;
+}
+
+function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint): PgcmError {
+  const at = formatPosition(lastRecord);
+  return new PgcmError(
+    code,
+    `the archive has a gap: the replay ends at ${at}, but the cluster has written WAL beyond ${formatPosition(last)}. ` +
+      `To restore what is there, use --to ${at}. If the cluster still runs, find out why WAL is missing, and then run: pgcm backup now`,
+  );
+}
+
+/** PostgreSQL takes the first number that has no history file. */
+async function steerTimeline(data: string, { timeline, history }: Route, next: number): Promise<void> {
+  for (let one = 2; one <= timeline; one += 1) {
+    const text = one === timeline ? history : ancestorHistory(history, one);
+    if (text !== undefined) await writeFile(join(data, 'pg_wal', historyName(one)), text);
+  }
+  await reserveTimelines(data, next);
+}
+
+/** The settings on which the WAL depends. */
+async function neededSettings(
+  options: ServerOptions,
+  control: DataControlFile,
+  signal: AbortSignal,
+): Promise<Settings> {
+  const own = (name: string): Promise<string | undefined> =>
+    configuredValue(options, name, signal).catch(() => undefined);
+  const larger = async (name: keyof DataControlFile['limits']): Promise<string> =>
+    String(Math.max(control.limits[name], Number((await own(name)) ?? 0)));
+  return {
+    max_prepared_transactions: await larger('max_prepared_transactions'),
+    max_locks_per_transaction: await larger('max_locks_per_transaction'),
+    track_commit_timestamp: (await own('track_commit_timestamp')) ?? 'off',
+    shared_preload_libraries: (await own('shared_preload_libraries')) ?? '',
+  };
+}
+
+function targetSettings(target: Target, before: bigint | undefined): Settings {
+  const promote = { recovery_target_action: 'promote' };
+  if (before !== undefined)
+    return { ...promote, recovery_target_lsn: formatPosition(before), recovery_target_inclusive: 'off' };
+  if (target.kind === 'end') return {};
+  if (target.kind === 'point') return { ...promote, recovery_target_name: target.name };
+  if (target.kind === 'position') return { ...promote, recovery_target_lsn: formatPosition(target.position) };
+  return {
+    ...promote,
+    recovery_target_time: target.time.toISOString().replace('T', ' ').replace('Z', '+00'),
+  };
+}
+
+/** The primary still has the WAL from the archive's last segment on. */
+function stopNear(end: bigint, backup: Stored): Settings {
+  const where =
+    end > backup.end ? { recovery_target_lsn: formatPosition(end) } : { recovery_target: 'immediate' };
+  return { ...where, recovery_target_action: 'shutdown' };
+}

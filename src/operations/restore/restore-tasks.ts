@@ -1,0 +1,90 @@
+import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
+import type { Operation } from '../../domain/operations/operation.js';
+import { targetFrom } from '../../domain/backup/restore-target.js';
+import type { DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { retry } from '../../util/time/retry.js';
+import { logicalLosses } from './logical.js';
+import type { MemberData } from './member-data.js';
+import type { OnProgress } from './recover.js';
+
+/** With this target, a restore returns to the data that the operation with the following id has kept. */
+const UNDO = 'undo:';
+
+/** A member's part in `pgcm restore`. Each task can be repeated after a crash. */
+export class RestoreTasks {
+  readonly #options: ServerOptions;
+  readonly #data: MemberData;
+  readonly #store: Pick<EntitlementStore, 'read' | 'write'>;
+
+  constructor(options: ServerOptions, data: MemberData, store: Pick<EntitlementStore, 'read' | 'write'>) {
+    this.#options = options;
+    this.#data = data;
+    this.#store = store;
+  }
+
+  /** @returns warnings */
+  async prepare(
+    operation: Operation,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    const { id, target = '', flags } = operation;
+    const [data, isDry] = [this.#data, flags.includes('dry-run')];
+    const { record } = requireRecord(await this.#store.read(signal));
+    const losses = await logicalLosses(this.#options, target.startsWith(UNDO), signal);
+    if (target.startsWith(UNDO)) {
+      const folder = await this.#source(operation);
+      await (isDry
+        ? data.requireFitting(folder, record.system, signal)
+        : data.prove(folder, record.system, signal));
+      return losses;
+    }
+    const restore = { id, target: targetFrom(target), record, isForced: flags.includes('force') };
+    if (!isDry) return [...new Set([...losses, ...(await data.prepare(restore, onProgress, signal))])];
+    await data.examine(restore, signal);
+    return losses;
+  }
+
+  /**
+   * The record comes first: from then on, only this member may be promoted, with whichever data it has. In the other
+   * order, a member that is still entitled could have restored data, and so lack acknowledged commits.
+   */
+  async swap(operation: Operation, signal: AbortSignal): Promise<void> {
+    const insist = <T>(work: () => Promise<T>): Promise<T> =>
+      retry(work, { min: 100, max: 2_000 }, signal, (error) => !hasCode(error, 'refused'));
+    const { record } = await insist(async () => requireRecord(await this.#store.read(signal)));
+    const commit = (control: DataControlFile): Promise<void> =>
+      insist(() => this.#commit(operation, control, signal));
+    await this.#data.swap({ id: operation.id, record }, await this.#source(operation), commit, signal);
+  }
+
+  async #commit({ target }: Operation, control: DataControlFile, signal: AbortSignal): Promise<void> {
+    const { member } = this.#options;
+    const { record, revision } = requireRecord(await this.#store.read(signal));
+    const isUndo = target?.startsWith(UNDO) === true;
+    if (!isUndo && record.highest > control.timeline) {
+      throw new PgcmError('refused', 'the primary has changed too often during the restore. Try again');
+    }
+    const timeline = isUndo ? record.highest + 1 : control.timeline;
+    const entitled = new Map([[member, control.checkpoint]]);
+    const next = {
+      ...record,
+      counter: record.counter + 1,
+      primary: member,
+      timeline,
+      highest: timeline,
+      claim: undefined,
+      entitled,
+    };
+    const { kind } = await this.#store.write(next, revision, signal);
+    if (kind !== 'made') throw new PgcmError('conflict', 'etcd has not confirmed the new record');
+  }
+
+  #source({ target = '' }: Operation): Promise<string> {
+    const id = target.slice(UNDO.length).replace(/\W/g, '');
+    return sideFolder(this.#options, target.startsWith(UNDO) ? `kept-${id}` : 'restore');
+  }
+}

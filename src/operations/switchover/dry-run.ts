@@ -1,0 +1,48 @@
+import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
+import { expectedPause } from '../../checks/findings/etcd.js';
+import { describeWeighed } from '../../checks/findings/finding.js';
+import { valueOf } from '../../checks/observe.js';
+import { formatDuration } from '../../util/text/durations.js';
+import type { SwitchoverContext } from './context.js';
+import { examine } from './examine.js';
+import { exitStatus } from './outcome.js';
+import type { Step } from './pipeline.js';
+
+/** Runs the checks for a switchover, and describes the steps that it would take. Changes nothing. */
+export async function dryRun(
+  context: SwitchoverContext,
+  steps: readonly Step<SwitchoverContext>[],
+  signal: AbortSignal,
+): Promise<SwitchoverPlan> {
+  const refusals = await examine(context, signal, 0);
+  const { plan, facts, findings } = context;
+  const reports = (facts && valueOf(facts.history))?.reports ?? [];
+  return {
+    status: refusals.length === 0 ? exitStatus.done : exitStatus.refused,
+    from: plan?.primary,
+    to: plan?.target,
+    steps: refusals.length > 0 ? [] : steps.map(({ name, describe }) => ({ name, text: describe(context) })),
+    refusals,
+    findings: findings.filter((finding) => !refusals.includes(finding)),
+    expected: expectedPause(reports),
+  };
+}
+
+/** The text output of --dry-run. */
+export function describeDryRun({ from, to, steps, findings, refusals, expected }: SwitchoverPlan): string {
+  const lines: string[] = [];
+  if (refusals.length > 0) lines.push('A failover would be refused:');
+  else lines.push(`A failover would move the primary from ${from ?? '?'} to ${to ?? '?'}:`);
+  steps.forEach(({ name, text }, index) => lines.push(`  ${index + 1}. ${name}: ${text}`));
+  for (const finding of refusals) lines.push(`  ${describeWeighed(finding, false)}`);
+  if (findings.length > 0) lines.push('Other findings:');
+  // These findings are not serious enough to block the failover, or --force has overridden them.
+  for (const finding of findings) lines.push(`  ${describeWeighed(finding, true)}`);
+  const span = (ms: number): string => formatDuration(Math.round(ms));
+  lines.push(
+    expected === undefined
+      ? 'pgcm does not know yet how long clients would wait.'
+      : `Clients would wait about ${span(expected.median)} (the median of the last ${expected.count} switchovers; the longest wait was ${span(expected.longest)}).`,
+  );
+  return `${lines.join('\n')}\n`;
+}

@@ -1,0 +1,184 @@
+import { parseAddress } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { isOnLostHost } from '../../checks/findings/absent.js';
+import { blockingFindings, switchoverFindings } from '../../checks/findings/all.js';
+import { describeFinding } from '../../checks/findings/finding.js';
+import { unloggedFindings } from '../../checks/findings/losses.js';
+import { chooseTarget } from '../../checks/findings/standbys.js';
+import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import { formatDuration } from '../../util/text/durations.js';
+import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
+import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
+
+/**
+ * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
+ * each standby to reply to the primary. This wait can take about 2 s. Inspections normally run before clients are
+ * paused, so clients do not notice the delay.
+ */
+export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
+  return healthCheckTimeout + 3_000;
+}
+
+/**
+ * Reads the state of the cluster once. Sets `context.facts` (that state), `context.findings` (any problems), and
+ * `context.plan` (the old and the new primary).
+ * @param rehearsalAge see `Timeouts`
+ * @returns the findings that block the switchover
+ */
+export async function examine(
+  context: SwitchoverContext,
+  signal: AbortSignal,
+  rehearsalAge?: Milliseconds,
+): Promise<readonly Finding[]> {
+  const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
+  const { probeHost: probe, ofCaller = [] } = context;
+  if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
+  const lookout = probe && { probe, known: context.facts?.absent ?? [] };
+  context.facts = await observe(
+    { apis, routes, topology, proxies, history, lockView, coordination, alarms, lookout },
+    {
+      etcd: options.etcdTimeout,
+      inspection: inspectionTimeout(options),
+      health: options.healthCheckTimeout,
+      rehearsalAge,
+    },
+    signal,
+  );
+  context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
+  context.plan = planFrom(context);
+  const primary = context.plan && primaryNode(context.facts);
+  // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
+  if (primary !== undefined && valueOf(primary.inspection)?.postgres?.withoutRole === undefined) {
+    const { api, name } = primary;
+    const timeout = inspectionTimeout(options);
+    context.unlogged ??= unloggedFindings(
+      await ask((on) => api.unloggedTables(timeout, on), api.endpoint, timeout, signal),
+      name,
+    );
+    context.findings = [...context.findings, ...context.unlogged];
+  }
+  return blockingFindings(context.findings, options);
+}
+
+/**
+ * The kinds of findings that mark a proxy or node as possibly unable to pause its clients. With --force, the switchover
+ * does not wait for such a proxy or node to pause.
+ */
+const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
+
+function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {
+  const primary = facts && primaryNode(facts);
+  const target = facts && chooseTarget(facts, options);
+  const postgres = primary && valueOf(primary.inspection)?.postgres;
+  if (facts === undefined || primary === undefined || target === undefined || postgres === undefined) {
+    return undefined;
+  }
+  const address = addressOf(facts, target);
+  const faulty = findings.filter(({ kind }) => exempting.has(kind)).map(({ subject }) => subject);
+  const lost = (valueOf(facts.proxies)?.proxies ?? []).filter((proxy) => isOnLostHost(proxy, facts));
+  return {
+    primary: primary.name,
+    timeline: postgres.timeline,
+    target,
+    targetAddress: address === undefined ? undefined : parseAddress(address),
+    exempt: new Set([...faulty, ...lost.map(({ id }) => id)]),
+  };
+}
+
+/**
+ * The kinds of findings that often disappear by themselves, and how long pgcm waits for each kind to disappear. For
+ * example, after a failover, a standby needs about a second to become eligible for promotion. It can need several
+ * seconds if the cluster manager has a long monitoring interval.
+ */
+const settling: Readonly<Record<string, Milliseconds>> = {
+  'pending-action': 10_000,
+  'leftover-move': 20_000,
+  unreachable: 3_000,
+  'host-just-lost': 12_000,
+  'clients-held': 3_000,
+  'no-sync-standby': 5_000,
+  lag: 5_000,
+  'replay-lag': 5_000,
+  unfit: 5_000,
+  'slot-not-ready': 20_000,
+  'replication-shut-out': 3_000,
+};
+
+/** The primary ends the walsender of a dead host by itself, within this time. */
+const LOST_WALSENDER: Milliseconds = 5_000;
+
+function patienceFor({ kind, subject }: Finding, { facts }: SwitchoverContext): Milliseconds {
+  const isLost = facts?.absent?.some(({ member, down }) => member === subject && down === 'host') === true;
+  return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (settling[kind] ?? 0);
+}
+
+const INTERVAL: Milliseconds = 300;
+
+/** The longest time that `examineUntilSettled` takes. */
+export function settleTimeout(options: SwitchoverOptions): Milliseconds {
+  return (
+    Math.max(...Object.values(settling)) +
+    3 * inspectionTimeout(options) +
+    REHEARSAL_TIMEOUT +
+    2 * options.etcdTimeout
+  );
+}
+
+/**
+ * Examines the cluster repeatedly until no finding blocks the switchover. Gives up if a blocking finding cannot
+ * disappear by itself, or has not disappeared in time.
+ * @returns the findings that still block the switchover
+ */
+export async function examineUntilSettled(
+  context: SwitchoverContext,
+  signal: AbortSignal,
+): Promise<readonly Finding[]> {
+  const startedAt = monotonic();
+  let logged = '';
+  for (;;) {
+    // Only the rehearsal under the lock counts, because only then do the proxies repeat theirs.
+    const isLocked = context.held !== undefined;
+    const found = await examine(context, signal, isLocked ? 0 : undefined);
+    const refusals = found.filter(({ kind }) => isLocked || !rehearsalKinds.has(kind));
+    if (refusals.length === 0) return refusals;
+    const waited = monotonic() - startedAt;
+    if (refusals.some((finding) => waited >= patienceFor(finding, context))) {
+      return logged === '' ? refusals : addWaited(context, refusals, waited);
+    }
+    const reasons = refusals.map(describeFinding).join('; ');
+    if (reasons !== logged) context.log.info(events.checkWaiting, {}, reasons);
+    logged = reasons;
+    await sleep(INTERVAL, signal);
+  }
+}
+
+/** Appends "pgcm waited ..." to each blocking finding whose kind is listed in `settling`. */
+function addWaited(
+  context: SwitchoverContext,
+  refusals: readonly Finding[],
+  waited: Milliseconds,
+): readonly Finding[] {
+  const span = formatDuration(Math.round(waited / 100) * 100);
+  context.findings = context.findings.map((finding) =>
+    finding.kind in settling && refusals.includes(finding)
+      ? { ...finding, text: `${finding.text}; pgcm waited ${span}, but the problem remained` }
+      : finding,
+  );
+  return blockingFindings(context.findings, context.options);
+}
+
+/**
+ * @throws PgcmError `refused` if any finding blocks the switchover. The message contains each finding and what to do
+ * about it.
+ */
+export function requireNone(refusals: readonly Finding[]): void {
+  if (refusals.length === 0) return;
+  const force = refusals.every(({ weight }) => weight === 'overridable');
+  const hint = force ? '; to continue anyway, use --force' : '';
+  throw new PgcmError('refused', `${refusals.map(describeFinding).join('; ')}${hint}`);
+}

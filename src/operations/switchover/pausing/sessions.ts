@@ -1,0 +1,95 @@
+import { describeError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import type { OpenTransaction } from '../../../domain/checks/inspection.js';
+import type { ProxyListing } from '../../../domain/stores.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
+import { notice } from '../../../checks/findings/finding.js';
+import { describeTransaction } from '../../../checks/findings/transactions.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
+import { hasPausedNow } from '../acknowledgements.js';
+import { planOf, type SwitchoverContext } from '../context.js';
+import { transactionsOn } from './blockers.js';
+
+const INTERVAL: Milliseconds = 10;
+
+/** A proxy answers within 300 ms, even if the PgBouncer of its session endpoint hangs. */
+const ANSWER_TIMEOUT: Milliseconds = 1_000;
+
+/** The backends of the sessions, as far as the proxies have reported them. */
+export function sessionsOf({ watched }: SwitchoverContext): ReadonlySet<number> {
+  return sessionPids(watched?.proxies.newest?.proxies ?? []);
+}
+
+/**
+ * Has the sessions closed, and lets their open transactions end. Call this when all pooled clients are paused: an
+ * attempt to pause that fails then costs no session. Sessions never prevent the move, so only an interrupt throws.
+ * @param request writes the pause request again, with the order to close the sessions
+ */
+export async function closeSessions(
+  context: SwitchoverContext,
+  request: (signal: AbortSignal) => Promise<unknown>,
+  signal: AbortSignal,
+): Promise<void> {
+  const pids = sessionsOf(context);
+  if (pids.size === 0) return;
+  const { log, options } = context;
+  log.info(events.sessionsClose, { sessions: pids.size }, `closing ${countSessions(pids.size)}`);
+  // Leave the move at least half of the time that the pause may last.
+  const left = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry / 2 - pausedFor(context);
+  const end = monotonic() + Math.min(options.pauseTimeout, left);
+  const goOn = (error: unknown): readonly OpenTransaction[] => {
+    if (signal.aborted) throw error;
+    const text = 'some sessions may end with the old primary, even in the middle of a transaction';
+    log.warn(events.sessionsClose, { error: describeError(error) }, text);
+    return [];
+  };
+  await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT, signal, async (on) => {
+    await request(on);
+    await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
+  }).catch(goOn);
+  // One slow proxy must not cost the open transactions their time, or their place in the report.
+  const aborted = await untilEnded(context, pids, end, signal).catch(goOn);
+  for (const transaction of aborted) noteAborted(context, transaction);
+}
+
+function pausedFor({ pausing }: SwitchoverContext): Milliseconds {
+  return pausing === undefined ? 0 : monotonic() - pausing.since;
+}
+
+function allClose({ proxies }: ProxyListing, context: SwitchoverContext): boolean {
+  return proxies
+    .filter((proxy) => hasPausedNow(proxy, context) && (proxy.backends?.sessions.length ?? 0) > 0)
+    .every(({ pause }) => pause.kind === 'paused' && pause.closesSessions === true);
+}
+
+/**
+ * Waits for the transactions that are open now. One that is older than pause-timeout has had its time, while pgcm
+ * waited for a quiet moment. The pooled clients should not wait for it as well.
+ * @returns the transactions that the move will abort
+ */
+async function untilEnded(
+  context: SwitchoverContext,
+  pids: ReadonlySet<number>,
+  end: Milliseconds,
+  signal: AbortSignal,
+): Promise<readonly OpenTransaction[]> {
+  const began = monotonic();
+  for (;;) {
+    const waited = monotonic() - began;
+    const all = await transactionsOn(context, signal);
+    const open = all.filter(({ pid, age }) => pids.has(pid) && age >= Math.floor(waited));
+    if (monotonic() >= end || open.every(({ age }) => age - waited >= context.options.pauseTimeout))
+      return open;
+    if ((await sleep(INTERVAL + waited / 10, signal)) === 'aborted')
+      throw abortError(signal, 'waiting for the transactions of the sessions');
+  }
+}
+
+function noteAborted(context: SwitchoverContext, transaction: OpenTransaction): void {
+  const text = `this transaction of a session did not end in time, so the move aborts it: ${describeTransaction(transaction)}`;
+  const found = notice('session-aborted', planOf(context).primary, text, 'repeat this work');
+  context.findings = [...context.findings, found];
+  context.log.warn(events.checkFinding, { kind: found.kind, weight: found.weight }, text);
+}

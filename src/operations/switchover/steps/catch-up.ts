@@ -1,0 +1,63 @@
+import { PgcmError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import type { TargetState } from '../../../domain/cluster/node-api.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { growsWith } from '../../../util/time/limits.js';
+import { formatDuration } from '../../../util/text/durations.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
+import { apiOf, mandateOf, retryRequest } from '../nodes.js';
+import type { Step } from '../pipeline.js';
+import { checkpoint } from './checkpoint.js';
+
+/** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
+const CHECKPOINTS_LAST: Milliseconds = 2_000;
+
+/** Extra time, so that the request can be retried if `pgcm supervise` restarts on the primary. */
+const GRACE: Milliseconds = 3_000;
+
+/** Makes the target synchronous, and waits for its replay. The promotion would otherwise do so while clients wait. */
+export const catchUp: Step<SwitchoverContext> = {
+  name: 'catch-up',
+  describe: (context) =>
+    handsOver(context)
+      ? `wait up to ${formatDuration(context.options.catchUpTimeout)} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL`
+      : 'skipped, because only a native cluster needs this',
+  async run(context, signal) {
+    if (!handsOver(context)) return;
+    const began = monotonic();
+    const isReady = await prepare(context, signal);
+    if (!isReady || monotonic() - began < CHECKPOINTS_LAST) return;
+    await checkpoint.run(context, signal);
+    await prepare(context, signal);
+  },
+};
+
+/** @returns false if the target is not ready, but --force lets the switchover continue */
+async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise<boolean> {
+  const { catchUpTimeout: timeout, force } = context.options;
+  const { primary, target: member } = planOf(context);
+  const api = apiOf(context, primary);
+  const state = await runWithDeadline(
+    `waiting for ${member} to catch up with ${primary}`,
+    growsWith(timeout + GRACE, 'catch-up-timeout'),
+    signal,
+    (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
+  );
+  if (state === 'ready') return true;
+  const text = `after ${formatDuration(timeout)} (catch-up-timeout), ${member} ${lacks[state]}`;
+  if (state !== 'replaying' || !force) throw new PgcmError('refused', text);
+  context.log.warn(
+    events.checkFinding,
+    { kind: 'replay-lag', weight: 'overridable' },
+    `overridden by --force: ${text}`,
+  );
+  return false;
+}
+
+const lacks: Readonly<Record<Exclude<TargetState, 'ready'>, string>> = {
+  replaying:
+    'is still replaying WAL, and clients would wait for that. A long query on this standby can hold the replay up. To see the lag, run: pgcm status',
+  'not-synchronous': 'is still not a synchronous standby. The log of pgcm supervise on the primary says why',
+};

@@ -1,0 +1,56 @@
+import { notice } from '../../../checks/findings/finding.js';
+import { PgcmError } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import { reportedSteps, type Finding } from '../../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { formatDuration } from '../../../util/text/durations.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
+import { apiOf, retryRequest, mandateOf } from '../nodes.js';
+import { withStepTimeout, type Step } from '../pipeline.js';
+
+/**
+ * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
+ * restarts on the old primary.
+ */
+const GRACE: Milliseconds = 3_000;
+
+/**
+ * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
+ * manager to start PostgreSQL. If the node's WAL has diverged from the new primary, pgcm makes no such request.
+ */
+export const rejoin: Step<SwitchoverContext> = withStepTimeout({
+  name: reportedSteps.rejoin,
+  cleanup: true,
+  describe({ options: { rejoinTimeout: timeout }, plan }) {
+    if (timeout === 'skip') return 'skipped, because no-rejoin is set';
+    return `bring ${plan?.primary ?? ''} back as a standby, in at most ${formatDuration(timeout)}`;
+  },
+  timeout: ({ options }) => (options.rejoinTimeout === 'skip' ? 0 : options.rejoinTimeout) + GRACE,
+  option: 'rejoin-timeout',
+  async run(context, signal) {
+    const { log, options, move } = context;
+    if (options.rejoinTimeout === 'skip' || move.kind !== 'done') return;
+    const { primary: old, timeline } = planOf(context);
+    const api = apiOf(context, old);
+    const order = { primary: move.target, timeline: timeline + 1, timeout: options.rejoinTimeout };
+    const outcome = await retryRequest(signal, () => api.rejoin(order, mandateOf(context), signal));
+    if (outcome.kind === 'streaming') {
+      const fields = { node: old, already: outcome.already };
+      log.info(events.clientsRejoin, fields, 'the old primary is a streaming standby');
+      if (handsOver(context) && outcome.wasClean !== true)
+        context.findings = [...context.findings, forced(old)];
+      return;
+    }
+    const run = outcome.commands.length === 0 ? '' : `; run: ${outcome.commands.join(' && ')}`;
+    throw new PgcmError('refused', `${old} was not brought back as a standby: ${outcome.why}${run}`);
+  },
+});
+
+function forced(old: string): Finding {
+  return notice(
+    'forced-handover',
+    old,
+    'this member did not shut down within handover-timeout, so it was stopped immediately. No commit is lost, but members may have needed a repair',
+    'if its disk is slow, raise handover-timeout',
+  );
+}

@@ -1,0 +1,104 @@
+import { describeFinding } from '../../checks/findings/finding.js';
+import { valueOf } from '../../checks/observe.js';
+import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import type { Finding } from '../../domain/cluster/switchover.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { holdsClients, type PauseState } from '../../domain/operations/upgrade.js';
+import { monotonic } from '../../util/time/clock.js';
+import { Latest } from '../../util/tasks/latest.js';
+import { until } from '../../util/time/until.js';
+import type { SwitchoverContext } from './context.js';
+import { examineUntilSettled } from './examine.js';
+import { runPipeline, undoing, type Step } from './pipeline.js';
+import { catchUp } from './steps/catch-up.js';
+import { check } from './steps/check.js';
+import { checkpoint } from './steps/checkpoint.js';
+import { lock } from './steps/lock.js';
+import { pause } from './steps/pause.js';
+import { writableNode } from './steps/release.js';
+
+/** The pause of a major upgrade: a switchover's steps, but the operation works in place of the move. */
+
+const INTERVAL: Milliseconds = 20;
+
+/** Readers need the topology to find a standby. They wait at most this much longer for it. */
+const TOPOLOGY_LIMIT: Milliseconds = 1_000;
+
+/** What an upgrade loses or closes, like a switchover. */
+const NOTICES: readonly string[] = ['unlogged-tables', 'sessions'];
+
+type Ended = Extract<PauseState, { kind: 'ended' }>;
+
+export async function tryPause(context: SwitchoverContext, signal: AbortSignal): Promise<Ended> {
+  const refusals = await examineUntilSettled(context, signal);
+  const { facts, findings } = context;
+  const proxies = (facts && valueOf(facts.proxies))?.proxies ?? [];
+  const old = proxies.filter(({ knowsOutage }) => knowsOutage !== true).map(({ host }) => host);
+  const tooOld =
+    old.length === 0 ? [] : [`pgcm proxy on ${old.join(', ')} is too old for this. Upgrade it first`];
+  const notices = findings.filter(({ kind }: Finding) => NOTICES.includes(kind)).map(describeFinding);
+  return { kind: 'ended', problems: [...tooOld, ...refusals.map(describeFinding)], notices, elapsed: 0 };
+}
+
+/** @param onPaused gets the time for which clients have been waiting */
+export async function holdPause(
+  context: SwitchoverContext,
+  { id, coordination }: { readonly id: string; readonly coordination: Pick<CoordinationStore, 'follow'> },
+  onPaused: (elapsed: Milliseconds) => void,
+  signal: AbortSignal,
+): Promise<Ended> {
+  const [stop, ended] = [new AbortController(), new AbortController()];
+  const known = new Latest<Coordination | undefined>(undefined);
+  const isOver = (): boolean =>
+    known.value !== undefined && !holdsClients(known.value.operations?.find((one) => one.id === id));
+  context.stop = (reason) => stop.abort(reason);
+  const following = coordination.follow((found) => {
+    known.set(found);
+    if (isOver()) stop.abort(new PgcmError('aborted', 'the upgrade has ended'));
+  }, ended.signal);
+  const wait: Step<SwitchoverContext> = {
+    name: 'upgrade',
+    describe: () => 'wait for the upgrade',
+    async run() {
+      const { pausing, options } = context;
+      onPaused(monotonic() - (pausing?.since ?? 0));
+      context.move = { kind: 'requested' };
+      // An interrupt must not resume clients towards a stopped server.
+      const never = new AbortController().signal;
+      const limit = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry;
+      const hasPrimary = async (): Promise<boolean> => {
+        const primary = isOver() ? await writableNode(context, never).catch(() => undefined) : undefined;
+        if (primary !== undefined) context.move = { kind: 'upgrade', primary };
+        return primary !== undefined;
+      };
+      await until(hasPrimary, { what: 'waiting for the upgrade', every: INTERVAL, limit }, never);
+      const hasStandby = async (): Promise<boolean> => {
+        const topology = await context.topology.read(never).catch(() => undefined);
+        return (
+          topology?.primary.state === 'up' &&
+          topology.members.some(({ syncState }) => syncState !== 'unknown')
+        );
+      };
+      await until(
+        hasStandby,
+        { what: 'waiting for the topology', every: INTERVAL, limit: TOPOLOGY_LIMIT },
+        never,
+      );
+    },
+  };
+  const steps = [check, lock, checkpoint, catchUp, pause, wait, undoing(pause), undoing(lock)];
+  const { failure, cleanupFailures } = await runPipeline(
+    steps,
+    context,
+    context.log,
+    AbortSignal.any([signal, stop.signal]),
+  );
+  ended.abort();
+  await Promise.allSettled([following, context.watched?.proxies.close(), context.watched?.route.close()]);
+  const { since = 0, until: end = since } = context.pausing ?? {};
+  const problems = [...(failure ? [failure] : []), ...cleanupFailures].map(({ error }) =>
+    describeError(error),
+  );
+  return { kind: 'ended', problems, notices: [], elapsed: Math.round(end - since) };
+}

@@ -1,0 +1,44 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { resolved } from '../../adapters/postgres/disk/layout.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { ifExists } from '../../util/files/if-exists.js';
+
+/** Hard links need all of these on the file system of the data, except `work`, which has sockets and so a short path. */
+export interface Folders {
+  readonly data: string;
+  /** The data of the new version, until the commit. */
+  readonly staged: string;
+  readonly rehearsal: string;
+  /** What the standbys need besides their own files. */
+  readonly bundle: string;
+  readonly work: string;
+}
+
+export async function foldersOf({ dataDirectory, stateDirectory }: ServerOptions): Promise<Folders> {
+  const data = await resolved(dataDirectory);
+  return {
+    data,
+    staged: await sideFolder({ dataDirectory }, 'upgrade'),
+    rehearsal: `${data}.pgcm-rehearsal`,
+    bundle: `${data}.pgcm-bundle`,
+    work: join(stateDirectory, 'upgrade-work'),
+  };
+}
+
+/** pg_upgrade renames the old control file when it begins to link. */
+export const CONTROL = 'global/pg_control';
+export const DISABLED_CONTROL = `${CONTROL}.old`;
+
+/** @returns undefined if there is no data */
+export async function systemIn(data: string): Promise<string | undefined> {
+  const control =
+    (await ifExists(readFile(join(data, CONTROL)))) ??
+    (await ifExists(readFile(join(data, DISABLED_CONTROL))));
+  return control?.readBigUInt64LE().toString();
+}
+
+export async function versionIn(data: string): Promise<number> {
+  return Number.parseInt(await readFile(join(data, 'PG_VERSION'), 'utf8'), 10);
+}

@@ -1,0 +1,39 @@
+import { advanced, awaited, stageOf, type CaChange } from '../../domain/operations/upkeep.js';
+import { EtcdAdmin } from '../../adapters/etcd/admin.js';
+import { appHostRights } from '../../adapters/etcd/rights.js';
+import { EtcdBackupStore } from '../../adapters/etcd/stores/operations/backup-store.js';
+import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
+import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
+import { keys } from '../../adapters/etcd/stores/keys.js';
+import { scrubHistory, scrubJournal } from '../../adapters/etcd/stores/scrub.js';
+import { APP_ROLE } from '../../setup/programs/etcd.js';
+import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
+import { hostStore, readRoster, type EtcdAccess } from '../../setup/programs/roster.js';
+import type { ThisHost } from './this-host.js';
+import { reportName } from '../../setup/join/app-names.js';
+
+/** The names of all hosts of the cluster, also those that are still joining. */
+export async function allHosts(access: EtcdAccess, signal: AbortSignal): Promise<readonly string[]> {
+  const { databaseHosts, apps } = await readRoster(access, await hostStore(access).read(signal), signal);
+  return [...new Set([...databaseHosts, ...apps.map(reportName)])].sort();
+}
+
+/** What any database host does for the whole cluster. Several may do it at once. */
+export async function doClusterJobs(host: ThisHost, change: CaChange | undefined): Promise<void> {
+  const { etcd, isExternalEtcd, say, signal } = host;
+  const admin = new EtcdAdmin(etcd);
+  const granted = isExternalEtcd ? [] : await admin.keysOf(APP_ROLE, signal);
+  // The role of an earlier release lacks this right. One that `pgcm init` is just creating gets it before the other.
+  if (!granted.includes(keys.upkeep) && granted.includes(keys.topology))
+    await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
+  await new EtcdBackupStore(etcd, repositoryKeys).sealRepositories(signal);
+  await scrubHistory(etcd, signal);
+  await scrubJournal(etcd, signal);
+  if (change === undefined || change.phase === 'done') return;
+  const [hosts, reports] = [await allHosts(host, signal), await new EtcdHostReports(etcd).list(signal)];
+  if (awaited(change, hosts, reports).length > 0) return;
+  say(`all hosts have completed the phase "${change.phase}" of the replacement of the CA`);
+  const isUnchanged = (now: CaChange | undefined): boolean =>
+    now !== undefined && stageOf(now) === stageOf(change);
+  await new EtcdCertificateStore(etcd).putCaChange(advanced(change), isUnchanged, signal);
+}

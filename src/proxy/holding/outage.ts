@@ -1,0 +1,99 @@
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { Latest } from '../../util/tasks/latest.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
+
+/** With these settings, PgBouncer disconnects a client that waits. 0 means never. */
+const LIMITS = ['query_wait_timeout', 'client_login_timeout'] as const;
+
+/** Somebody else's RELOAD brings the old values back. */
+const INTERVAL: Milliseconds = 2_000;
+
+const FIRST_DELAY: Milliseconds = 500;
+
+/** The clients that have waited must be served before the limits apply again. */
+const AFTERWARDS: Milliseconds = 5_000;
+
+const TIMEOUT: Milliseconds = 2_000;
+
+/** A pause in which all members stop, and may return with another version. PgBouncer's own limits must not end it. */
+export class Outage implements Service {
+  readonly name = 'long pauses';
+  readonly isOn = new Latest(false);
+  readonly #bouncers: () => readonly Bouncer[];
+  readonly #log: Log;
+  readonly #problems = new LogOnce();
+  readonly #usual = new Map<Bouncer, Map<string, string>>();
+
+  constructor(bouncers: () => readonly Bouncer[], log: Log) {
+    this.#bouncers = bouncers;
+    this.#log = log;
+  }
+
+  /** Without this, PgBouncer would tell new clients the old server_version. Call it right before the RESUME. */
+  forgetServers(): Promise<void> {
+    return this.#onAll(
+      (bouncer, signal) => bouncer.connections?.reconnect(undefined, signal) ?? Promise.resolve(),
+    );
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      if (!this.isOn.value) await this.isOn.changed(undefined, signal);
+      // Beside the PAUSE, each command would need a login of its own, and that would delay the pause.
+      await sleep(FIRST_DELAY, signal);
+      while (this.isOn.value && !(signal as { aborted: boolean }).aborted) {
+        await this.#onAll((bouncer, on) => this.#lift(bouncer, on));
+        await this.isOn.changed(INTERVAL, signal);
+      }
+      if (this.#usual.size > 0 && !this.isOn.value) await this.isOn.changed(AFTERWARDS, signal);
+      if (!this.isOn.value) await this.#restore();
+    }
+    await this.#restore();
+  }
+
+  /** PgBouncer checks its limits three times a second, so they are lifted before anything is read. */
+  async afterReload(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    for (const name of this.#usual.get(bouncer)?.keys() ?? []) await bouncer.set(name, '0', signal);
+  }
+
+  async #lift(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    const usual = this.#usual.get(bouncer) ?? new Map<string, string>();
+    this.#usual.set(bouncer, usual);
+    for (const name of LIMITS) {
+      const value = await bouncer.setting(name, signal);
+      if (Number(value) === 0) continue;
+      usual.set(name, value);
+      await bouncer.set(name, '0', signal);
+    }
+  }
+
+  async #restore(): Promise<void> {
+    await this.#onAll(async (bouncer, signal) => {
+      for (const [name, value] of this.#usual.get(bouncer) ?? []) await bouncer.set(name, value, signal);
+    });
+    this.#usual.clear();
+  }
+
+  async #onAll(work: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>): Promise<void> {
+    const onOne = async (bouncer: Bouncer): Promise<void> => {
+      const { name } = bouncer;
+      try {
+        await runWithDeadline(`a command on ${name}`, TIMEOUT, new AbortController().signal, (on) =>
+          work(bouncer, on),
+        );
+        this.#problems.settle(name);
+      } catch (thrown) {
+        const error = describeError(thrown);
+        if (this.#problems.isNew(name, error))
+          this.#log.warn(events.pgbouncerError, { bouncer: name, error });
+      }
+    };
+    await Promise.all(this.#bouncers().map(onOne));
+  }
+}

@@ -1,0 +1,71 @@
+import type { Address } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { HostProbe } from '../../domain/cluster/host-probe.js';
+import type { PrimaryProbe, ProbeFinding } from '../../domain/routing/route-probe.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { abortError, sleep, withEither } from '../../util/time/deadline.js';
+import { formatDuration } from '../../util/text/durations.js';
+
+/** How long a PostgreSQL whose port still answers may take for a probe. After this time, it hangs. */
+export const SLOWEST_ANSWER: Milliseconds = 10_000;
+
+/** A healthy PostgreSQL answers sooner, so it gets no extra connections. */
+const USUAL_ANSWER: Milliseconds = 300;
+
+/** How long the kernel of the primary's host may take to answer. */
+const SILENCE: Milliseconds = 700;
+
+/** Each connection costs the busy PostgreSQL a process, and a place in its queue. */
+const RECHECK_INTERVAL: Milliseconds = 1_000;
+
+const DECIDED = new PgcmError('aborted', 'the probe of the primary has its result');
+
+export interface PatientProbeOptions {
+  /** Its time limit should be SLOWEST_ANSWER. */
+  readonly postgres: PrimaryProbe;
+  readonly host: HostProbe;
+  /** The port of PostgreSQL. */
+  readonly port: number;
+  /** Other ports that this host may reach on a database host. Nothing needs to listen there. */
+  readonly otherPorts: readonly number[];
+}
+
+/**
+ * Tells a slow primary from a lost one. While PostgreSQL owes an answer, this class asks the kernel of its host, which
+ * answers however busy the processors are. As long as it does, the probe waits. A hold would harm a slow primary's
+ * clients, because PAUSE closes their pooled connections and interrupts logins.
+ */
+export class PatientProbe implements PrimaryProbe {
+  readonly #options: PatientProbeOptions;
+
+  constructor(options: PatientProbeOptions) {
+    this.#options = options;
+  }
+
+  find(address: Address, signal: AbortSignal): Promise<ProbeFinding> {
+    const decided = new AbortController();
+    return withEither(signal, decided.signal, (on) =>
+      Promise.race([this.#options.postgres.find(address, on), this.#untilPortFails(address, on)]).finally(
+        () => decided.abort(DECIDED),
+      ),
+    );
+  }
+
+  /** PostgreSQL's port alone proves nothing: it is also silent if its queue is full, or behind a firewall. */
+  async isHostSilent(host: Address, signal: AbortSignal): Promise<boolean> {
+    const { host: probe, port, otherPorts } = this.#options;
+    return (await probe({ host, ports: [...new Set([port, ...otherPorts])] }, SILENCE, signal)) === 'silent';
+  }
+
+  async #untilPortFails(host: Address, signal: AbortSignal): Promise<ProbeFinding> {
+    const { host: probe, port } = this.#options;
+    const what = `connecting to PostgreSQL at ${host}, port ${port}`;
+    for (let pause = USUAL_ANSWER; (await sleep(pause, signal)) === 'elapsed'; pause = RECHECK_INTERVAL) {
+      const answer = await probe({ host, ports: [port] }, SILENCE, signal);
+      if (answer === 'refuses') return { kind: 'gone', why: `${what}: the connection was refused` };
+      if (answer === 'silent')
+        return { kind: 'silent', why: `${what}: no answer within ${formatDuration(SILENCE)}` };
+    }
+    throw abortError(signal, what);
+  }
+}

@@ -1,0 +1,174 @@
+import { readFile } from 'node:fs/promises';
+import type { Address } from '../../domain/address.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import { whyNotListed, type ClientRole, type ShutOut } from '../../domain/routing/client-names.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { writeConfigFile } from '../../adapters/templates/replace-file.js';
+import { sleep } from '../../util/time/deadline.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { Latest } from '../../util/tasks/latest.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { endRefusedWaits } from '../holding/refused-logins.js';
+
+export interface ClientListOptions {
+  /** auth_file of PgBouncer. */
+  readonly file: string;
+  /** The user with which pgcm controls PgBouncer. */
+  readonly admin: ClientRole;
+  readonly bouncers: readonly Bouncer[];
+  /** The address of the primary, or undefined if it is unknown. */
+  readonly primary: () => Address | undefined;
+  /** Queries the primary for the login roles of the clients, and for the roles and databases with a reserved name. */
+  readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly (ClientRole | ShutOut)[]>;
+  /** The values of admin_users on all endpoints. */
+  readonly consoleUsers?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
+  /** Copies the rules of the primary's pg_hba.conf to PgBouncer's auth_hba_file, if it has one. */
+  readonly copyRules?:
+    | ((primary: Address, signal: AbortSignal) => Promise<'written' | 'unchanged'>)
+    | undefined;
+  /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
+  readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
+  /** Whether the proxy makes clients wait on purpose. Without this function, no waiting client is disconnected. */
+  readonly isPaused?: () => boolean;
+  /** How often the roles are copied; by default every 5 s. */
+  readonly interval?: Milliseconds;
+  readonly log: Log;
+}
+
+/** How often the roles are copied. A new role may have to wait this long before it can log in. */
+const INTERVAL: Milliseconds = 5_000;
+
+/** A warning is logged after this many failures in a row. */
+const FAILURES_BEFORE_WARNING = 4;
+
+const MOST_SHUT_OUT = 10;
+
+/**
+ * Copies the roles and their password hashes from PostgreSQL to PgBouncer. pgcm does not use auth_query: PgBouncer
+ * would query PostgreSQL at each login, so nobody could log in during a switchover.
+ */
+export class ClientList implements Service {
+  readonly name = 'list of clients';
+  /** The first roles and databases that clients cannot use, because of their names. */
+  readonly shutOut = new Latest<readonly ShutOut[]>([]);
+  readonly #options: ClientListOptions;
+  #failures = 0;
+  /**
+   * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
+   * starts empty. A needless second RELOAD can cause errors for clients: see docs/architecture.md.
+   */
+  readonly #outdated = new Set<Bouncer>();
+  /** The roles that have lost a password since this process started. */
+  readonly #changed = new Set<string>();
+  #secrets: ReadonlyMap<string, string> = new Map();
+
+  constructor(options: ClientListOptions) {
+    this.#options = options;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    do {
+      try {
+        await this.#update(signal);
+        this.#failures = 0;
+      } catch (thrown) {
+        this.#failures += 1;
+        // A few failures are normal during a switchover, so do not warn at the first one.
+        if (signal.aborted || this.#failures !== FAILURES_BEFORE_WARNING) continue;
+        const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
+        this.#options.log.warn(events.clientListError, { error: describeError(thrown) }, text);
+      }
+    } while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed');
+  }
+
+  async #update(signal: AbortSignal): Promise<void> {
+    const { file, admin, bouncers, primary, copyRules } = this.#options;
+    const address = primary();
+    if (address === undefined) return this.#regainConsole(signal);
+    const roles = await this.#admitted(address, signal);
+    const text = fileOf([admin, ...roles]);
+    // An error in pg_hba.conf must not keep new passwords from PgBouncer.
+    const writes = await Promise.allSettled([
+      writeConfigFile(file, text, signal),
+      copyRules?.(address, signal),
+    ]);
+    if (writes.some((write) => write.status === 'fulfilled' && write.value === 'written'))
+      for (const bouncer of bouncers) this.#outdated.add(bouncer);
+    this.#noteChanges(roles);
+    // A PgBouncer that is down must not keep the new passwords from the others.
+    const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
+    for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
+  }
+
+  async #admitted(primary: Address, signal: AbortSignal): Promise<readonly ClientRole[]> {
+    const { admin, ask, consoleUsers } = this.#options;
+    const found = await ask(primary, signal);
+    const reserved = [admin.name, ...((await consoleUsers?.(signal)) ?? [])];
+    const [roles, shutOut] = [[] as ClientRole[], [] as ShutOut[]];
+    for (const one of found) {
+      const why = 'why' in one ? one.why : whyNotListed(one, reserved);
+      if (why !== undefined) shutOut.push({ name: one.name.slice(0, 128), why });
+      else if ('secret' in one) roles.push(one);
+    }
+    // A site's own pgcm.clients() may list a role whose name begins with pgcm.
+    const isShutOut = ({ name, why }: ShutOut): boolean =>
+      why !== 'own-prefix' || !roles.some((role) => role.name === name);
+    this.shutOut.set(shutOut.filter(isShutOut).slice(0, MOST_SHUT_OUT));
+    return roles;
+  }
+
+  /**
+   * Earlier releases let a role replace the password of pgcm's own user. The proxy then never learns which primary
+   * PgBouncer uses. PgBouncer notices the corrected file by itself.
+   */
+  async #regainConsole(signal: AbortSignal): Promise<void> {
+    const { file, admin } = this.#options;
+    const text = (await ifExists(readFile(file, { encoding: 'utf8', signal }))) ?? '';
+    const entries = text.match(/"(?:[^"]|"")*" "(?:[^"]|"")*"\n/g) ?? [];
+    const others = entries.filter((entry) => !entry.startsWith(`${quote(admin.name)} `));
+    if (entries.length - others.length > 1)
+      await writeConfigFile(file, fileOf([admin]) + others.join(''), signal);
+  }
+
+  #noteChanges(roles: readonly ClientRole[]): void {
+    const secrets = new Map(roles.map(({ name, secret }) => [name, secret]));
+    for (const [role, secret] of this.#secrets) {
+      if (secrets.get(role) === secret) continue;
+      this.#changed.add(role);
+      if (!secrets.has(role)) continue;
+      const text =
+        'the password of this role has changed. Until a client logs in with it on a port, the PgBouncer of that port ' +
+        'cannot open new connections to PostgreSQL for the clients that are already connected';
+      this.#options.log.info(events.clientListPassword, { role }, text);
+    }
+    this.#secrets = secrets;
+  }
+
+  async #serve(bouncer: Bouncer, signal: AbortSignal): Promise<void> {
+    const { afterReload, isPaused, log } = this.#options;
+    // A RELOAD would undo the settings of a pause, and waiting clients are normal then.
+    if (isPaused?.() === true) return;
+    if (this.#outdated.has(bouncer)) {
+      await bouncer.reload(signal);
+      await afterReload(bouncer, signal);
+      this.#outdated.delete(bouncer);
+    }
+    if (this.#changed.size === 0 || isPaused?.() !== false) return;
+    for (const role of await endRefusedWaits(bouncer, this.#changed, signal)) {
+      const text =
+        'pgcm has disconnected waiting clients of this role, so that they log in with its new password';
+      log.warn(events.clientListPassword, { role, bouncer: bouncer.name }, text);
+    }
+  }
+}
+
+function fileOf(roles: readonly ClientRole[]): string {
+  return roles.map(({ name, secret }) => `${quote(name)} ${quote(secret)}\n`).join('');
+}
+
+function quote(text: string): string {
+  return `"${text.replace(/"/g, '""')}"`;
+}

@@ -1,0 +1,83 @@
+import { randomBytes } from 'node:crypto';
+import { z } from 'zod';
+import { bouncerAccess } from '../../adapters/postgres/data/inheritance.js';
+import { places } from '../places.js';
+import { parseStored, withFormat } from '../stored-file.js';
+import { onlyJoinService, type System } from '../system.js';
+
+const password = z.string().regex(/^[0-9a-f]{48}$/);
+
+/**
+ * The settings and passwords that the hosts of a cluster share. A new database host receives all of them during `pgcm
+ * join`. An application host gets only `passwords.proxy` and `passwords.app`.
+ */
+export const clusterSecrets = z.looseObject({
+  /** The major version of PostgreSQL. */
+  postgres: z.string().regex(/^\d+$/),
+  /** PostgreSQL's paths and port. They are the same on every database host. */
+  place: z.looseObject({
+    dataDirectory: z.string().startsWith('/'),
+    /** The path of postgresql.conf, or an empty string if the file is in the data directory. */
+    configFile: z.string(),
+    port: z.number().int(),
+    /** The folder of the socket, unless it is /var/run/postgresql. */
+    socketDir: z.string().startsWith('/').optional(),
+    /** Folders that PostgreSQL needs, but does not create. Debian's service creates them before each start. */
+    folders: z.array(z.string().startsWith('/')).readonly().optional(),
+  }),
+  /** Only if `pgcm init` has taken over an existing server. Earlier releases did not note this. */
+  takeover: z
+    .looseObject({
+      /** The role of the standbys. It is not `replicator` if the server already had a role with that name. */
+      standbyUser: z.string().regex(/^\w+$/),
+      /** Whether pgcm creates the role and the database `app`. */
+      createsApp: z.boolean(),
+      /** The values that postgresql.auto.conf had for the settings that pgcm overrides. */
+      settings: z.record(z.string(), z.string()),
+    })
+    .optional(),
+  /** Only after `pgcm init --from-backup`: the restrictions with which the template of a new database host begins. */
+  bouncer: bouncerAccess.optional(),
+  passwords: z.looseObject({
+    /** The password of the role `replicator`. Members connect to each other with this role. */
+    standby: password,
+    /** The password of the role `pgcm_proxy`. `pgcm proxy` probes the primary with this role. */
+    proxy: password,
+    /** The password of the role `app`. Applications connect with this role. */
+    app: password,
+  }),
+});
+
+export type ClusterSecrets = z.infer<typeof clusterSecrets>;
+
+/**
+ * Returns undefined if this is not a database host.
+ * @throws PgcmError `unsupported` if a newer pgcm has stored the secrets
+ */
+export async function readSecrets(system: Pick<System, 'read'>): Promise<ClusterSecrets | undefined> {
+  const text = await system.read(places.secrets);
+  return text === undefined ? undefined : parseStored(clusterSecrets, text, places.secrets);
+}
+
+/** @throws PgcmError `unsupported` if the new or the stored secrets have a newer format */
+export async function writeSecrets(
+  system: Pick<System, 'read' | 'write'>,
+  secrets: ClusterSecrets,
+): Promise<void> {
+  await readSecrets(system);
+  const text = `${JSON.stringify(withFormat(secrets), undefined, 2)}\n`;
+  parseStored(clusterSecrets, text, 'the secrets of the cluster');
+  await system.write(places.secrets, text, onlyJoinService);
+}
+
+export const newPassword = (): string => randomBytes(24).toString('hex');
+
+export type Place = ClusterSecrets['place'];
+
+export type Takeover = NonNullable<ClusterSecrets['takeover']>;
+
+export const standbyUserOf = ({ takeover }: ClusterSecrets): string => takeover?.standbyUser ?? 'replicator';
+
+export function newSecrets(postgres: string, place: Place): ClusterSecrets {
+  return { postgres, place, passwords: { standby: newPassword(), proxy: newPassword(), app: newPassword() } };
+}

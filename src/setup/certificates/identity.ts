@@ -1,0 +1,110 @@
+import { X509Certificate } from 'node:crypto';
+import { hostname } from 'node:os';
+import {
+  DATABASE_HOST,
+  isRenewalDue,
+  isValid,
+  signerIn,
+  newKey,
+  publicKeyOf,
+  selfSigned,
+  sign,
+  type Authority,
+  type Subject,
+} from './certificates.js';
+import { ownAddresses, type Host } from '../host.js';
+import { places } from '../places.js';
+import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from '../system.js';
+import { localVip } from '../programs/virtual-address.js';
+import { certificatesOfPem, hasIssued } from '../../util/crypto/chains.js';
+
+/**
+ * Returns the private key of this host, and creates it on first use. The key never leaves this host, and stays the same
+ * if the certificate is renewed.
+ */
+export async function ownKey(system: System): Promise<string> {
+  const known = await system.read(places.key);
+  if (known !== undefined) return known;
+  const key = newKey();
+  await system.write(places.key, key, groupReadable);
+  return key;
+}
+
+/**
+ * Returns the names and addresses for the certificate of a database host. The list has all addresses of this host,
+ * because etcd accepts a peer only if the peer's certificate lists the source address of the connection.
+ */
+function databaseSubject({ name, address }: Host, further: readonly string[]): Subject {
+  const names = [
+    address,
+    ...ownAddresses(),
+    '127.0.0.1',
+    'localhost',
+    name,
+    hostname(),
+    localVip() ?? address,
+    ...further,
+  ];
+  return { commonName: DATABASE_HOST, addresses: [...new Set(names)] };
+}
+
+/**
+ * Issues and installs the certificate of this database host. Every database host can do this itself, because it has the
+ * key of the certificate authority. An existing certificate is kept until it is due for renewal, lacks a name, or is
+ * from another CA.
+ * @param isForced issues a new certificate in any case
+ * @returns whether a new certificate was issued
+ */
+export async function signOwnCertificate(
+  system: System,
+  authority: Authority,
+  host: Host,
+  signal: AbortSignal,
+  isForced = false,
+): Promise<boolean> {
+  const known = await system.read(places.postgresCert);
+  const further = (await system.read(places.names))?.match(/\S+/g) ?? [];
+  const bridge = (await system.read(places.bridge)) ?? '';
+  const chain = bridge !== '' && isValid(bridge, Date.now()) ? bridge : '';
+  const isCurrent = (text: string): boolean => {
+    const [own, ...sent] = certificatesOfPem(text);
+    const names = own?.subjectAltName?.split(', ').map((entry) => entry.replace(/^[^:]*:/, '')) ?? [];
+    return (
+      own !== undefined &&
+      !isRenewalDue(text, Date.now()) &&
+      [...further, localVip()].every((name) => name === undefined || names.includes(name)) &&
+      hasIssued(new X509Certificate(signerIn(authority)), own) &&
+      sent.join('') === chain
+    );
+  };
+  if (!isForced && known !== undefined && isCurrent(known)) return false;
+  const key = await ownKey(system);
+  const cert = await sign(authority, publicKeyOf(key), databaseSubject(host, further), signal, known);
+  await system.write(places.ca, authority.cert, worldReadable);
+  await system.write(places.caKey, authority.key, onlyJoinService);
+  await system.write(places.cert, cert, worldReadable);
+  await system.write(places.postgresKey, key, onlyPostgres);
+  // Write `postgresCert` last, because this function returns early once that file is up to date. With this order, an
+  // interrupted run does no harm: the next run writes all files again.
+  await system.write(places.postgresCert, cert + chain, worldReadable);
+  return true;
+}
+
+/**
+ * Creates the certificate for the clients of PgBouncer on an application host, unless a valid one exists.
+ * @returns whether a new certificate was created
+ */
+export async function signLocalCertificate(system: System, signal: AbortSignal): Promise<boolean> {
+  const [cert, knownKey] = [await system.read(places.localCert), await system.read(places.localKey)];
+  if (cert !== undefined && knownKey !== undefined && !isRenewalDue(cert, Date.now())) return false;
+  const key = knownKey ?? newKey();
+  await system.write(places.localKey, key, onlyPostgres);
+  await system.write(places.localCert, await selfSigned(key, signal), worldReadable);
+  return true;
+}
+
+/** The certificate authority of the cluster. Undefined if this is not a database host. */
+export async function readAuthority(system: Pick<System, 'read'>): Promise<Authority | undefined> {
+  const [cert, key] = [await system.read(places.ca), await system.read(places.caKey)];
+  return cert === undefined || key === undefined ? undefined : { cert, key };
+}

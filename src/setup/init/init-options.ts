@@ -1,0 +1,25 @@
+import type { Log } from '../../domain/log.js';
+import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
+import type { Host } from '../host.js';
+import type { ExternalEtcd } from '../programs/external-etcd.js';
+import type { System } from '../system.js';
+
+export interface InitOptions {
+  readonly host: Host;
+  readonly system: System;
+  readonly log: Log;
+  readonly signal: AbortSignal;
+  /** An existing etcd cluster to use. If it is undefined, pgcm sets up its own. */
+  readonly externalEtcd: ExternalEtcd | undefined;
+  /** Present if the data comes from a backup. */
+  readonly backup?: FromBackup | undefined;
+}
+
+export interface FromBackup {
+  /** The text of the recovery kit. */
+  readonly kit: string;
+  /** Those of the old cluster, so that the passwords of its clients stay valid. */
+  readonly secrets: ClusterSecrets | undefined;
+  /** More flags for `pgcm create`. */
+  readonly flags: readonly string[];
+}

@@ -1,0 +1,170 @@
+import { parseAddress } from '../../domain/address.js';
+import { PgcmError } from '../../domain/errors.js';
+import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
+import { listens } from '../../util/net/listens.js';
+import { startBouncer, waitForProxy } from '../programs/bouncer.js';
+import { newAuthority } from '../certificates/certificates.js';
+import { newSecrets, readSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
+import { clientUrl, etcdAccess } from '../programs/configuration.js';
+import { acceptHosts, configureDatabaseHost } from '../programs/database-host.js';
+import {
+  answers,
+  createUsers,
+  reading,
+  startFirstMember,
+  stopDebiansEtcd,
+  withEtcd,
+} from '../programs/etcd.js';
+import { keepCopies, openExisting } from './existing.js';
+import { installedEtcd, installedPostgres, type Host } from '../host.js';
+import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
+import { places } from '../places.js';
+import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
+import { inheritAccess } from './restored.js';
+import { requireOwnKeys } from '../join/shared-etcd.js';
+import type { Step } from '../steps.js';
+import { shellWord, type System } from '../system.js';
+import { KEPT_SETTINGS } from '../takeover/certificate.js';
+import type { Existing } from '../takeover/inspect.js';
+import type { Examined } from '../takeover/obstacles.js';
+import type { InitOptions } from './init-options.js';
+import { requireVersions } from '../versions.js';
+
+/**
+ * The steps of `pgcm init`. They create a cluster with this host as its first member.
+ * @param examined the server that pgcm takes over. Without it, pgcm creates a new data directory.
+ */
+export async function initSteps(
+  given: InitOptions,
+  examined: Examined | undefined,
+): Promise<readonly Step[]> {
+  const { host, system, log, signal, externalEtcd } = given;
+  const existing = examined?.existing;
+  const secrets = await findSecrets(given, existing);
+  await requireVersions(system, {
+    etcd: externalEtcd === undefined,
+    bouncer: true,
+    postgres: secrets.postgres,
+  });
+  const { port } = secrets.place;
+  const endpoints = [clientUrl(host.address)];
+  return [
+    ...(externalEtcd === undefined ? [] : [checkKeys(externalEtcd.namespace, given)]),
+    {
+      what: 'create the certificates of the cluster',
+      run: async () => {
+        const authority = (await readAuthority(system)) ?? (await newAuthority(signal));
+        await signOwnCertificate(system, authority, host, signal);
+      },
+    },
+    {
+      what: `write the configuration to ${places.config}`,
+      run: async () => {
+        const isFirstRun = (await readSecrets(system)) === undefined;
+        if (existing !== undefined && isFirstRun) await keepCopies(system, existing);
+        const etcd = externalEtcd?.settings ?? etcdAccess(endpoints);
+        // A second run may lack --existing. It must not replace a certificate that the first one has kept.
+        const isKept =
+          examined === undefined
+            ? (await system.read(places.postgresSettings)) === KEPT_SETTINGS
+            : examined.certificate === 'accepted';
+        await configureDatabaseHost(system, host, secrets, etcd, isKept ? KEPT_SETTINGS : undefined);
+      },
+    },
+    {
+      what: `${externalEtcd === undefined ? 'start' : 'connect to your'} etcd, which remembers who the primary is`,
+      run: () =>
+        withEtcd(endpoints, given, async (etcd) => {
+          if (externalEtcd !== undefined) {
+            await answers(etcd, signal);
+            return;
+          }
+          await stopDebiansEtcd(system);
+          await startFirstMember(etcd, system, host, signal);
+          await createUsers(etcd, signal);
+        }),
+    },
+    {
+      what: `${existing === undefined ? (given.backup ? 'restore the' : 'create a') : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
+      run: () =>
+        withEtcd(endpoints, given, async (etcd) => {
+          if (existing !== undefined) await openExisting(system, existing, signal);
+          const store = new EtcdEntitlementStore(etcd, reading, log);
+          if ((await store.read(signal)).kind === 'missing')
+            await createDatabase(system, secrets, given.backup);
+        }),
+    },
+    {
+      what: existing === undefined ? 'start PostgreSQL' : 'let pgcm run PostgreSQL',
+      run: async () => {
+        await startSupervise(system);
+        await waitForPrimary(system, secrets.place, signal);
+        await createRoles(system, secrets);
+      },
+    },
+    {
+      what: 'start PgBouncer',
+      run: async () => {
+        await inheritAccess(system, host, secrets);
+        await startBouncer(system, 'database', port, signal);
+        await waitForProxy(endpoints, given);
+      },
+    },
+    { what: 'let other hosts join', run: () => acceptHosts(system) },
+  ];
+}
+
+function checkKeys(namespace: string, given: InitOptions): Step {
+  return {
+    what: 'check that this cluster is new to your etcd',
+    run: () => withEtcd([], given, (etcd) => requireOwnKeys(etcd, namespace, given)),
+  };
+}
+
+/** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
+async function findSecrets(
+  { host, system, externalEtcd, backup, signal }: InitOptions,
+  existing: Existing | undefined,
+): Promise<ClusterSecrets> {
+  const known = await readSecrets(system);
+  if (known !== undefined) return known;
+  const wanted = backup?.secrets?.postgres;
+  const postgres = existing?.postgres ?? (await installedPostgres()).find((one) => one === (wanted ?? one));
+  const missing = [
+    ...(postgres === undefined ? [wanted === undefined ? 'postgresql' : `postgresql-${wanted}`] : []),
+    ...(backup === undefined || (await system.succeeds('sh', ['-c', 'command -v pgbackrest']))
+      ? []
+      : ['pgbackrest']),
+    ...(externalEtcd === undefined && (await installedEtcd(system)) === undefined
+      ? ['etcd-server', 'etcd-client']
+      : []),
+  ];
+  if (postgres !== undefined && missing.length === 0) {
+    if (existing !== undefined)
+      return { ...newSecrets(postgres, existing.place), takeover: existing.takeover };
+    const dataDirectory = `/var/lib/postgresql/${postgres}/pgcm`;
+    if ((await system.read(`${dataDirectory}/PG_VERSION`)) === undefined) {
+      await requireFreePort(system, host, signal);
+      const place = { dataDirectory, configFile: '', port: PORT };
+      return { ...(backup?.secrets ?? newSecrets(postgres, place)), place };
+    }
+    throw new PgcmError(
+      'refused',
+      `${dataDirectory} on ${host.name} already has a database. Move it away, or start it and take it over: pgcm init --existing ${dataDirectory}`,
+    );
+  }
+  throw new PgcmError('refused', `programs are missing on this host. Run: apt install ${missing.join(' ')}`);
+}
+
+const PORT = 5432;
+
+/** Whoever forgets --existing must not end up with half a cluster beside their database. */
+async function requireFreePort(system: System, { name }: Host, signal: AbortSignal): Promise<void> {
+  if (!(await listens(parseAddress('127.0.0.1'), PORT, 2_000, signal))) return;
+  const data = (await system.read(`/var/run/postgresql/.s.PGSQL.${PORT}.lock`))?.split('\n')[1];
+  const advice = `To take over its database, run: pgcm init --existing ${data === undefined ? 'DATA_DIRECTORY' : shellWord(data)}`;
+  throw new PgcmError(
+    'refused',
+    `a server already uses the port ${PORT} on ${name}. ${advice}. To create a new database instead, stop that server for good`,
+  );
+}

@@ -1,0 +1,55 @@
+import { inheritance, inheritanceFile, type Inheritance } from '../../adapters/postgres/data/inheritance.js';
+import { readSecrets, writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
+import type { Host } from '../host.js';
+import { exists } from '../join/join-files.js';
+import { places } from '../places.js';
+import { editAsPostgres, readAs } from '../programs/postgres-files.js';
+import { sql } from '../programs/postgres.js';
+import type { System } from '../system.js';
+
+/** What `pgcm init --from-backup` does with the access rules of the old cluster. */
+
+async function readInheritance(system: System): Promise<Inheritance> {
+  const file = inheritanceFile(places.state);
+  return inheritance.parse(
+    (await exists(file)) ? JSON.parse(String(await readAs(system, 'postgres', file))) : {},
+  );
+}
+
+/** Does nothing unless the data is from a backup. The second run of an interrupted `pgcm init` may lack the flag. */
+export async function inheritAccess(system: System, host: Host, secrets: ClusterSecrets): Promise<void> {
+  if (!(await exists(inheritanceFile(places.state)))) return;
+  await admitOwnProxy(system, host, secrets);
+  // With the secrets, PgBouncer's restrictions reach every database host that joins.
+  await writeSecrets(system, { ...secrets, bouncer: (await readInheritance(system)).bouncer });
+}
+
+/** The old rules may admit pgcm proxy only from the old addresses. The proxy of this host takes the place of those. */
+async function admitOwnProxy(system: System, { address }: Host, { place }: ClusterSecrets): Promise<void> {
+  const login = `host=${address} port=${place.port} user=pgcm_proxy dbname=postgres sslmode=require connect_timeout=10`;
+  // If a rule admits the role, this login fails for its missing password instead.
+  const isRefused = 'psql -Xw -c "" "$1" 2>&1 | grep --quiet pg_hba.conf';
+  if (!(await system.succeeds('sh', ['-c', isRefused, 'sh', login], { as: 'postgres' }))) return;
+  const rule = 'hostssl  postgres  pgcm_proxy  samehost  scram-sha-256';
+  await editAsPostgres(system, await sql(system, place, 'SHOW hba_file'), (text, newline) =>
+    text.includes(rule)
+      ? text
+      : ['# Added by pgcm init --from-backup, for the proxy of this host.', rule, text].join(newline),
+  );
+  await sql(system, place, 'SELECT pg_reload_conf()');
+}
+
+/** What the administrator must know about a restored cluster. */
+export async function restoreNotes(system: System): Promise<readonly string[]> {
+  const { notes, bouncer } = await readInheritance(system);
+  const local =
+    'The old PgBouncer listened on single addresses, so this one listens only on localhost. ' +
+    `Set listen_addr in ${places.bouncerTemplate} on each database host`;
+  // A kit that was not saved by root does not say that the old cluster was taken over.
+  const lacksRules =
+    bouncer?.authType === 'hba' &&
+    bouncer.rules === undefined &&
+    (await readSecrets(system))?.takeover === undefined;
+  const closed = `PgBouncer admits only local clients. Add rules for the others to ${places.bouncerRules} on each database host`;
+  return [...notes, ...(bouncer?.isLocal === true ? [local] : []), ...(lacksRules ? [closed] : [])];
+}

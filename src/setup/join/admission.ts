@@ -1,0 +1,99 @@
+import { slotOf } from '../../domain/replication/entitlement.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { Admission, HostRecords } from '../../domain/cluster/hosts.js';
+import { EtcdAdmin } from '../../adapters/etcd/admin.js';
+import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
+import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
+import { appIdentity, isNamed, nameIn } from './app-names.js';
+import { APP_ROLE, reading } from '../programs/etcd.js';
+import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } from '../programs/roster.js';
+
+/**
+ * Records that a host belongs to the cluster, and gives an application host its user in etcd. A host may ask again,
+ * because it may have been interrupted.
+ * @param hasUsedToken whether this host has been admitted with the same token before
+ * @throws PgcmError `refused` if the name is taken, or if the host has been removed
+ */
+export async function admitHost(
+  access: EtcdAccess,
+  host: Admission,
+  hasUsedToken: boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  const store = hostStore(access);
+  const check = (records: HostRecords): Promise<void> =>
+    requireWelcome(access, records, host, hasUsedToken, signal);
+  if (host.kind === 'database' || access.isExternalEtcd) return store.admit(host, check, signal);
+  // The user in etcd is the only record. There may be thousands of application hosts, and every member reads the others.
+  await check(await store.read(signal));
+  await new EtcdAdmin(access.etcd).addUser(appIdentity(host.name, host.key), APP_ROLE, signal);
+  await announceAccessChange(access.etcd, signal);
+}
+
+/** Makes the checks of `admitHost`, and changes nothing. */
+export async function requireAdmissible(
+  access: EtcdAccess,
+  host: Admission,
+  signal: AbortSignal,
+): Promise<void> {
+  await requireWelcome(access, await hostStore(access).read(signal), host, false, signal);
+}
+
+async function requireWelcome(
+  access: EtcdAccess,
+  records: HostRecords,
+  host: Admission,
+  hasUsedToken: boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  const { kind, name, key } = host;
+  const identity = appIdentity(name, key);
+  if (isRemovedApp(records, identity)) {
+    throw refused(
+      `${name} was removed from the cluster, and needs a new key. Run on ${name}: pgcm leave. Then join again`,
+    );
+  }
+  const roster = await readRoster(access, records, signal);
+  const isSame = (one: Admission): boolean => one.kind === kind && one.name === name && one.key === key;
+  if (records.admitted.some(isSame) || (kind === 'app' && roster.apps.includes(identity))) return;
+  if (hasUsedToken) {
+    throw refused(
+      `${name} has already used this token, and was then removed or renamed. For a new token, run on a database host: pgcm token`,
+    );
+  }
+  // With an external etcd, only its proxy shows an application host that version 0.1.0 admitted.
+  const { etcd, isExternalEtcd, log } = access;
+  const proxies = isExternalEtcd ? await new EtcdProxyRegistry(etcd, reading, log).seen(signal) : [];
+  const other =
+    rivalOf(host, records, roster) ?? proxies.find(({ id }) => id.toLowerCase() === name.toLowerCase())?.id;
+  if (other === undefined) return;
+  const why =
+    other === name
+      ? `the cluster already has a host named ${name}`
+      : `the name ${name} is too similar to that of the host ${other}`;
+  throw refused(
+    `${why}. Choose another name with --member-name. If the new host replaces ${other}, first run on a database host: pgcm remove ${other}`,
+  );
+}
+
+/**
+ * The name of a host that is in the way. No two names may differ only in case. Two database hosts also need different
+ * replication slots.
+ */
+function rivalOf(host: Admission, { admitted }: HostRecords, roster: Roster): string | undefined {
+  const lower = host.name.toLowerCase();
+  // A machine may replace its own admission. Version 0.1.0 leaves it behind in `pgcm leave` and `pgcm remove`.
+  const isOwn = ({ name, address }: Admission): boolean => name === host.name && address === host.address;
+  const joining = admitted.filter(
+    (one) => one.kind === 'database' && !(host.kind === 'database' && isOwn(one)),
+  );
+  const database = [...roster.databaseHosts, ...joining.map(({ name }) => name)].find((name) =>
+    host.kind === 'database' ? slotOf(name) === slotOf(host.name) : name.toLowerCase() === lower,
+  );
+  const app = roster.apps.find((identity) => isNamed(identity.toLowerCase(), lower));
+  return database ?? (app && (isNamed(app, host.name) ? host.name : nameIn(app)));
+}
+
+function refused(text: string): PgcmError {
+  return new PgcmError('refused', text);
+}

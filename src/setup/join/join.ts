@@ -1,0 +1,182 @@
+import type { z } from 'zod';
+import { PgcmError } from '../../domain/errors.js';
+import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
+import { startBouncer, waitForProxy } from '../programs/bouncer.js';
+import { publicKeyOf } from '../certificates/certificates.js';
+import { appHostConfig, clientUrl, etcdAccess } from '../programs/configuration.js';
+import { acceptHosts, configureDatabaseHost, writeAppPassfile } from '../programs/database-host.js';
+import { answers, reading, stopDebiansEtcd, withEtcd } from '../programs/etcd.js';
+import { joinEtcd, survivalNote } from '../programs/etcd-members.js';
+import { installedEtcd, installedPostgres } from '../host.js';
+import { ownKey, signOwnCertificate } from '../certificates/identity.js';
+import type { InitOptions } from '../init/init-options.js';
+import { ask, findAuthority } from './join-client.js';
+import { copyConfiguration, requireFilesElsewhere } from './join-copy.js';
+import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';
+import { wasRemoved } from '../leave/leave.js';
+import { places } from '../places.js';
+import { startSupervise, waitForCopy } from '../programs/postgres.js';
+import { requireSameNamespace } from './shared-etcd.js';
+import type { Step } from '../steps.js';
+import { groupReadable, worldReadable } from '../system.js';
+import type { Token } from './tokens.js';
+import { sortDifference } from '../../domain/checks/sort-order.js';
+import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
+import { programOf } from '../programs/postmaster.js';
+import { requireVersions } from '../versions.js';
+
+export interface JoinOptions extends InitOptions {
+  /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
+  readonly via: string;
+  readonly token: Token;
+}
+
+export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'namespace'>>(
+  { via, token, host, system, signal, externalEtcd }: JoinOptions,
+  request: object,
+  answer: z.ZodType<T>,
+): Promise<T> {
+  const ca = await findAuthority(via, token, signal);
+  const publicKey = publicKeyOf(await ownKey(system));
+  const { id, secret } = token;
+  const body = { ...request, id, secret, name: host.name, publicKey };
+  const joined = await ask({ host: via, path: '/join' }, body, answer, { ca }, signal);
+  const [needsOwn, hasOwn] = [joined.endpoints.length === 0, externalEtcd !== undefined];
+  if (needsOwn && externalEtcd !== undefined)
+    requireSameNamespace(externalEtcd.namespace, joined.namespace, via);
+  if (needsOwn === hasOwn) return joined;
+  throw new PgcmError(
+    'refused',
+    needsOwn
+      ? `this cluster uses an etcd that pgcm did not create. Run the command again with --etcd-endpoints and the other etcd options. Copy the values for these options from ${places.config} on ${via}`
+      : 'pgcm runs the etcd of this cluster, and knows its address. Remove the etcd options from the command',
+  );
+}
+
+/**
+ * The steps of `pgcm join` on a database host.
+ * @param note receives a sentence for the end of the output
+ */
+export function databaseSteps(given: JoinOptions, note: (text: string) => void): readonly Step[] {
+  const { via, host, system, log, signal, externalEtcd } = given;
+  let cluster: DatabaseAnswer | undefined;
+  let runsEtcd = false;
+  const joined = (): DatabaseAnswer => {
+    if (cluster === undefined) throw new PgcmError('internal', 'the first step has not run');
+    return cluster;
+  };
+  return [
+    {
+      what: `ask ${via} to admit this host`,
+      run: async () => {
+        const etcd = await installedEtcd(system);
+        if (etcd === undefined && externalEtcd === undefined) {
+          throw new PgcmError(
+            'refused',
+            'etcd is missing on this host. Run: apt install etcd-server etcd-client',
+          );
+        }
+        const request = {
+          kind: 'database',
+          postgres: await installedPostgres(),
+          etcd: etcd ?? '0',
+          wantsTree: true,
+        };
+        cluster = await askToJoin(given, request, databaseAnswer);
+        await requireVersions(system, { postgres: cluster.secrets.postgres });
+        await requireFilesElsewhere(cluster, via);
+        const { authority, authorityKey } = cluster;
+        await signOwnCertificate(system, { cert: authority, key: authorityKey }, host, signal);
+      },
+    },
+    {
+      what:
+        externalEtcd === undefined
+          ? 'add this host to etcd, which remembers who the primary is'
+          : 'connect to your etcd, which remembers who the primary is',
+      run: async () => {
+        await withEtcd(joined().endpoints, given, async (etcd) => {
+          if (externalEtcd !== undefined) await answers(etcd, signal);
+          if (!(await wasRemoved({ etcd, log, signal }, system))) return;
+          const advice = 'Run pgcm leave on this host, and then join again';
+          throw new PgcmError('refused', `${host.name} was removed from the cluster. ${advice}`);
+        });
+        if (externalEtcd !== undefined) return;
+        await stopDebiansEtcd(system);
+        runsEtcd = await withEtcd(joined().endpoints, given, (etcd) => joinEtcd(etcd, given));
+      },
+    },
+    {
+      what: `write the configuration to ${places.config}`,
+      run: async (report) => {
+        const { secrets, endpoints } = joined();
+        const own = runsEtcd ? [clientUrl(host.address)] : [];
+        await copyConfiguration(system, joined(), report);
+        const created = etcdAccess([...new Set([...own, ...endpoints])]);
+        await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? created);
+      },
+    },
+    {
+      what: 'copy the data of the primary',
+      run: async (report) => {
+        const { endpoints, secrets } = joined();
+        const { sortOrder } = await withEtcd(endpoints, given, (etcd) =>
+          new EtcdCoordinationStore(etcd, reading, log).read(signal),
+        );
+        const difference = sortDifference(
+          sortOrder,
+          await sortVersionsOf(programOf(secrets.postgres, 'postgres'), signal),
+        );
+        if (difference !== undefined) {
+          const warning = `Warning: ${host.name} sorts text with ${difference}. It gets no readers, and is not promoted unless you allow it. See "Sort order" in docs/updates.md.`;
+          report(`${warning}\n`);
+          note(`${warning}\n`);
+        }
+        await startSupervise(system);
+        await withEtcd(joined().endpoints, given, (etcd) =>
+          waitForCopy(new EtcdCoordinationStore(etcd, reading, log), host.name, report, signal),
+        );
+      },
+    },
+    {
+      what: 'start PgBouncer',
+      run: async () => {
+        await startBouncer(system, 'database', joined().secrets.place.port, signal);
+        await waitForProxy(joined().endpoints, given);
+        const isExternalEtcd = externalEtcd !== undefined;
+        note(await withEtcd(joined().endpoints, given, (etcd) => survivalNote(etcd, isExternalEtcd, signal)));
+      },
+    },
+    { what: 'let other hosts join through this host, too', run: () => acceptHosts(system) },
+  ];
+}
+
+/** The steps of `pgcm join --app`. */
+export function appSteps(given: JoinOptions): readonly Step[] {
+  const { via, host, system, signal, externalEtcd } = given;
+  let port = 0;
+  let endpoints: readonly string[] = [];
+  return [
+    {
+      what: `ask ${via} to admit this host`,
+      run: async () => {
+        const answer = await askToJoin(given, { kind: 'app' }, appAnswer);
+        ({ port, endpoints } = answer);
+        await system.write(places.ca, answer.authority, worldReadable);
+        await system.write(places.cert, answer.certificate, worldReadable);
+        await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, groupReadable);
+        await writeAppPassfile(system, answer.passwords);
+        const etcd = externalEtcd?.settings ?? etcdAccess(answer.endpoints);
+        await system.create(places.config, appHostConfig(host, port, etcd), worldReadable);
+      },
+    },
+    {
+      what: 'start PgBouncer',
+      run: async () => {
+        await startBouncer(system, 'app', port, signal);
+        await waitForProxy(endpoints, given);
+        await system.enable('pgcm-renew.timer');
+      },
+    },
+  ];
+}

@@ -1,0 +1,174 @@
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { hasCode, PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { moveTree, removeFile } from '../../util/files/folders.js';
+import { fingerprintOf } from '../certificates/certificates.js';
+import { parseStored, withFormat } from '../stored-file.js';
+
+/**
+ * A token lets a host join the cluster (`pgcm join --token`). It consists of an id, a secret and a fingerprint. These
+ * constants are the lengths of the three parts.
+ */
+const ID_BYTES = 8;
+const SECRET_BYTES = 16;
+const FINGERPRINT_BYTES = 16;
+
+const LIFETIME: Milliseconds = 3_600_000;
+
+/** A decoded token. */
+export interface Token {
+  readonly id: string;
+  readonly secret: string;
+  /** The fingerprint of the cluster's CA certificate. The joining host uses the fingerprint to verify the server. */
+  readonly fingerprint: Buffer;
+}
+
+export type Kind = 'database' | 'app';
+
+export interface Applicant {
+  readonly kind: Kind;
+  /** Used to recognise a host that retries `pgcm join`. */
+  readonly publicKey: string;
+}
+
+type Admit = (hasUsedToken: boolean) => Promise<void>;
+
+/** A host stores this data for each token that it creates. */
+const stored = z.looseObject({
+  /** The SHA-256 of the secret. */
+  hash: z.string(),
+  /** An `app` token admits only application hosts. A `database` token admits both kinds. */
+  kind: z.enum(['database', 'app']),
+  until: z.number(),
+  /** How many hosts may join. */
+  hosts: z.number(),
+  /** The public key hashes of all hosts that have joined. A host that retries `pgcm join` is counted only once. */
+  joined: z.array(z.string()),
+});
+
+type Stored = z.infer<typeof stored>;
+
+/** @throws PgcmError with the code `usage` if `text` is not a token */
+export function parseToken(text: string): Token {
+  const bytes = Buffer.from(text, 'base64url');
+  if (!/^[\w-]+$/.test(text) || bytes.length !== ID_BYTES + SECRET_BYTES + FINGERPRINT_BYTES) {
+    throw new PgcmError(
+      'usage',
+      'this is not a complete token. For a new token, run on a database host: pgcm token',
+    );
+  }
+  return {
+    id: bytes.subarray(0, ID_BYTES).toString('hex'),
+    secret: bytes.subarray(ID_BYTES, ID_BYTES + SECRET_BYTES).toString('hex'),
+    fingerprint: bytes.subarray(ID_BYTES + SECRET_BYTES),
+  };
+}
+
+export const isFrom = ({ fingerprint }: Token, authority: string): boolean =>
+  timingSafeEqual(fingerprintOf(authority).subarray(0, FINGERPRINT_BYTES), fingerprint);
+
+/** The tokens that were created on this host. Each token is a file. */
+export class Tokens {
+  readonly #folder: string;
+  /** Serialises calls to `use()`, because each call reads and rewrites the token's file. */
+  #lastUse: Promise<unknown> = Promise.resolve();
+
+  constructor(folder: string) {
+    this.#folder = folder;
+  }
+
+  /** Creates a token, and returns it as a string. `authority` is the cluster's CA certificate. */
+  async create(
+    authority: string,
+    { kind, hosts }: Pick<Stored, 'kind' | 'hosts'>,
+    now: number,
+  ): Promise<string> {
+    await this.#removeExpired(now);
+    const [id, secret] = [randomBytes(ID_BYTES), randomBytes(SECRET_BYTES)];
+    // A token must not begin with a hyphen, because it would look like a command-line option. Clearing the first bit
+    // makes the base64url encoding begin with a letter.
+    id.writeUInt8(id.readUInt8() & 0x7f);
+    const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + LIFETIME, joined: [] };
+    await this.#write(id.toString('hex'), token);
+    return Buffer.concat([id, secret, fingerprintOf(authority).subarray(0, FINGERPRINT_BYTES)]).toString(
+      'base64url',
+    );
+  }
+
+  /**
+   * Validates the token, and records that the joining host has used it.
+   * @param admit runs if the token is valid. If it throws, the host does not count as one of the token's hosts.
+   * @throws PgcmError with the code `forbidden` if the token is rejected
+   */
+  use(
+    token: Pick<Token, 'id' | 'secret'>,
+    host: Applicant,
+    now: number,
+    admit: Admit = () => Promise.resolve(),
+  ): Promise<void> {
+    const admitted = this.#lastUse.then(() => this.#use(token, host, now, admit));
+    this.#lastUse = admitted.catch(() => undefined);
+    return admitted;
+  }
+
+  async #use(
+    { id, secret }: Pick<Token, 'id' | 'secret'>,
+    { kind, publicKey }: Applicant,
+    now: number,
+    admit: Admit,
+  ): Promise<void> {
+    const token = await this.#read(id);
+    const isRight =
+      token !== undefined &&
+      timingSafeEqual(Buffer.from(token.hash, 'hex'), Buffer.from(hashOf(secret), 'hex'));
+    // A wrong token and an expired token get the same error, so that an attacker learns nothing.
+    if (!isRight || now > token.until)
+      throw forbidden('this token is wrong, or it has expired (tokens are valid for an hour)');
+    if (token.kind === 'app' && kind === 'database')
+      throw forbidden('this token is only for application hosts');
+    const key = hashOf(publicKey);
+    if (token.joined.includes(key)) return admit(true);
+    if (token.joined.length >= token.hosts) {
+      throw forbidden(`${token.hosts} hosts have joined with this token, and it allows no more`);
+    }
+    await admit(false);
+    await this.#write(id, { ...token, joined: [...token.joined, key] });
+  }
+
+  async #read(id: string): Promise<Stored | undefined> {
+    if (!/^[0-9a-f]+$/.test(id)) return undefined;
+    const file = join(this.#folder, id);
+    const text = await readFile(file, 'utf8').catch(() => undefined);
+    return text === undefined ? undefined : parseStored(stored, text, file);
+  }
+
+  async #write(id: string, token: Stored): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    const path = join(this.#folder, id);
+    await writeFile(`${path}.new`, JSON.stringify(withFormat(token)), { mode: 0o600 });
+    await moveTree(`${path}.new`, path);
+  }
+
+  async #removeExpired(now: number): Promise<void> {
+    for (const id of await readdir(this.#folder).catch(() => [])) {
+      try {
+        const token = await this.#read(id);
+        if (token === undefined || now > token.until) await removeFile(join(this.#folder, id));
+      } catch (error) {
+        // A token of a newer pgcm stays.
+        if (!hasCode(error, 'unsupported')) throw error;
+      }
+    }
+  }
+}
+
+function hashOf(text: string): string {
+  return createHash('sha256').update(text).digest('hex');
+}
+
+function forbidden(why: string): PgcmError {
+  return new PgcmError('forbidden', `${why}. For a new token, run on a database host: pgcm token`);
+}

@@ -1,6 +1,0 @@
-import type { EtcdAccess } from './roster.js';
-
-export interface LeaveOptions extends EtcdAccess {
-  readonly name: string;
-  readonly signal: AbortSignal;
-}

@@ -1,0 +1,104 @@
+import { PgcmError } from '../../domain/errors.js';
+import { EtcdAdmin } from '../../adapters/etcd/admin.js';
+import { createEtcd, type Etcd } from '../../adapters/etcd/client/client.js';
+import { appHostRights } from '../../adapters/etcd/rights.js';
+import { DATABASE_HOST } from '../certificates/certificates.js';
+import { etcdSettings, peerUrl, type EtcdStart } from './configuration.js';
+import type { Host } from '../host.js';
+import type { InitOptions } from '../init/init-options.js';
+import { places } from '../places.js';
+import { insist } from '../steps.js';
+import { worldReadable, type System } from '../system.js';
+
+export const UNIT = 'pgcm-etcd';
+export const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
+
+/** The etcd role of application hosts. */
+export const APP_ROLE = 'pgcm-app';
+
+/** The poll interval and the timeout for reads from etcd. */
+export const reading = { pollInterval: 60_000, getTimeout: 5_000 };
+
+/** Connects to etcd with the certificate of this host, and closes the connection after `work`. */
+export async function withEtcd<T>(
+  endpoints: readonly string[],
+  given: Pick<InitOptions, 'system' | 'log' | 'externalEtcd'>,
+  work: (etcd: Etcd) => Promise<T>,
+): Promise<T> {
+  const etcd = await (given.externalEtcd?.open() ?? connect(endpoints, given));
+  try {
+    return await work(etcd);
+  } finally {
+    etcd.close();
+  }
+}
+
+async function connect(
+  endpoints: readonly string[],
+  { system, log }: Pick<InitOptions, 'system' | 'log'>,
+): Promise<Etcd> {
+  const read = async (path: string): Promise<Buffer> => Buffer.from((await system.read(path)) ?? '');
+  const tls = { ca: await read(places.ca), cert: await read(places.cert), key: await read(places.key) };
+  const limits = { timeout: 5_000, dialTimeout: 3_000, keepAliveTime: 30_000, keepAliveTimeout: 5_000 };
+  return createEtcd({ endpoints, namespace: '', ...limits, tls }, log);
+}
+
+/** Stops the etcd service that Debian's package starts, because pgcm-etcd needs the same port. */
+export async function stopDebiansEtcd(system: System): Promise<void> {
+  if (!(await system.succeeds('systemctl', ['is-active', '--quiet', 'etcd']))) return;
+  const list = ['--endpoints=http://127.0.0.1:2379', 'get', '', '--prefix', '--keys-only', '--limit=1'];
+  const found = await system.run('env', ['ETCDCTL_API=3', 'etcdctl', ...list]);
+  if (found !== '') {
+    throw new PgcmError(
+      'refused',
+      'etcd.service on this host contains data, and uses port 2379. pgcm-etcd.service needs this port. ' +
+        'If nobody needs this data, run: systemctl disable --now etcd',
+    );
+  }
+  await system.run('systemctl', ['disable', '--now', '--quiet', 'etcd']);
+}
+
+/** Turns off a member of etcd whose data is no longer needed. Without a majority, a regular stop hangs for 90 s. */
+export async function killEtcd(system: System): Promise<void> {
+  await system.run('systemctl', ['disable', '--quiet', UNIT]);
+  await system.run('systemctl', ['stop', '--no-block', UNIT]);
+  await system.succeeds('systemctl', ['kill', '--signal=KILL', UNIT]);
+  await system.run('systemctl', ['stop', UNIT]);
+  await system.succeeds('systemctl', ['reset-failed', UNIT]);
+}
+
+/** Creates a single-member etcd cluster, or reuses the one from an earlier run of `pgcm init`. */
+export async function startFirstMember(
+  etcd: Etcd,
+  system: System,
+  host: Host,
+  signal: AbortSignal,
+): Promise<void> {
+  const start: EtcdStart = { host, members: [`${host.name}=${peerUrl(host.address)}`], state: 'new' };
+  const known = await system.read(places.etcdSettings);
+  if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), worldReadable);
+  await system.enable(UNIT);
+  await insist('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
+  if (known !== undefined && known !== etcdSettings(start)) return;
+  // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
+  // etcd data.
+  await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), worldReadable);
+}
+
+/** @throws PgcmError if etcd does not answer */
+export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean> {
+  await etcd.get('/pgcm/topology', signal);
+  return true;
+}
+
+/**
+ * Enables authentication in etcd: every client needs a certificate from this cluster's CA. Application hosts get only
+ * the permissions that a proxy needs.
+ */
+export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void> {
+  const admin = new EtcdAdmin(etcd);
+  await admin.addRole(APP_ROLE, appHostRights, '/master', signal);
+  // etcd requires a user with the name root. Nobody can log in as root, because no certificate has this name.
+  for (const user of ['root', DATABASE_HOST]) await admin.addUser(user, 'root', signal);
+  await admin.enableAuthentication(signal);
+}

@@ -1,0 +1,181 @@
+import { execPath } from 'node:process';
+import type { CoordinationStore } from '../../domain/cluster/coordination.js';
+import { PgcmError } from '../../domain/errors.js';
+import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
+import { packageFile, programFile } from '../../util/files/package-root.js';
+import {
+  readSecrets,
+  standbyUserOf,
+  type ClusterSecrets,
+  type Place,
+} from '../certificates/cluster-secrets.js';
+import { grantReservedSlots, withConnectionSlots } from '../init/connection-slots.js';
+import { guardFromDebian } from '../debian/guard.js';
+import { prepareFolders } from '../debian/folders.js';
+import type { FromBackup } from '../init/init-options.js';
+import { places } from '../places.js';
+import { editAsPostgres } from './postgres-files.js';
+import { insist } from '../steps.js';
+import { CREATE_RULES_FUNCTION } from '../takeover/client-rules.js';
+import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
+
+const UNIT = 'pgcm-supervise';
+const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
+
+/** Runs `pgcm create`, which initializes the PostgreSQL data directory of a new cluster. */
+export async function createDatabase(
+  system: System,
+  { passwords, place, postgres, takeover }: ClusterSecrets,
+  backup?: FromBackup,
+): Promise<void> {
+  const [password, kit] = ['/etc/pgcm/standby-password', '/etc/pgcm/recovery-kit'];
+  const files = ['--config-file', places.config, '--standby-password-file', password];
+  const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
+  await system.write(password, `${passwords.standby}\n`, onlyPostgres);
+  if (backup !== undefined) await system.write(kit, backup.kit, onlyPostgres);
+  const timeout = backup === undefined ? 300_000 : Infinity;
+  try {
+    await system.run(execPath, [programFile(), 'create', ...files, ...restore], {
+      as: 'postgres',
+      timeout,
+      what: 'pgcm create',
+    });
+  } finally {
+    await system.run('rm', ['-f', password, kit]);
+  }
+  if (backup !== undefined || takeover !== undefined || place.configFile !== '') return;
+  const change = (config: string): string => withConnectionSlots(config, Number(postgres));
+  await editAsPostgres(system, `${place.dataDirectory}/postgresql.conf`, change);
+}
+
+/** Starts the service that runs PostgreSQL. If this host has no data, the service copies the data of the primary. */
+export async function startSupervise(system: System): Promise<void> {
+  const dropIn = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
+  const settings = await system.read(packageFile('systemd', 'native.conf'));
+  const hasChanged = await system.write(dropIn, settings ?? '', worldReadable);
+  const secrets = await readSecrets(system);
+  if (secrets !== undefined) {
+    await prepareFolders(system, secrets.place);
+    await guardFromDebian(system, secrets);
+  }
+  if (hasChanged) await system.run('systemctl', ['daemon-reload']);
+  await system.enable(UNIT);
+}
+
+/** Waits until PostgreSQL on this host is the primary. */
+export async function waitForPrimary(system: System, server: Local, signal: AbortSignal): Promise<void> {
+  const isPrimary = async (): Promise<boolean> =>
+    (await sql(system, server, 'SELECT pg_is_in_recovery()')) === 'f';
+  await insist('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
+}
+
+/**
+ * Waits until this standby receives WAL from the primary. Before that, it must copy the data of the primary, which can
+ * take hours.
+ */
+export async function waitForCopy(
+  store: Pick<CoordinationStore, 'read'>,
+  member: string,
+  report: (progress: string) => void,
+  signal: AbortSignal,
+): Promise<void> {
+  const streams = async (): Promise<boolean> => {
+    const { reports } = await store.read(signal);
+    const own = reports.find(({ name }) => name === member);
+    if (own !== undefined) report(own.doing);
+    return own?.streams === true;
+  };
+  await insist('waiting for the copy of the data', 24 * 3_600_000, streams, SEE_LOG_ADVICE, signal);
+}
+
+/** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */
+const PROTECT_PASSWORDS = `
+  SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_error_statement = panic;
+  SET password_encryption = 'scram-sha-256';`;
+
+/**
+ * Creates:
+ * - the role `pgcm_proxy`, for `pgcm proxy`
+ * - the role `app` and the database `app`, for applications
+ * - the function pgcm.clients. It selects the roles whose password hashes are copied to PgBouncer. An administrator
+ *   can redefine the function to select other roles. So pgcm never replaces a function that already exists.
+ */
+export async function createRoles(system: System, secrets: ClusterSecrets): Promise<void> {
+  const { passwords, place, takeover } = secrets;
+  const create = (role: string, password: string): string => `
+    DO $$ BEGIN
+      IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = '${role}') THEN
+        CREATE ROLE ${role} LOGIN PASSWORD '${password}';
+      END IF;
+    END $$;`;
+  // With sync-mode=strict, the first host of a cluster would wait for a standby.
+  const run = (statements: string): Promise<string> =>
+    sql(system, place, `SET synchronous_commit = local; ${statements}`);
+  await run(`${PROTECT_PASSWORDS}
+    ${create('pgcm_proxy', passwords.proxy)}
+    ALTER ROLE pgcm_proxy PASSWORD '${passwords.proxy}';
+    DO $once$ BEGIN
+      IF to_regprocedure('pgcm.clients()') IS NULL THEN
+        CREATE FUNCTION pgcm.clients(OUT name text, OUT secret text) RETURNS SETOF record
+          LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+          AS $$ SELECT rolname, rolpassword FROM pg_authid
+                WHERE rolcanlogin AND NOT rolsuper AND NOT rolreplication AND rolname !~ '^pgcm'
+                  AND rolpassword LIKE 'SCRAM-SHA-256$%' AND (rolvaliduntil IS NULL OR rolvaliduntil > now()) $$;
+      END IF;
+    END $once$;
+    REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
+    GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
+    GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;
+    ${grantReservedSlots(['pgcm', 'pgcm_proxy', standbyUserOf(secrets)])}`);
+  if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);
+  // A role `app` of the site must not get a database that it did not have.
+  if (takeover?.createsApp === false) return;
+  if ((await sql(system, place, `SELECT count(*) FROM pg_database WHERE datname = 'app'`)) !== '0') return;
+  // If the role `app` already exists, keep its password: applications may be using it.
+  await run(`${PROTECT_PASSWORDS} ${create('app', passwords.app)}`);
+  await run('CREATE DATABASE app OWNER app');
+}
+
+/** A PostgreSQL on this host. A port alone means that its socket is in the usual folder. */
+export type Local = number | Pick<Place, 'port' | 'socketDir'>;
+
+function addressOf(server: Local): readonly string[] {
+  const { port, socketDir } = typeof server === 'number' ? { port: server, socketDir: undefined } : server;
+  return [...(socketDir === undefined ? [] : ['-h', socketDir]), '-p', String(port)];
+}
+
+/** The command with which root opens psql as the superuser. For messages. */
+export function psqlCommand(server: Local): string {
+  return `runuser -u postgres -- psql ${addressOf(server).map(shellWord).join(' ')}`;
+}
+
+/** Runs statements as the superuser, on this host. */
+export async function sql(
+  system: System,
+  server: Local,
+  statements: string,
+  database = 'postgres',
+): Promise<string> {
+  const options = `${SESSION_OPTIONS} -c default_transaction_read_only=off`;
+  const address = addressOf(server);
+  const args = [
+    '-XAtqw',
+    '-v',
+    'ON_ERROR_STOP=1',
+    ...address,
+    '-U',
+    'postgres',
+    '-d',
+    `dbname='${database.replace(/['\\]/g, '\\$&')}'`,
+  ];
+  try {
+    return await system.run('env', [`PGOPTIONS=${options}`, 'psql', ...args], {
+      as: 'postgres',
+      input: `${statements};`,
+      what: 'psql',
+    });
+  } catch (cause) {
+    const problem = `pgcm could not run a statement in PostgreSQL on this host, port ${address.at(-1)}`;
+    throw new PgcmError('unavailable', problem, { cause });
+  }
+}

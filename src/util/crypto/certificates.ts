@@ -1,0 +1,134 @@
+import { X509Certificate } from 'node:crypto';
+import { createSecureContext } from 'node:tls';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { sleep } from '../time/deadline.js';
+import { Latest } from '../tasks/latest.js';
+import { LogOnce } from '../tasks/log-once.js';
+import { chainFor, readPemFile, type PemFile, type PemKind } from './pem.js';
+import type { Service } from '../tasks/service-group.js';
+import { authorityEnd } from './chains.js';
+
+/** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
+export interface Pem {
+  readonly ca?: Buffer | undefined;
+  readonly cert?: Buffer | undefined;
+  readonly key?: Buffer | undefined;
+}
+
+/** The paths of the PEM files. An empty path means that the file is not configured. */
+export type PemPaths = Readonly<Record<keyof Pem, string>>;
+
+/** The time between two checks for new certificates. */
+const RELOAD_INTERVAL: Milliseconds = 10_000;
+
+/**
+ * The certificates from one group of options, such as `api-tls-*`. In a daemon, this object runs as a service that
+ * reloads the PEM files when they change.
+ */
+export class Certificates implements Pem, Service {
+  readonly name: string;
+  readonly current: Latest<Pem>;
+  readonly #paths: PemPaths;
+  readonly #log: Log;
+  readonly #interval: Milliseconds;
+  readonly #problems = new LogOnce();
+
+  private constructor(options: string, paths: PemPaths, pem: Pem, log: Log, interval: Milliseconds) {
+    this.name = options;
+    this.current = new Latest(pem);
+    this.#paths = paths;
+    this.#log = log;
+    this.#interval = interval;
+  }
+
+  /**
+   * @param options - The name of the option group, such as `api-tls-*`. Used in messages.
+   * @throws PgcmError with the code `usage` if a file is unreadable or invalid, or the key does not match the
+   * certificate
+   */
+  static async open(
+    options: string,
+    paths: PemPaths,
+    log: Log,
+    interval: Milliseconds = RELOAD_INTERVAL,
+  ): Promise<Certificates> {
+    try {
+      const pem = await readPem(paths, new AbortController().signal);
+      return new Certificates(options, paths, pem, log, interval);
+    } catch (cause) {
+      throw new PgcmError('usage', `${options}: ${describeError(cause)}`, { cause });
+    }
+  }
+
+  get ca(): Buffer | undefined {
+    return this.current.value.ca;
+  }
+
+  get cert(): Buffer | undefined {
+    return this.current.value.cert;
+  }
+
+  get key(): Buffer | undefined {
+    return this.current.value.key;
+  }
+
+  /** The expiry date of pgcm's own certificate, or undefined if only a CA is configured. */
+  get expires(): Date | undefined {
+    return this.cert && new Date(new X509Certificate(this.cert).validTo);
+  }
+
+  /** When the first CA above that certificate expires. */
+  get authorityExpires(): Date | undefined {
+    return authorityEnd(this.cert, this.ca);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    while ((await sleep(this.#interval, signal)) === 'elapsed') {
+      try {
+        const pem = await readPem(this.#paths, signal);
+        this.#problems.settle('files');
+        if (isSame(pem, this.current.value)) continue;
+        this.current.set(pem);
+        this.#log.info(events.certificatesLoaded, { option: this.name });
+      } catch (thrown) {
+        const error = describeError(thrown);
+        if (signal.aborted || !this.#problems.isNew('files', error)) continue;
+        const text = 'the new certificate files cannot be used. pgcm continues with the old certificates';
+        this.#log.warn(events.certificatesError, { option: this.name, error }, text);
+      }
+    }
+  }
+}
+
+async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
+  const read = async (path: string, kind: PemKind): Promise<PemFile | undefined> =>
+    path === '' ? undefined : readPemFile(path, kind, signal);
+  const [ca, chain, key] = await Promise.all([
+    read(paths.ca, 'certificate'),
+    read(paths.cert, 'certificate'),
+    read(paths.key, 'private key'),
+  ]);
+  // A list of CAs is of use without a damaged entry. A chain is not.
+  if (chain?.damage !== undefined) throw new PgcmError('usage', chain.damage);
+  const cert = chain && key ? chainFor(key.pem, chain.pem) : chain?.pem;
+  if (chain !== undefined && cert === undefined)
+    throw new PgcmError('usage', `${paths.key} is not the private key of the certificate in ${paths.cert}`);
+  const pem = { ...(ca && { ca: ca.pem }), ...(cert && { cert }), ...(key && { key: key.pem }) };
+  try {
+    createSecureContext(pem);
+  } catch (cause) {
+    const files = [paths.cert, paths.key].filter((path) => path !== '').join(' and ');
+    throw new PgcmError('usage', `OpenSSL does not accept ${files || paths.ca}`, { cause });
+  }
+  return pem;
+}
+
+function isSame(one: Pem, other: Pem): boolean {
+  return (['ca', 'cert', 'key'] as const).every((name) => {
+    const [a, b] = [one[name], other[name]];
+    return a === undefined || b === undefined ? a === b : a.equals(b);
+  });
+}

@@ -1,0 +1,43 @@
+import { Socket } from 'node:net';
+import type { HostAnswer, HostPorts } from '../../domain/cluster/host-probe.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { patientTimer } from '../time/patience.js';
+
+/** Attempts overlap, so that a lost packet does not make the host look dead. */
+const INTERVAL: Milliseconds = 50;
+
+const NO_ROUTE: readonly (string | undefined)[] = ['EHOSTUNREACH', 'EHOSTDOWN', 'ENETUNREACH', 'ETIMEDOUT'];
+
+/** Finds out with TCP whether a host is up. Its kernel answers even if its programs are busy or frozen. */
+export function probeHost(
+  { host, ports }: HostPorts,
+  within: Milliseconds,
+  signal: AbortSignal,
+): Promise<HostAnswer> {
+  if (signal.aborted) return Promise.resolve('unknown');
+  return new Promise((resolve) => {
+    const sockets: Socket[] = [];
+    const end = (answer: HostAnswer): void => {
+      dropTimer();
+      clearInterval(attempts);
+      signal.removeEventListener('abort', onAbort);
+      for (const socket of sockets) socket.destroy();
+      resolve(answer);
+    };
+    const onAbort = (): void => end('unknown');
+    const attempt = (): void => {
+      const socket = new Socket();
+      socket.once('connect', () => end('answers'));
+      socket.on('error', ({ code }: NodeJS.ErrnoException) => {
+        if (code === 'ECONNREFUSED' || code === 'ECONNRESET') end('refuses');
+        else if (!NO_ROUTE.includes(code)) end('unknown');
+      });
+      socket.connect({ host, port: ports[sockets.length % ports.length] ?? 0 });
+      sockets.push(socket);
+    };
+    const dropTimer = patientTimer(within, () => end('silent'));
+    const attempts = setInterval(attempt, INTERVAL);
+    signal.addEventListener('abort', onAbort, { once: true });
+    attempt();
+  });
+}

@@ -1,0 +1,48 @@
+import { readFileSync } from 'node:fs';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic, timerSpan } from './clock.js';
+import { DeadlinePassed, runWithDeadline, withEither } from './deadline.js';
+
+/** However busy the host is, work that has taken this many times its limit hangs. */
+const MOST_LIMITS = 8;
+
+/** How long this process has waited for a processor since its start. 0 if the kernel does not say. */
+export function cpuWait(): Milliseconds {
+  try {
+    return Number(readFileSync('/proc/self/schedstat', 'utf8').split(' ')[1]) / 1e6 || 0;
+  } catch {
+    return 0;
+  }
+}
+
+/**
+ * Like runWithDeadline(), for work on this host whose timeout has grave consequences. The time in which this process
+ * waits for a processor does not count. The host is saturated then, so the other side is slow, and does not hang.
+ * @param work gets the longest time that it may be given
+ */
+export async function runUnlessHung<T>(
+  what: string,
+  limit: Milliseconds,
+  signal: AbortSignal,
+  work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
+  waited: () => Milliseconds = cpuWait,
+): Promise<T> {
+  const [began, hung, longest] = [
+    monotonic() - waited(),
+    new AbortController(),
+    timerSpan(MOST_LIMITS * limit),
+  ];
+  const check = (): void => {
+    const left = began + limit + waited() - monotonic();
+    if (left >= 1) timer = setTimeout(check, timerSpan(left));
+    else hung.abort(new DeadlinePassed(what, limit));
+  };
+  let timer = setTimeout(check, timerSpan(limit));
+  try {
+    return await withEither(signal, hung.signal, (either) =>
+      runWithDeadline(what, longest, either, (on) => work(on, longest)),
+    );
+  } finally {
+    clearTimeout(timer);
+  }
+}

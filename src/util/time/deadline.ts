@@ -1,0 +1,144 @@
+import { setMaxListeners } from 'node:events';
+import { PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { timerSpan } from './clock.js';
+import { describeLimit, spanOf, type Limit } from './limits.js';
+
+/** On a timeout, runWithDeadline() and runUntil() set this error as the `reason` of their AbortSignal. */
+export class DeadlinePassed extends PgcmError {
+  constructor(what: string, limit: Limit) {
+    super('timed-out', `${what}: no answer within ${describeLimit(limit)}`);
+    this.name = 'DeadlinePassed';
+  }
+}
+
+/**
+ * Returns `signal.reason` if it is a PgcmError. Otherwise wraps it in a PgcmError with the code `aborted`.
+ */
+export function abortError(signal: AbortSignal, what: string): PgcmError {
+  if (signal.reason instanceof PgcmError) return signal.reason;
+  return new PgcmError('aborted', `${what}: interrupted`, { cause: signal.reason });
+}
+
+/**
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. In both
+ * cases, this function throws immediately, even if `work` ignores its signal. So a frozen server cannot block the
+ * caller.
+ *
+ * @param ms if an option changes this limit, say so with `setBy` or `growsWith`. The message then names the option.
+ * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
+ * are rethrown.
+ */
+export async function runWithDeadline<T>(
+  what: string,
+  ms: Limit,
+  signal: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  if (signal.aborted) throw abortError(signal, what);
+  const controller = new AbortController();
+  return new Promise<T>((resolve, reject) => {
+    const stop = (): void => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', onAbort);
+    };
+    const end = (error: PgcmError): void => {
+      stop();
+      controller.abort(error);
+      reject(error);
+    };
+    const timer = setTimeout(() => end(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
+    const onAbort = (): void => end(abortError(signal, what));
+    signal.addEventListener('abort', onAbort, { once: true });
+    // The async wrapper turns a synchronous exception from `work` into a rejected promise.
+    const start = async (): Promise<T> => await work(controller.signal);
+    start().finally(stop).then(resolve, reject);
+  });
+}
+
+/**
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. Unlike
+ * runWithDeadline(), this function always waits for `work` to finish. So `work` must stop when its signal is aborted.
+ *
+ * This function throws no timeout error of its own: `work` must report the timeout. To detect a timeout, `work` can
+ * call `late()`, which returns true once the deadline has passed.
+ */
+export async function runUntil<T>(
+  what: string,
+  ms: Limit,
+  signal: AbortSignal,
+  work: (signal: AbortSignal, late: () => boolean) => Promise<T>,
+): Promise<T> {
+  const limit = new AbortController();
+  const timer = setTimeout(() => limit.abort(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
+  try {
+    return await work(AbortSignal.any([signal, limit.signal]), () => limit.signal.aborted);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/**
+ * Runs `work` with a signal that is aborted when one of the two given signals is aborted. Use this function instead of
+ * AbortSignal.any if a signal lives as long as the daemon. In Node 20, AbortSignal.any leaks memory with long-lived
+ * signals.
+ */
+export async function withEither<T>(
+  one: AbortSignal,
+  other: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const controller = new AbortController();
+  const onOne = (): void => controller.abort(one.reason);
+  const onOther = (): void => controller.abort(other.reason);
+  one.addEventListener('abort', onOne, { once: true });
+  other.addEventListener('abort', onOther, { once: true });
+  if (other.aborted) onOther();
+  if (one.aborted) onOne();
+  try {
+    return await work(controller.signal);
+  } finally {
+    one.removeEventListener('abort', onOne);
+    other.removeEventListener('abort', onOther);
+  }
+}
+
+/** Follows `signal`, and is aborted after `ms`. Inside AbortSignal.any, Node 20 may collect an AbortSignal.timeout before it fires. */
+export function withTimeout(signal: AbortSignal, ms: Milliseconds): AbortSignal {
+  const timeout = AbortSignal.timeout(ms);
+  // A signal with a listener is kept.
+  timeout.addEventListener('abort', () => undefined, { once: true });
+  return AbortSignal.any([signal, timeout]);
+}
+
+/** Waits for `ms`, or until the signal is aborted. Never throws. */
+export function sleep(ms: Milliseconds, signal: AbortSignal): Promise<'elapsed' | 'aborted'> {
+  if (signal.aborted) return Promise.resolve('aborted');
+  return new Promise((resolve) => {
+    const onAbort = (): void => {
+      clearTimeout(timer);
+      resolve('aborted');
+    };
+    const timer = setTimeout(() => {
+      signal.removeEventListener('abort', onAbort);
+      resolve('elapsed');
+    }, timerSpan(ms));
+    signal.addEventListener('abort', onAbort, { once: true });
+  });
+}
+
+/** Resolves when the signal is aborted. */
+export function untilAborted(signal: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve();
+  return new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }));
+}
+
+/**
+ * Returns a signal that is aborted together with `signal`. You can add any number of listeners to the returned signal
+ * without triggering Node's MaxListenersExceededWarning.
+ */
+export function manyListeners(signal: AbortSignal): AbortSignal {
+  const following = AbortSignal.any([signal]);
+  setMaxListeners(0, following);
+  return following;
+}

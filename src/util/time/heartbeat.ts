@@ -1,0 +1,13 @@
+import type { Milliseconds } from '../../domain/time.js';
+
+const INTERVAL: Milliseconds = 1_000;
+
+/** Waits for work that may take hours. Keeps calling `beat`, so that the watchdog does not take the caller for stuck. */
+export async function withHeartbeat(beat: () => void, work: Promise<void> | undefined): Promise<void> {
+  const timer = setInterval(beat, INTERVAL);
+  try {
+    await work;
+  } finally {
+    clearInterval(timer);
+  }
+}

@@ -1,0 +1,16 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from './clock.js';
+
+/** The process counts as busy if one iteration of the event loop takes at least this long. */
+const BUSY_THRESHOLD: Milliseconds = 5;
+
+/** Waits up to `ms` milliseconds for this process to become idle. Call this before work that is not urgent. */
+export async function untilIdle(ms: Milliseconds): Promise<void> {
+  const end = monotonic() + ms;
+  for (let turn = monotonic(), now = turn; now < end; turn = now) {
+    await nextTurn();
+    now = monotonic();
+    if (now - turn < BUSY_THRESHOLD) return;
+  }
+}

@@ -1,0 +1,32 @@
+import { readFile } from 'node:fs/promises';
+import { PgcmError } from '../domain/errors.js';
+import { ifExists } from './files/if-exists.js';
+import { packageFile } from './files/package-root.js';
+
+/** The version from the installed package.json. */
+export async function version(signal: AbortSignal): Promise<string> {
+  const path = packageFile('package.json');
+  const manifest: unknown = JSON.parse(await readFile(path, { encoding: 'utf8', signal }));
+  if (typeof manifest === 'object' && manifest !== null && 'version' in manifest) {
+    if (typeof manifest.version === 'string') return manifest.version;
+  }
+  throw new PgcmError('internal', `${path} has no version`);
+}
+
+const READ_TIMEOUT = 10_000;
+
+/**
+ * The ID that tells two builds of one version apart, from the file that the build writes beside the program. Returns
+ * `unknown` if that file is missing or damaged, which is no reason to stop a daemon.
+ */
+export async function buildId(path: string = packageFile('dist', 'pgcm', 'build.json')): Promise<string> {
+  const text = await ifExists(
+    readFile(path, { encoding: 'utf8', signal: AbortSignal.timeout(READ_TIMEOUT) }),
+  );
+  try {
+    const { id } = JSON.parse(text ?? '') as { readonly id?: unknown };
+    return typeof id === 'string' && id !== '' ? id : 'unknown';
+  } catch {
+    return 'unknown';
+  }
+}

@@ -1,31 +1,30 @@
 // Creates the adapter through which pgcm talks to the cluster manager. A process imports only the adapter that it uses.
 import type { ClusterManager } from '../domain/cluster/cluster.js';
-import type { Log } from '../domain/log.js';
 import type { OtherManager } from '../domain/cluster/other-manager.js';
+import type { Log } from '../domain/log.js';
 import type { ClusterConfig } from './pacemaker/cluster-config.js';
 import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
 import type { PacemakerConfig } from './pacemaker/pacemaker.js';
 import { toolsInstead as pacemakerTools } from './pacemaker/tools-instead.js';
 import type { PatroniConfig } from './patroni/patroni.js';
 import { toolsInstead as patroniTools } from './patroni/tools-instead.js';
+import type { Director } from '../member/director.js';
 
 export { clusterConfigHelp } from './pacemaker/help.js';
 
 /** To add a cluster manager, create a folder for its adapter beside this file. Then add one line to this list. */
 const managers = {
-  pacemaker: async ({ config, parts }) => (await import('./pacemaker/pacemaker.js')).create(config, parts),
+  pacemaker: async ({ config }) => new (await import('./pacemaker/pacemaker.js')).Pacemaker(config),
   patroni: async ({ config, log }) => (await import('./patroni/patroni.js')).Patroni.create(config, log),
-  native: async ({ parts }) => new (await import('../member/view/native.js')).Native(await parts()),
 } satisfies Record<string, (given: Given) => Promise<ClusterManager>>;
 
-/** The values of the option cluster-manager. */
-export const managerNames = Object.keys(managers) as (keyof typeof managers)[];
+type ManagerName = keyof typeof managers | 'native';
+
+/** The values of the option cluster-manager. A native cluster has none. */
+export const managerNames = [...Object.keys(managers), 'native'] as ManagerName[];
 
 /** For a command that needs a native cluster: what to do with this cluster manager. Undefined if the command works. */
-export function toolInstead(
-  name: keyof typeof managers,
-  task: keyof typeof patroniTools,
-): string | undefined {
+export function toolInstead(name: ManagerName, task: keyof typeof patroniTools): string | undefined {
   if (name === 'native') return undefined;
   const tools = { pacemaker: pacemakerTools, patroni: patroniTools }[name];
   return `this command needs a native cluster, but cluster-manager is "${name}" on this host. ${tools[task]}`;
@@ -35,13 +34,22 @@ export function toolInstead(
 export type LocalParts = OwnAgentParts;
 
 interface Given {
-  readonly config: PacemakerConfig & OwnAgentConfig & PatroniConfig;
+  readonly config: PacemakerConfig & PatroniConfig;
   readonly log: Log;
-  readonly parts: () => Promise<LocalParts>;
 }
 
 export function createManager(name: keyof typeof managers, given: Given): Promise<ClusterManager> {
   return managers[name](given);
+}
+
+/** @returns undefined unless this cluster manager leaves it to pgcm to start, stop and promote PostgreSQL */
+export async function directing(
+  name: keyof typeof managers,
+  config: PacemakerConfig & OwnAgentConfig,
+): Promise<((parts: LocalParts) => Director) | undefined> {
+  if (name !== 'pacemaker' || config['pacemaker-agent'] !== 'pgcm') return undefined;
+  const { agentDirector } = await import('./pacemaker/own-agent.js');
+  return (parts) => agentDirector(config, parts);
 }
 
 /**

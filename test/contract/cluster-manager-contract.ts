@@ -1,11 +1,18 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { addressOf, type ClusterManager, type ViewAttempt } from '../../src/domain/cluster/cluster.js';
+import {
+  addressOf,
+  type ClusterControl,
+  type ClusterManager,
+  type ViewAttempt,
+} from '../../src/domain/cluster/cluster.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { eventually } from '../support/eventually.js';
 
 /** The cluster manager, as seen from one host of the cluster. */
-export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
+export type ManagerOnHost = ControlOnHost & Omit<ClusterManager, 'follow' | 'hint'>;
+
+export type ControlOnHost = Omit<ClusterControl, 'follow'> & {
   /**
    * Calls `follow()`, which reports the state of the cluster repeatedly, and returns the first `count` reports.
    * While it waits, this method also calls `hint()` once with each kind of hint. A hint adjusts how often pgcm polls
@@ -14,18 +21,19 @@ export type ManagerOnHost = Omit<ClusterManager, 'follow' | 'hint'> & {
   attempts(count: number): Promise<readonly ViewAttempt[]>;
 };
 
-export interface ManagedCluster {
+export interface ManagedCluster<OnHost = ManagerOnHost> {
   /** The name of the primary. The tests do not move the primary. */
   readonly primary: string;
   readonly others: readonly string[];
-  readonly on: (member: string) => ManagerOnHost;
+  readonly on: (member: string) => OnHost;
 }
 
+const never = new AbortController().signal;
 const first = '3e0ab1de-7d4c-4e4f-8e0b-00000000000a';
 const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
 
 /**
- * Defines the tests that every implementation of ClusterManager must pass. The cluster must be healthy.
+ * Defines the tests that every implementation of ClusterControl must pass. The cluster must be healthy.
  *
  * Some tests check a "view", which is the cluster manager's report on the cluster. A view contains the primary, the
  * state and address of each member, and whether there is a quorum.
@@ -33,12 +41,10 @@ const second = '3e0ab1de-7d4c-4e4f-8e0b-00000000000b';
  * - 'withdrawn': until someone withdraws the request
  * - 'short-lived': for a few seconds
  */
-export function clusterManagerContract(
-  cluster: () => Promise<ManagedCluster>,
+export function clusterControlContract(
+  cluster: () => Promise<ManagedCluster<ControlOnHost>>,
   requests: 'withdrawn' | 'short-lived' = 'withdrawn',
 ): void {
-  const never = new AbortController().signal;
-
   it('contract: every host sees the same primary, and knows a distinct address for each member', async () => {
     const { primary, others, on } = await cluster();
     for (const name of [primary, ...others]) {
@@ -95,6 +101,13 @@ export function clusterManagerContract(
       assert.deepEqual((await manager.inspect(never)).moves, []);
     }
   });
+}
+
+export function clusterManagerContract(
+  cluster: () => Promise<ManagedCluster>,
+  requests?: 'withdrawn' | 'short-lived',
+): void {
+  clusterControlContract(cluster, requests);
 
   it('contract: `rejoin` refuses to turn a running primary into a standby', async () => {
     const { primary, others, on } = await cluster();

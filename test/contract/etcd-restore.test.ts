@@ -82,8 +82,6 @@ describe('when etcd is restored from a backup while the daemons run', () => {
         write: ({ address, expected }, _sight, signal) => routes.publish(address, expected, signal),
         observe: () => undefined,
       },
-      role: { promotedSince: undefined, settle: () => undefined },
-      record: { exists: false, claimedByUs: false, confirmsUs: false },
       log,
       retryInterval: 50,
       etcdTimeout: 3_000,

@@ -1,19 +1,20 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { nativeOptions } from '../../src/daemons/supervise/native.js';
-import { Native } from '../../src/member/view/native.js';
-import { loadConfig } from '../../src/config/load.js';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
+import { loadConfig } from '../../src/config/load.js';
+import { nativeOptions } from '../../src/daemons/supervise/native.js';
+import { Member } from '../../src/member/member.js';
+import { NativeControl } from '../../src/member/view/native-control.js';
 import { Vitals } from '../../src/util/tasks/vitals.js';
-import { FakeLog } from '../fakes/log.js';
-import { eventually, stays } from '../support/eventually.js';
-import { firstAttempts } from '../support/first-attempts.js';
-import { clusterManagerContract, type ManagerOnHost } from './cluster-manager-contract.js';
+import { clusterControlContract, type ControlOnHost } from './cluster-manager-contract.js';
 import { closeClients, connect } from './etcd-support.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
+import { FakeLog } from '../fakes/log.js';
+import { eventually, stays } from '../support/eventually.js';
+import { firstAttempts } from '../support/first-attempts.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -47,7 +48,7 @@ describe('a native cluster', () => {
   });
 
   describe('the cluster manager', () => {
-    const managers = new Map<string, ManagerOnHost>();
+    const managers = new Map<string, ControlOnHost>();
     const stop = new AbortController();
     let running: readonly Promise<void>[] = [];
     before(async () => {
@@ -59,8 +60,9 @@ describe('a native cluster', () => {
         });
         const identity = { tls: undefined, token: undefined };
         const parts = { identity, tls: undefined, vitals: new Vitals(), log: new FakeLog() };
-        const manager = new Native(await nativeOptions(config, connect(cluster.etcd), parts));
-        running = [...running, manager.builtIn.service.run(stop.signal)];
+        const own = new Member(await nativeOptions(config, connect(cluster.etcd), parts));
+        const manager = new NativeControl(own);
+        running = [...running, own.run(stop.signal)];
         const attempts = (count: number): ReturnType<typeof firstAttempts> => firstAttempts(manager, count);
         managers.set(member.name, Object.assign(manager, { attempts }));
       }
@@ -73,9 +75,9 @@ describe('a native cluster', () => {
       await cluster.isComplete();
     });
 
-    clusterManagerContract(async () => {
+    clusterControlContract(async () => {
       const primary = await cluster.primary();
-      const on = (name: string): ManagerOnHost => managers.get(name) ?? assert.fail();
+      const on = (name: string): ControlOnHost => managers.get(name) ?? assert.fail();
       // The cluster managers have just started, and may not have received the state of the members from etcd yet.
       // So wait until each manager sees the primary.
       for (const manager of managers.values()) {

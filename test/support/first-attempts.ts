@@ -15,7 +15,7 @@ const hints: readonly ClusterHint[] = [
  * every kind of hint once before it waits for the results.
  */
 export async function firstAttempts(
-  manager: Pick<ClusterManager, 'follow' | 'hint'>,
+  manager: Pick<ClusterManager, 'follow'> & Partial<Pick<ClusterManager, 'hint'>>,
   count: number,
 ): Promise<readonly ViewAttempt[]> {
   const attempts: ViewAttempt[] = [];
@@ -24,7 +24,7 @@ export async function firstAttempts(
     attempts.push(attempt);
     if (attempts.length >= count) enough.abort();
   }, enough.signal);
-  for (const hint of hints) manager.hint(hint);
+  for (const hint of hints) manager.hint?.(hint);
   await following;
   return attempts.slice(0, count);
 }

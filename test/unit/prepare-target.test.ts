@@ -15,8 +15,8 @@ function primary() {
   const parts = {
     manager: {
       look: () => Promise.resolve({ topology }),
-      builtIn: { handover: { untilReplayed: () => Promise.resolve(true) } },
     },
+    handover: { untilReplayed: () => Promise.resolve(true) },
     postgres: { senders: () => Promise.resolve(senders()) },
     preference: new Preference((member) => (state.preferred = member)),
   } as unknown as TargetParts;

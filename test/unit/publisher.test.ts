@@ -2,11 +2,12 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import { monotonic } from '../../src/util/time/clock.js';
 import { ClusterWatch } from '../../src/member/observe/cluster-watch.js';
+import { WatchedPromotion } from '../../src/member/publish/decision.js';
 import { Publisher } from '../../src/member/publish/publisher.js';
+import { monotonic } from '../../src/util/time/clock.js';
 import { FakeLog } from '../fakes/log.js';
-import { PolledManager, healthyTopology, member } from '../fakes/manager.js';
+import { healthyTopology, member, PolledManager } from '../fakes/manager.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { eventually, stays } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
@@ -47,8 +48,7 @@ describe('the publisher of the route', () => {
         write: ({ address, expected }) => routes.publish(address, expected),
         observe: ({ wanted }) => observed.push(wanted.kind),
       },
-      role,
-      record,
+      promotion: new WatchedPromotion(role, record),
       log,
       retryInterval: 20,
       etcdTimeout: 200,

@@ -35,7 +35,7 @@ describe('pgcm supervise on a host without PostgreSQL, with a cluster manager th
     stop = new AbortController();
     const daemon = superviseDaemon({
       ...{
-        manager,
+        deciders: { manager },
         routes,
         postgres: nowhere,
         bouncers: [],
@@ -48,7 +48,6 @@ describe('pgcm supervise on a host without PostgreSQL, with a cluster manager th
       recordSeen: () => Promise.resolve(undefined),
       entitlement: {
         store: new FakeEntitlements(),
-        seen: () => Promise.resolve(undefined),
         replication: nowhere,
         wanted: 1,
         strict: false,

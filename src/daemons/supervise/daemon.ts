@@ -1,34 +1,43 @@
+import { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import type { Address } from '../../domain/address.js';
-import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { Doctor } from '../../domain/checks/checkup.js';
-import type { BuiltInManager, ClusterManager } from '../../domain/cluster/cluster.js';
-import type { Log } from '../../domain/log.js';
+import type { ClusterControl, ClusterManager } from '../../domain/cluster/cluster.js';
 import type { MandateCheck } from '../../domain/cluster/mandate.js';
 import type { NodeService } from '../../domain/cluster/node-api.js';
+import type { Log } from '../../domain/log.js';
 import type { Postgres } from '../../domain/postgres.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { HistoryStore, LockView, RouteStore, TopologyStore } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
+import { awaitRejoin } from '../../member/api/await-rejoin.js';
+import { Janitor } from '../../member/api/janitor.js';
+import { LocalBouncers, type LocalBouncersOptions } from '../../member/api/local-bouncers.js';
+import { MandateGate } from '../../member/api/mandate-gate.js';
+import { SuperviseNode, type SuperviseParts } from '../../member/api/node-service.js';
+import { OrphanRejoin } from '../../member/api/orphan-rejoin.js';
+import { Rejoin, type RejoinParts } from '../../member/api/rejoin.js';
+import type { Member } from '../../member/member.js';
+import { ClusterWatch } from '../../member/observe/cluster-watch.js';
+import { PostgresMonitor } from '../../member/observe/postgres-monitor.js';
+import { WatchedPromotion } from '../../member/publish/decision.js';
+import { Publisher } from '../../member/publish/publisher.js';
+import { TopologyPublisher } from '../../member/publish/topology-publisher.js';
 import {
   ReplicationManager,
   type ReplicationManagerOptions,
 } from '../../member/replication/replication-manager.js';
+import { NativeControl } from '../../member/view/native-control.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
-import { ClusterWatch } from '../../member/observe/cluster-watch.js';
-import { Janitor } from '../../member/api/janitor.js';
-import { LocalBouncers, type LocalBouncersOptions } from '../../member/api/local-bouncers.js';
-import { MandateGate } from '../../member/api/mandate-gate.js';
-import { SuperviseNode } from '../../member/api/node-service.js';
-import { OrphanRejoin } from '../../member/api/orphan-rejoin.js';
-import { PostgresMonitor } from '../../member/observe/postgres-monitor.js';
-import { Publisher } from '../../member/publish/publisher.js';
-import { Rejoin, type RejoinParts } from '../../member/api/rejoin.js';
-import { TopologyPublisher } from '../../member/publish/topology-publisher.js';
+
+/** Who decides which member is the primary. With pgcm's own resource agent, the manager directs the member. */
+export type Deciders =
+  | { readonly member: Member; readonly manager?: undefined }
+  | { readonly member?: Member | undefined; readonly manager: ClusterManager };
 
 /** What `pgcm supervise` needs: its options, and access to PostgreSQL, PgBouncer, etcd and the cluster manager. */
 export interface SuperviseAdapters {
-  readonly manager: ClusterManager;
+  readonly deciders: Deciders;
   readonly postgres: Postgres;
   readonly doctor?: Doctor | undefined;
   readonly bouncers: readonly Bouncer[];
@@ -39,10 +48,7 @@ export interface SuperviseAdapters {
   readonly lock: LockView;
   readonly mandates: MandateCheck;
   readonly history: HistoryStore;
-  readonly entitlement: Pick<
-    ReplicationManagerOptions,
-    'store' | 'seen' | 'replication' | 'wanted' | 'strict'
-  >;
+  readonly entitlement: Pick<ReplicationManagerOptions, 'store' | 'replication' | 'wanted' | 'strict'>;
   /** Returns the newest entitlement record (the list of who may be promoted) that this node has ever seen. */
   readonly recordSeen: NodeService['recordSeen'];
   readonly evidence: RejoinParts['evidence'];
@@ -64,8 +70,9 @@ export interface SuperviseDaemon extends Publishing {
   readonly node: NodeService;
   readonly keeper: PauseManager;
   readonly janitor: Janitor;
-  readonly longestSilence?: (() => Milliseconds) | undefined;
-  readonly coordination?: BuiltInManager['coordination'] | undefined;
+  /** Undefined unless pgcm runs PostgreSQL. */
+  readonly member: Member | undefined;
+  readonly localName: ClusterControl['localName'];
   readonly services: readonly Service[];
 }
 
@@ -83,74 +90,158 @@ interface Publishing {
  */
 const LONG_CHECKPOINT: Milliseconds = 60_000;
 
-/** Wires up the components of `pgcm supervise`. Most of them are defined in this folder. */
+/** Wires up the components of `pgcm supervise`. */
 export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
-  const { manager, postgres, routes, lock, history, evidence, log, etcdTimeout } = outside;
-  const localName = (signal: AbortSignal): Promise<string> => manager.localName(signal);
-  const publishing = publishingParts(outside, localName);
+  const { deciders, postgres, routes, lock, doctor, recordSeen, log, etcdTimeout } = outside;
+  const { member } = deciders;
+  const control = deciders.manager === undefined ? new NativeControl(deciders.member) : deciders.manager;
+  const publishing = publishingParts(outside, control);
   const { cluster, monitor, publisher, topologies, replication } = publishing;
   const { bouncers, keeper } = pausingParts(outside, publisher);
   const gate = new MandateGate(outside.mandates, etcdTimeout);
-  const dataDirectory = (signal: AbortSignal): Promise<string> => monitor.dataDirectory(signal);
-  const rejoin = new Rejoin({ postgres, manager, dataDirectory, evidence, log });
-  const orphanRejoin = new OrphanRejoin({
-    ...{ lock, history, postgres, rejoin, localName, cluster, log, etcdTimeout },
-    pass: (signal) => gate.pass(undefined, signal),
-  });
-  const janitor = new Janitor({ manager, lock, log, etcdTimeout });
+  const janitor = new Janitor({ manager: control, lock, log, etcdTimeout });
+  const { services: rejoining, ...rejoin } = rejoinParts(outside, publishing, gate);
   const node = new SuperviseNode({
-    ...{ manager, cluster, routes, bouncers, postgres, gate, rejoin, log },
-    recordSeen: outside.recordSeen,
-    upgradeFile: manager.builtIn?.upgradeFile,
-    rehearse: manager.builtIn?.rehearse,
-    doctor: outside.doctor,
-    prefer: (member) => replication.prefer(member),
-    onPrepared: (mandate) => orphanRejoin.serves(mandate),
+    manager: control,
+    cluster,
+    routes,
+    bouncers,
+    postgres,
+    gate,
+    doctor,
+    recordSeen,
+    log,
+    prefer: (name) => replication.prefer(name),
+    ...rejoin,
+    ...(member && {
+      readers: member.acting.readers,
+      rehearse: (maxAge, signal) => member.observing.rehearsal.result(maxAge, signal),
+    }),
+    ...(deciders.manager === undefined ? nativeMove(deciders.member, postgres) : managedMove(publishing)),
+  });
+  member?.observing.promotion.happened.add(() => monitor.now());
+  member?.news.written.add((reading) => replication.see(reading));
+  const services = [
+    ...(member ? [member] : []),
+    publisher,
+    topologies,
+    monitor,
+    keeper,
+    janitor,
+    ...rejoining,
+    replication,
+  ];
+  return { ...publishing, node, keeper, janitor, member, services, localName: (on) => control.localName(on) };
+}
+
+type MoveParts = Pick<SuperviseParts, 'promotion' | 'onDemotion' | 'handover' | 'upgradeFile'>;
+
+/** A native member hands its role over, and promotes itself. */
+function nativeMove({ acting, observing, options }: Member, postgres: Postgres): MoveParts {
+  return {
+    handover: acting.handover,
+    upgradeFile: async (part) => (await options.upgrades.local()).readPart(part),
+    promotion: {
+      async happened(ms, signal) {
+        const how = await observing.promotion.wait(ms, signal);
+        return how === 'changed' ? await postgres.probe(signal) : how;
+      },
+    },
+  };
+}
+
+/** A cluster manager is polled. Without an entitlement record, so is PostgreSQL. */
+function managedMove({ monitor, publisher }: Publishing): MoveParts {
+  return {
     onDemotion: () => publisher.expectDemotion(),
     promotion: {
-      expect: () => {
+      expect() {
         if (publisher.expectPromotion()) monitor.expectPromotion();
       },
       happened: (ms, signal) => monitor.promoted(ms, signal),
     },
+  };
+}
+
+/** A member restarts an old primary by itself. A cluster manager must be asked, even if the switchover has died. */
+function rejoinParts(
+  { deciders: { member, manager }, postgres, lock, history, evidence, log, etcdTimeout }: SuperviseAdapters,
+  { cluster, monitor }: Publishing,
+  gate: MandateGate,
+): Pick<SuperviseParts, 'rejoin' | 'onPrepared'> & { readonly services: readonly Service[] } {
+  if (member !== undefined || manager === undefined) {
+    const run: Rejoin['run'] = (order, pass, signal) =>
+      pass().then(() => awaitRejoin({ postgres, log }, order, signal));
+    return { rejoin: { run }, services: [] };
+  }
+  const rejoin = new Rejoin({
+    postgres,
+    manager,
+    evidence,
+    log,
+    dataDirectory: (on) => monitor.dataDirectory(on),
   });
-  manager.builtIn?.onPromotion(() => monitor.now());
-  manager.builtIn?.onRecord((reading) => replication.see(reading));
-  const builtIn = manager.builtIn === undefined ? [] : [manager.builtIn.service];
-  const services = [...builtIn, publisher, topologies, monitor, keeper, janitor, orphanRejoin, replication];
-  const { longestSilence, coordination } = manager.builtIn ?? {};
-  return { ...publishing, node, keeper, janitor, services, longestSilence, coordination };
+  const orphans = new OrphanRejoin({
+    lock,
+    history,
+    postgres,
+    rejoin,
+    cluster,
+    log,
+    etcdTimeout,
+    localName: (signal) => manager.localName(signal),
+    pass: (signal) => gate.pass(undefined, signal),
+  });
+  return { rejoin, onPrepared: (mandate) => orphans.serves(mandate), services: [orphans] };
 }
 
 /** Creates the components that detect the primary and publish its address. */
-function publishingParts(
-  outside: SuperviseAdapters,
-  localName: (signal: AbortSignal) => Promise<string>,
-): Publishing {
-  const { manager, postgres, routes, dataDirectory, log, vitals } = outside;
-  const { retryInterval, etcdTimeout, postgresTimeout } = outside;
-  const cluster = new ClusterWatch(manager, outside.allows);
-  const monitor = new PostgresMonitor({
-    ...{ postgres, manager, dataDirectory, log },
-    observed: manager.builtIn?.observedRole,
-    onChange: () => publisher.hurry(),
+function publishingParts(outside: SuperviseAdapters, control: ClusterControl): Publishing {
+  const { postgres, routes, dataDirectory, log, vitals, retryInterval, etcdTimeout, postgresTimeout } =
+    outside;
+  const { member, manager } = outside.deciders;
+  const native = manager === undefined ? member : undefined;
+  const localName = (signal: AbortSignal): Promise<string> => control.localName(signal);
+  const cluster = new ClusterWatch(control, outside.allows);
+  const monitor: PostgresMonitor = new PostgresMonitor({
+    postgres,
+    manager,
+    dataDirectory,
+    log,
+    observed: member && (() => member.observing.observer.role),
+    // A native member's views show its promotion, so nothing remains for the monitor to track.
+    onChange: () => (native === undefined ? publisher.hurry() : monitor.settle()),
     onLost: () => {
-      if (manager.builtIn?.handover?.isUnderWay !== true) topologies.onLost();
+      if (native?.acting.handover.isUnderWay !== true) topologies.onLost();
     },
     onTurn: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * postgresTimeout),
   });
   const topologies = new TopologyPublisher({
-    ...{ topologies: outside.topologies, routes, cluster, postgres, localName, log, etcdTimeout },
+    routes,
+    cluster,
+    postgres,
+    localName,
+    log,
+    etcdTimeout,
+    topologies: outside.topologies,
     local: monitor,
   });
   const replication = new ReplicationManager({
     ...outside.entitlement,
-    ...{ role: monitor, localName, log },
-    addressOf: (member) => cluster.known(member),
-    couldTakeOver: manager.builtIn?.couldTakeOver,
-    standbyHosts: manager.builtIn?.standbyHosts,
-    serving: manager.builtIn?.serving,
-    policy: manager.builtIn?.syncPolicy,
+    localName,
+    log,
+    seen: member === undefined ? outside.recordSeen : (signal) => member.newestRecord(signal),
+    role: {
+      get timeline() {
+        return native?.observing.promotion.timeline ?? monitor.timeline;
+      },
+      now: () => monitor.now(),
+    },
+    addressOf: (name) => cluster.known(name),
+    couldTakeOver: member && ((name) => member.couldTakeOver(name)),
+    policy: member && (() => member.shared.syncPolicy),
+    standbyHosts: native?.observing.standbyHosts,
+    serving: native?.observing.serving,
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(
       'managing the standbys',
@@ -158,23 +249,31 @@ function publishingParts(
     ),
   });
   const publisher: Publisher = new Publisher({
-    ...{ manager, cluster, routes, log, retryInterval, etcdTimeout },
+    cluster,
+    routes,
+    log,
+    retryInterval,
+    etcdTimeout,
+    manager: control,
     writer: topologies,
-    role: monitor,
-    record: {
-      get exists() {
-        return replication.exists;
-      },
-      get confirmsUs() {
-        return replication.confirms(monitor.systemIdentifier);
-      },
-      get claimedByUs() {
-        return replication.claims(monitor.systemIdentifier);
-      },
-    },
-    onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * etcdTimeout),
+    promotion: manager && watchedPromotion(monitor, replication),
+    onTurn: vitals.watch('publishing', STUCK_AFTER + control.maxSilence + 10 * etcdTimeout),
   });
   return { cluster, monitor, publisher, topologies, replication };
+}
+
+function watchedPromotion(monitor: PostgresMonitor, replication: ReplicationManager): WatchedPromotion {
+  return new WatchedPromotion(monitor, {
+    get exists() {
+      return replication.exists;
+    },
+    get confirmsUs() {
+      return replication.confirms(monitor.systemIdentifier);
+    },
+    get claimedByUs() {
+      return replication.claims(monitor.systemIdentifier);
+    },
+  });
 }
 
 /** Creates the components that pause and resume the PgBouncers on this host. */

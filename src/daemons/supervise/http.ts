@@ -1,14 +1,32 @@
-import type { ConfigOf } from '../../config/options.js';
-import type { Bouncer } from '../../domain/routing/bouncer.js';
-import type { Log } from '../../domain/log.js';
-import type { Metric } from '../../domain/metrics.js';
-import type { HistoryFeed } from '../../domain/stores.js';
 import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { askVoters } from '../../adapters/etcd/voters.js';
 import { pauseMetrics } from '../../adapters/pgbouncer/pausing/metrics.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import type { Certificates } from '../../util/crypto/certificates.js';
-import type { Vitals } from '../../util/tasks/vitals.js';
+import { healthPage, lagPage } from '../../adapters/telemetry/pages.js';
+import {
+  authorityMetric,
+  certificateMetric,
+  processMetrics,
+  sourceMetric,
+  type Source,
+} from '../../adapters/telemetry/process-metrics.js';
+import type { ConfigOf } from '../../config/options.js';
+import { httpEndpoint } from '../http.js';
+import type { SuperviseDaemon } from './daemon.js';
+import type { RemoteDaemon } from './remote-daemon.js';
+import type { WebPage } from './web-page.js';
+import type { Log } from '../../domain/log.js';
+import type { Metric } from '../../domain/metrics.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { HistoryFeed } from '../../domain/stores.js';
+import { clusterReady, NodeAnswers } from '../../member/api/node-answers.js';
+import { careMetrics } from '../../member/metrics/care-metrics.js';
+import { connectionMetrics } from '../../member/metrics/connection-metrics.js';
+import {
+  clusterMetrics,
+  superviseMetrics,
+  type SuperviseMetricsSources,
+} from '../../member/metrics/metrics.js';
 import { BouncerWatch } from '../../member/observe/bouncer-watch.js';
 import {
   alarmMetric,
@@ -18,29 +36,11 @@ import {
   type CheckupWatchOptions,
 } from '../../member/observe/checkup-watch.js';
 import type { ClusterWatch } from '../../member/observe/cluster-watch.js';
-import type { SuperviseDaemon } from './daemon.js';
 import { HistoryWatch } from '../../member/observe/history-watch.js';
-import {
-  clusterMetrics,
-  superviseMetrics,
-  type SuperviseMetricsSources,
-} from '../../member/metrics/metrics.js';
-import { clusterReady, NodeAnswers } from '../../member/api/node-answers.js';
 import type { PostgresMonitor } from '../../member/observe/postgres-monitor.js';
-import type { RemoteDaemon } from './remote-daemon.js';
-import { lagPage, healthPage } from '../../adapters/telemetry/pages.js';
-import {
-  authorityMetric,
-  certificateMetric,
-  processMetrics,
-  sourceMetric,
-  type Source,
-} from '../../adapters/telemetry/process-metrics.js';
-import { httpEndpoint } from '../http.js';
-import type { WebPage } from './web-page.js';
-import { connectionMetrics } from '../../member/metrics/connection-metrics.js';
-import { careMetrics } from '../../member/metrics/care-metrics.js';
-import { askVoters } from '../../adapters/etcd/voters.js';
+import type { Certificates } from '../../util/crypto/certificates.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { Vitals } from '../../util/tasks/vitals.js';
 
 export interface SuperviseHttpParts {
   readonly config: Pick<
@@ -115,7 +115,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
  */
 export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefined {
   const { config, etcd, vitals, version, log, bouncers, daemon, web } = parts;
-  const { cluster, publisher, monitor: postgres, replication, janitor, keeper } = daemon;
+  const { cluster, publisher, monitor: postgres, replication, janitor, keeper, member } = daemon;
   const mostLag = config['max-replica-lag'];
   const reached = new BouncerWatch({ bouncers, timeout: config['pgbouncer-timeout'] });
   const history = new HistoryWatch({ history: parts.history, log, timeout: config['etcd-timeout'] });
@@ -142,8 +142,9 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     metrics: superviseMetricsOf({
       certificates: parts.certificates,
       ...{ version, vitals, etcd, publisher, cluster, postgres, replication, reached, janitor, history },
-      ...{ keeper, answers, mostLag, checkups, longestSilence: daemon.longestSilence },
-      coordination: daemon.coordination,
+      ...{ keeper, answers, mostLag, checkups },
+      longestSilence: member && (() => member.observing.host.longestSilence),
+      coordination: member && (() => member.shared.coordination),
     }),
     onScrape: () => [history, checkups].forEach((watch) => watch.scraped()),
     log,

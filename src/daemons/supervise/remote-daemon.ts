@@ -1,8 +1,7 @@
+import type { SuperviseAdapters } from './daemon.js';
 import type { Doctor } from '../../domain/checks/checkup.js';
-import type { RemoteMembers } from '../../domain/cluster/cluster.js';
-import { PgcmError } from '../../domain/errors.js';
-import { events } from '../../domain/events.js';
 import type { NodeInspection } from '../../domain/checks/inspection.js';
+import type { ClusterManager, RemoteMembers } from '../../domain/cluster/cluster.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
 import type {
   NodeHealth,
@@ -11,27 +10,27 @@ import type {
   RejoinOrder,
   RejoinOutcome,
 } from '../../domain/cluster/node-api.js';
+import { PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { abortError, sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import { STUCK_AFTER } from '../../util/tasks/vitals.js';
-import { ClusterWatch } from '../../member/observe/cluster-watch.js';
-import type { SuperviseAdapters } from './daemon.js';
 import { checkHealth, inspectNode, type NodeParts } from '../../member/api/inspect.js';
 import { Janitor } from '../../member/api/janitor.js';
 import { MandateGate } from '../../member/api/mandate-gate.js';
 import { MemberPostgres, type MemberPostgresOptions } from '../../member/api/member-postgres.js';
 import { SuperviseNode } from '../../member/api/node-service.js';
+import { ClusterWatch } from '../../member/observe/cluster-watch.js';
 import { Publisher } from '../../member/publish/publisher.js';
 import { TopologyPublisher } from '../../member/publish/topology-publisher.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import { STUCK_AFTER } from '../../util/tasks/vitals.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { monotonic } from '../../util/time/clock.js';
+import { abortError, sleep } from '../../util/time/deadline.js';
 
 /** The options and dependencies of a `pgcm supervise` whose PostgreSQL servers are on other hosts. */
 export interface RemoteDaemonParts extends Pick<
   SuperviseAdapters,
-  | 'manager'
   | 'routes'
   | 'topologies'
   | 'lock'
@@ -42,6 +41,7 @@ export interface RemoteDaemonParts extends Pick<
   | 'retryInterval'
   | 'etcdTimeout'
 > {
+  readonly manager: ClusterManager;
   readonly members: RemoteMembers;
   readonly sql: MemberPostgresOptions['sql'];
   /** Returns the doctor for a server. `place` finds out where the server listens. */
@@ -77,8 +77,6 @@ export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
   const publisher = new Publisher({
     ...{ manager, cluster, routes, log, retryInterval, etcdTimeout },
     writer: topologies,
-    role: { promotedSince: undefined, settle: () => undefined },
-    record: { exists: false, confirmsUs: false, claimedByUs: false },
     onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * etcdTimeout),
   });
   const janitor = new Janitor({ manager, lock: outside.lock, log, etcdTimeout });
@@ -161,7 +159,6 @@ class RemoteNodes implements Partial<NodeService> {
       doctor: doctor?.((signal) => postgres.place(signal)),
       rejoin: { run: (order, pass, signal) => this.#untilStreaming(member, postgres, order, pass, signal) },
       recordSeen: () => Promise.resolve(undefined),
-      onPrepared: () => undefined,
       onDemotion: () => manager.hint('move-expected'),
       promotion: {
         expect: () => manager.hint('promotion-expected'),

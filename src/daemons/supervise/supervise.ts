@@ -1,33 +1,18 @@
-import { createManager } from '../../managers/registry.js';
-import { allowedBy } from '../../config/network-kinds.js';
-import type { Address } from '../../domain/address.js';
-import type { ClusterManager, RemoteMembers } from '../../domain/cluster/cluster.js';
-import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
-import { describeError } from '../../domain/errors.js';
-import { events } from '../../domain/events.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
-import { managerLog } from '../../domain/log.js';
-import { EtcdLockView, EtcdMandateCheck } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeRegistration } from '../../adapters/etcd/stores/cluster/node-registration.js';
-import { nodeApi } from '../../adapters/grpc/client.js';
+import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdLockView, EtcdMandateCheck } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import type { ApiAccess } from '../../adapters/grpc/access.js';
+import { nodeApi } from '../../adapters/grpc/client.js';
 import { apiServer } from '../../adapters/grpc/server.js';
-import { superviseDaemon } from './daemon.js';
-import type { Sql } from '../../member/api/member-postgres.js';
-import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from './remote-daemon.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
-import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import { PostgresReplication } from '../../adapters/postgres/replication/replication.js';
-import { places } from '../../setup/places.js';
-import { revocationCheck, type KnownHosts } from '../../setup/certificates/revocation.js';
-import type { Certificates } from '../../util/crypto/certificates.js';
-import { sdNotify } from '../../util/sd-notify.js';
-import { Vitals } from '../../util/tasks/vitals.js';
+import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import type { Command, CommandContext } from '../../cli/context.js';
-import { localDoctor, remoteDoctor } from './doctor.js';
-import { nativeOptions } from './native.js';
+import { allowedBy } from '../../config/network-kinds.js';
+import type { ConfigOf } from '../../config/options.js';
 import { evidenceReader, postgresOptions, replicationOptions } from '../local-postgres.js';
 import {
   bouncersOf,
@@ -41,12 +26,30 @@ import {
   runDaemon,
   topologyStore,
 } from '../parts.js';
-import { memberNotices, memberRecovery, type MemberRecovery } from './recovery.js';
-import { ownLoss } from '../../operations/recovery/installed.js';
+import { superviseDaemon, type Deciders } from './daemon.js';
+import { localDoctor, remoteDoctor } from './doctor.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './http.js';
-import { buildId, version } from '../../util/version.js';
+import { nativeOptions } from './native.js';
+import { memberNotices, memberRecovery, type MemberRecovery } from './recovery.js';
+import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from './remote-daemon.js';
 import { webPage } from './web-page.js';
-import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
+import type { Address } from '../../domain/address.js';
+import type { ClusterManager, RemoteMembers } from '../../domain/cluster/cluster.js';
+import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
+import { describeError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import { managerLog, type Log } from '../../domain/log.js';
+import { createManager, directing, type LocalParts } from '../../managers/registry.js';
+import type { Sql } from '../../member/api/member-postgres.js';
+import type { Member } from '../../member/member.js';
+import type { MemberOptions } from '../../member/options.js';
+import { ownLoss } from '../../operations/recovery/installed.js';
+import { revocationCheck } from '../../setup/certificates/revocation.js';
+import { places } from '../../setup/places.js';
+import type { Certificates } from '../../util/crypto/certificates.js';
+import { sdNotify } from '../../util/sd-notify.js';
+import { Vitals } from '../../util/tasks/vitals.js';
+import { buildId, version } from '../../util/version.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -64,22 +67,14 @@ export const run: Command<'supervise'> = async (given) => {
     return runLostHost(context, etcd, lost).finally(() => etcd.close());
   }
   const identity = { tls: apiTls, token: config['api-token'] || undefined };
-  const coordination = (): Coordination | undefined => manager.builtIn?.coordination?.();
+  const coordination = (): Coordination | undefined => deciders.member?.shared.coordination;
   const recovery = notices && (await memberRecovery(config, { etcd, notices, identity, coordination, log }));
   const vitals = new Vitals();
-  let hosts: KnownHosts | undefined;
-  const manager: ClusterManager = await createManager(config['cluster-manager'], {
-    config,
-    log,
-    parts: async () => {
-      const parts = await nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log });
-      hosts = parts.removals;
-      return parts;
-    },
-  });
+  const deciders = await decidersOf(config, log, () =>
+    nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log }),
+  );
   const masterKey = config['etcd-postgres-master-key'];
   const common: Common = {
-    manager,
     routes: routeStore(etcd, config, log),
     topologies: topologyStore(etcd, config, log),
     lock: new EtcdLockView(etcd, masterKey),
@@ -88,17 +83,38 @@ export const run: Command<'supervise'> = async (given) => {
     retryInterval: config['host-key-update-retry-interval'],
     etcdTimeout: config['etcd-timeout'],
   };
-  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, hosts, recovery };
+  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, deciders, recovery };
   try {
-    const { remote } = common.manager;
-    return await (remote === undefined ? besidePostgres(opened) : forRemoteMembers(opened, remote));
+    const { manager } = deciders;
+    return await (manager?.remote === undefined
+      ? besidePostgres(opened)
+      : forRemoteMembers(opened, manager, manager.remote));
   } finally {
     await recovery?.stopIfLost();
     etcd.close();
   }
 };
 
-type Common = Omit<RemoteDaemonParts, 'members' | 'sql' | 'doctor'>;
+async function decidersOf(
+  config: ConfigOf<'supervise'>,
+  log: Log,
+  localParts: () => Promise<LocalParts>,
+): Promise<Deciders> {
+  const name = config['cluster-manager'];
+  if (name === 'native') return { member: await createMember(await localParts()) };
+  const manager = await createManager(name, { config, log });
+  const director = await directing(name, config);
+  if (director === undefined) return { manager };
+  const parts = await localParts();
+  return { manager, member: await createMember({ ...parts, director: director(parts) }) };
+}
+
+/** A process that runs no PostgreSQL need not load this code. */
+async function createMember(options: MemberOptions): Promise<Member> {
+  return new (await import('../../member/member.js')).Member(options);
+}
+
+type Common = Omit<RemoteDaemonParts, 'manager' | 'members' | 'sql' | 'doctor'>;
 
 interface Opened {
   readonly context: CommandContext<'supervise'>;
@@ -107,8 +123,7 @@ interface Opened {
   readonly toPostgres: PostgresTls | undefined;
   readonly apiTls: Certificates | undefined;
   readonly etcdTls: Certificates | undefined;
-  /** Undefined unless pgcm runs PostgreSQL. */
-  readonly hosts: KnownHosts | undefined;
+  readonly deciders: Deciders;
   /** Only in a native cluster. */
   readonly recovery: MemberRecovery | undefined;
 }
@@ -118,7 +133,7 @@ const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
 
 /** Runs `pgcm supervise` on the same host as PostgreSQL. See src/daemons/supervise/daemon.ts. */
 async function besidePostgres(opened: Opened): Promise<number> {
-  const { context, etcd, common, toPostgres } = opened;
+  const { context, etcd, common, deciders, toPostgres } = opened;
   const { config, log, signal } = context;
   const postgres = new LocalPostgres(postgresOptions(config, toPostgres), () => daemon.monitor.now());
   const proxy = nodeApi(`unix:${config['proxy-socket']}`);
@@ -126,22 +141,20 @@ async function besidePostgres(opened: Opened): Promise<number> {
   const history = new EtcdHistoryStore(etcd);
   const { vitals } = common;
   const recordSeen = seenRecord(config['agent-state-dir'], config['postgres-timeout']);
-  const { manager } = common;
   const doctor = localDoctor(
     { config, tls: toPostgres, build: await buildId() },
-    manager.builtIn !== undefined,
+    deciders.member !== undefined,
   );
   const coordination = coordinationStore(etcd, config, log);
   const report = async (on: AbortSignal): Promise<MemberReport | undefined> => {
-    const own = await manager.localName(on);
+    const own = await daemon.localName(on);
     return (await coordination.read(on)).reports.find(({ name }) => name === own);
   };
   const daemon = superviseDaemon({
     ...common,
-    ...{ postgres, bouncers, proxy, history, recordSeen, doctor },
+    ...{ deciders, postgres, bouncers, proxy, history, recordSeen, doctor },
     entitlement: {
       store: entitlementStore(etcd, config, log),
-      seen: common.manager.builtIn?.newestRecord ?? recordSeen,
       replication: new PostgresReplication(replicationOptions(config, toPostgres)),
       wanted: config['sync-standbys'],
       strict: config['sync-mode'] === 'strict',
@@ -160,7 +173,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
     certificates: certificatesOf(opened),
   });
   const registration = nodeRegistration(etcd, {
-    localName: (on) => common.manager.localName(on),
+    localName: daemon.localName,
     addressOf: (member) => daemon.cluster.known(member),
     bindAddress: config['bind-address'],
     version: await version(signal),
@@ -180,7 +193,11 @@ async function besidePostgres(opened: Opened): Promise<number> {
  * Runs `pgcm supervise` in remote mode, in which it monitors the PostgreSQL servers over the network. See
  * src/daemons/supervise/remote-daemon.ts.
  */
-async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise<number> {
+async function forRemoteMembers(
+  opened: Opened,
+  manager: ClusterManager,
+  members: RemoteMembers,
+): Promise<number> {
   const { context, etcd, common, toPostgres } = opened;
   const { config, log, signal } = context;
   const options = postgresOptions(config, toPostgres);
@@ -192,6 +209,7 @@ async function forRemoteMembers(opened: Opened, members: RemoteMembers): Promise
   const given = { config, tls: toPostgres, build: await buildId() };
   const daemon = remoteDaemon({
     ...common,
+    manager,
     members,
     sql: canLogIn ? sql : undefined,
     doctor: canLogIn ? (place) => remoteDoctor(given, place) : undefined,
@@ -234,7 +252,8 @@ async function serve(
   );
 }
 
-function apiAccess({ context: { config }, apiTls: tls, etcd, hosts }: Opened): ApiAccess {
+function apiAccess({ context: { config }, apiTls: tls, etcd, deciders }: Opened): ApiAccess {
+  const hosts = deciders.member?.options.removals;
   // pgcm can only revoke the certificates that it has issued.
   const isExternalEtcd = !isOwnEtcd(config);
   const isRevoked =

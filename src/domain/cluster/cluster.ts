@@ -1,16 +1,9 @@
-import type { Coordination } from './coordination.js';
 import type { Address } from '../address.js';
-import type { EntitlementReading, SeenRecord } from '../replication/entitlement.js';
-import { PgcmError } from '../errors.js';
-import type { StandbyHostCheck } from './host-probe.js';
 import type { ManagerInspection, PostgresInspection } from '../checks/inspection.js';
 import type { Probe } from './node-api.js';
-import type { ServingWatch } from '../checks/serving.js';
-import type { SyncPolicy } from '../operations/spec.js';
-import type { Milliseconds } from '../time.js';
 import type { Member, Topology } from './topology.js';
-import type { BundlePart } from '../operations/upgrade.js';
-import type { MemberRehearsal } from '../checks/rehearsal.js';
+import { PgcmError } from '../errors.js';
+import type { Milliseconds } from '../time.js';
 
 /** The cluster as the cluster manager shows it on this host. */
 export interface ClusterView {
@@ -49,11 +42,8 @@ export type ClusterHint =
   /** The newest view is outdated, but no client waits for a new one. */
   | 'outdated';
 
-/**
- * The program that decides which member is the primary. Each implementation has its own folder in src/managers/ and is
- * registered in src/managers/registry.ts. Only that folder knows the cluster manager's tools and terms.
- */
-export interface ClusterManager {
+/** Shows the cluster and moves its primary: the member itself in a native cluster, or else a `ClusterManager`. */
+export interface ClusterControl {
   /** The cluster manager's name, as shown in health check responses. */
   readonly name: string;
 
@@ -71,8 +61,6 @@ export interface ClusterManager {
    * changes, because pgcm trusts only recent views.
    */
   follow(onAttempt: (attempt: ViewAttempt) => void, signal: AbortSignal): Promise<void>;
-
-  hint(hint: ClusterHint): void;
 
   /**
    * Gets a view, and lists everything that would prevent a switchover now.
@@ -99,6 +87,14 @@ export interface ClusterManager {
 
   /** The ids of the switchovers whose request is still stored in the cluster manager. See `cancelSwitchover`. */
   leftovers(signal: AbortSignal): Promise<readonly string[]>;
+}
+
+/**
+ * Another program that decides which member is the primary. Each implementation has its own folder in src/managers/ and
+ * is registered in src/managers/registry.ts. Only that folder knows the cluster manager's tools and terms.
+ */
+export interface ClusterManager extends ClusterControl {
+  hint(hint: ClusterHint): void;
 
   /**
    * Asks the cluster manager to restart the old primary on this host as a standby. The caller has verified that the
@@ -114,76 +110,6 @@ export interface ClusterManager {
 
   /** Present if pgcm accesses the members remotely. Undefined if `pgcm supervise` runs on every database host. */
   readonly remote?: RemoteMembers | undefined;
-
-  /** Present only if this cluster manager is built into pgcm. */
-  readonly builtIn?: BuiltInManager | undefined;
-}
-
-/** A cluster manager that runs in this process. It restarts an old primary as a standby automatically. */
-export interface BuiltInManager {
-  /** Manages PostgreSQL on this host until the signal is aborted. The abort does not stop PostgreSQL. */
-  readonly service: { readonly name: string; run(signal: AbortSignal): Promise<void> };
-
-  /** Calls the listener right after each promotion by this manager, so that waiting clients can continue sooner. */
-  onPromotion(listener: () => void): void;
-
-  /** Calls the listener with each record that a promotion of this member writes, before etcd's watch reports it. */
-  onRecord(listener: (reading: EntitlementReading) => void): void;
-
-  /** Returns the newest version of the entitlement record that any reachable member has seen. */
-  readonly newestRecord: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
-
-  /** Undefined if an external cluster manager decides whether a host is lost. */
-  readonly standbyHosts?: StandbyHostCheck | undefined;
-
-  /** Undefined if an external cluster manager decides whether the primary is replaced. */
-  readonly serving?: ServingWatch | undefined;
-
-  /** Whether pgcm runs on this standby, reports nothing against its promotion, and no other rehearses better. */
-  readonly couldTakeOver: (member: string) => boolean;
-
-  /**
-   * On the primary: sends the read-only clients of a standby elsewhere, and waits up to `limit` until they have left.
-   * They return when `stillWanted` throws.
-   */
-  readonly drain?: (
-    member: string,
-    limit: Milliseconds,
-    stillWanted: (signal: AbortSignal) => Promise<void>,
-    signal: AbortSignal,
-  ) => Promise<void>;
-
-  /** What the local PostgreSQL has last told the control loop, and when it was asked. Undefined if it gave no answer. */
-  readonly observedRole?:
-    | (() => { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined)
-    | undefined;
-
-  /** What this member knows from its watch of etcd. */
-  readonly coordination?: () => Coordination | undefined;
-
-  readonly syncPolicy?: () => SyncPolicy;
-
-  readonly rehearse?: (maxAge: Milliseconds, signal: AbortSignal) => Promise<MemberRehearsal>;
-
-  readonly upgradeFile?: ((part: BundlePart) => Promise<Buffer | undefined>) | undefined;
-
-  /** The longest time for which the host of the primary has not answered this member. */
-  readonly longestSilence?: () => Milliseconds;
-
-  /** Present if the topology says `handsOver`. */
-  readonly handover?: HandoverControl | undefined;
-}
-
-/** The part that the old primary plays in a planned switchover. */
-export interface HandoverControl {
-  /** Waits until the standby has replayed nearly all WAL of this primary. @returns false if `limit` has passed */
-  untilReplayed(member: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean>;
-
-  /** Whether this primary is being shut down for a switchover, so that its loss is no news. */
-  readonly isUnderWay: boolean;
-
-  /** Whether this member has shut down in time for that switchover, so that its WAL cannot have diverged. */
-  wasClean(switchover: string): boolean;
 }
 
 /**

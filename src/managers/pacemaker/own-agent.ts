@@ -2,13 +2,13 @@ import type { Socket } from 'node:net';
 import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { StandbyData, Upstream } from '../../domain/server.js';
-import { untilAborted } from '../../util/time/deadline.js';
-import type { MemberOptions } from '../../member/member.js';
-import { Native } from '../../member/view/native.js';
 import { createFirstRecord } from './first-record.js';
 import { Orders } from './orders.js';
 import { parameterConflicts, type Settings } from './parameters.js';
 import { Scores } from './scores.js';
+import type { Director } from '../../member/director.js';
+import type { MemberOptions } from '../../member/options.js';
+import { untilAborted } from '../../util/time/deadline.js';
 
 export interface OwnAgentConfig extends Settings {
   readonly 'agent-socket': string;
@@ -29,7 +29,7 @@ export interface OwnAgentParts extends MemberOptions {
  * pgcm performs these actions with the same code that it uses in a native cluster.
  * @throws PgcmError with the code `usage` if the option cluster-members does not list this member
  */
-export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentParts): Native {
+export function agentDirector(config: OwnAgentConfig, parts: OwnAgentParts): Director {
   const { self, record: store, log } = parts;
   const member = self.name;
   const addresses = new Map(config['cluster-members'].map((entry) => entry.split('=') as [string, string]));
@@ -41,7 +41,7 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
   }
   const ask = (name: string, signal: AbortSignal): Promise<StandbyData> =>
     parts.askStandby({ name, address: parseAddress(addresses.get(name) ?? ''), port: self.port }, signal);
-  const director = new Orders({
+  return new Orders({
     ...{ member, log, scores: new Scores(log) },
     listen: async (onConnection, signal) => {
       const listening = await parts.listen(`unix:${config['agent-socket']}`, onConnection, signal);
@@ -52,5 +52,4 @@ export function nativeUnderPacemaker(config: OwnAgentConfig, parts: OwnAgentPart
     createRecord: (instances, signal) =>
       createFirstRecord({ member, members: [...addresses.keys()], instances, ask, store }, signal),
   });
-  return new Native({ ...parts, director });
 }

@@ -1,25 +1,18 @@
 import { parseAddress, type Address } from '../../domain/address.js';
-import type {
-  BuiltInManager,
-  ClusterHint,
-  ClusterManager,
-  ClusterView,
-  ViewAttempt,
-} from '../../domain/cluster/cluster.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ManagerInspection } from '../../domain/checks/inspection.js';
+import type { ClusterHint, ClusterManager, ClusterView, ViewAttempt } from '../../domain/cluster/cluster.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
-import { remembered } from '../../util/tasks/remembered.js';
 import { Addresses } from '../addresses.js';
 import { Agent } from './agent.js';
 import { ClusterPoller } from './cluster-poller.js';
 import { readCrmMon, topologyOf, type CrmMon } from './crm-mon.js';
 import { Moves, movesAmong } from './moves.js';
 import { obstaclesOf } from './obstacles.js';
-import type { OwnAgentConfig, OwnAgentParts } from './own-agent.js';
 import { IDLE, PacemakerTools, settledState } from './tools.js';
+import { remembered } from '../../util/tasks/remembered.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
 
 /** The options of pgcm that this cluster manager needs. */
 export interface PacemakerConfig {
@@ -65,11 +58,7 @@ export class Pacemaker implements ClusterManager {
   /** Maps node names to Corosync node ids. Updated by each call of `look`. */
   #nodeIds: ReadonlyMap<string, string> = new Map();
 
-  /** `builtIn` is the part of pgcm that runs PostgreSQL. It is set only if the cluster uses pgcm's own agent. */
-  constructor(
-    config: PacemakerConfig,
-    readonly builtIn?: BuiltInManager,
-  ) {
+  constructor(config: PacemakerConfig) {
     const { 'pacemaker-resource': resource, 'pacemaker-get-timeout': getTimeout } = config;
     const { 'pacemaker-poll-interval': pollInterval = POLL_INTERVAL } = config;
     if (!/^[A-Za-z_][\w.-]*$/.test(resource)) {
@@ -213,14 +202,4 @@ export class Pacemaker implements ClusterManager {
   async dataDirectory(signal: AbortSignal): Promise<string | undefined> {
     return this.#agent.dataDirectory(await this.#mon(signal), signal);
   }
-}
-
-/** Creates the cluster manager. Calls `parts()` only if the cluster uses pgcm's own resource agent. */
-export async function create(
-  config: PacemakerConfig & OwnAgentConfig,
-  parts: () => Promise<OwnAgentParts>,
-): Promise<Pacemaker> {
-  if (config['pacemaker-agent'] !== 'pgcm') return new Pacemaker(config);
-  const { nativeUnderPacemaker } = await import('./own-agent.js');
-  return new Pacemaker(config, nativeUnderPacemaker(config, await parts()).builtIn);
 }

@@ -1,4 +1,3 @@
-import type { HandoverControl } from '../../domain/cluster/cluster.js';
 import type { CoordinationStore, MoveRequest } from '../../domain/cluster/coordination.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -31,7 +30,7 @@ type Due = Pick<MoveRequest, 'id' | 'to'> & { readonly handover: Milliseconds };
  * Requests a planned switchover, and plays the part of the old primary in it: see "A planned switchover" in
  * docs/concepts.md. test/model/handover.ts checks the order of the steps.
  */
-export class Handover implements HandoverControl {
+export class Handover {
   readonly #options: HandoverOptions;
   /** The last request that this process has written while it was the primary. */
   #own: (Due & { readonly at: Milliseconds }) | undefined;
@@ -42,6 +41,7 @@ export class Handover implements HandoverControl {
     this.#options = options;
   }
 
+  /** Waits until the standby has replayed nearly all WAL of this primary. @returns false if `limit` has passed */
   untilReplayed(member: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
     return this.#options.postgres.untilReplayed(member, limit, signal);
   }
@@ -116,10 +116,12 @@ export class Handover implements HandoverControl {
     else log.warn(events.nativeHandedOver, fields, late);
   }
 
+  /** Whether this primary is being shut down for a switchover, so that its loss is no news. */
   get isUnderWay(): boolean {
     return this.#last !== undefined && this.#last.isClean === undefined;
   }
 
+  /** Whether this member has shut down in time for that switchover, so that its WAL cannot have diverged. */
   wasClean(switchover: string): boolean {
     return this.#last?.id === switchover && this.#last.isClean === true;
   }

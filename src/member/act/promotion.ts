@@ -1,4 +1,5 @@
 import type { MoveRequest } from '../../domain/cluster/coordination.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import {
   requireRecord,
   whyOlder,
@@ -8,14 +9,13 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/replication/entitlement.js';
-import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication/replication.js';
+import { formatPosition } from '../../domain/replication/wal-position.js';
 import type { Revision } from '../../domain/routing/route.js';
 import { LostWal, type Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatPosition } from '../../domain/replication/wal-position.js';
-import { monotonic } from '../../util/time/clock.js';
 import { attempt, resign } from './leave-record.js';
+import { monotonic } from '../../util/time/clock.js';
 
 export interface PromotionOptions {
   readonly member: string;
@@ -34,7 +34,7 @@ export interface PromotionOptions {
   /** See `Server.promote`. */
   readonly lowersLimits?: () => boolean;
   /** Called after PostgreSQL has been promoted, but before pgcm writes the new primary into the record. */
-  readonly onPromoted: () => void;
+  readonly onPromoted: (timeline: number) => void;
   /** Called after each write of the record. */
   readonly onWritten: (reading: EntitlementReading) => void;
 }
@@ -87,7 +87,7 @@ export async function becomePrimary(
       const position = await server.promote(timeline, signal, handover?.handover, options.lowersLimits?.());
       promotedAt = monotonic();
       requirePosition(member, claimed.record, position);
-      options.onPromoted();
+      options.onPromoted(timeline);
       await confirm(options, { ...claimed, position, request: handover }, signal);
     } catch (error) {
       await server.stop('immediate', new AbortController().signal);

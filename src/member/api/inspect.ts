@@ -1,22 +1,22 @@
+import { leadingTo } from '../../adapters/pgbouncer/pausing/destination.js';
+import { inspectBouncer, type HeldDatabases } from '../../adapters/pgbouncer/pausing/inspect-bouncer.js';
 import type { Doctor } from '../../domain/checks/checkup.js';
-import type { ClusterManager } from '../../domain/cluster/cluster.js';
-import { describeError } from '../../domain/errors.js';
 import type { NodeInspection } from '../../domain/checks/inspection.js';
+import type { ClusterControl } from '../../domain/cluster/cluster.js';
 import type { NodeHealth, PartHealth } from '../../domain/cluster/node-api.js';
+import { describeError } from '../../domain/errors.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { RouteStore } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { leadingTo } from '../../adapters/pgbouncer/pausing/destination.js';
-import { inspectBouncer, type HeldDatabases } from '../../adapters/pgbouncer/pausing/inspect-bouncer.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
-import type { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import type { ClusterWatch } from '../observe/cluster-watch.js';
 import type { LocalBouncers } from './local-bouncers.js';
 import { requireOperable } from './move-target.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
+import type { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 
 /** The components ("parts") that a switchover needs on this node. */
 export interface NodeParts {
-  readonly manager: ClusterManager;
+  readonly manager: ClusterControl;
   readonly cluster: Pick<ClusterWatch, 'recent'>;
   readonly bouncers: Pick<LocalBouncers, 'all' | 'primary' | 'proxyId' | 'pause' | 'resume'>;
   readonly postgres: NodePostgres;

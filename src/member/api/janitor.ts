@@ -1,14 +1,14 @@
-import type { ClusterManager } from '../../domain/cluster/cluster.js';
+import type { ClusterControl } from '../../domain/cluster/cluster.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { LockView } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import type { Service } from '../../util/tasks/service-group.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
-import { LogOnce } from '../../util/tasks/log-once.js';
-import type { Service } from '../../util/tasks/service-group.js';
 
 /**
  * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of
@@ -17,7 +17,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 export const UNNAMED = 'unnamed';
 
 export interface JanitorOptions {
-  readonly manager: Pick<ClusterManager, 'leftovers' | 'cancelSwitchover'>;
+  readonly manager: Pick<ClusterControl, 'leftovers' | 'cancelSwitchover'>;
   readonly lock: Pick<LockView, 'owner'>;
   readonly log: Log;
   /** The timeout for one request to etcd. */

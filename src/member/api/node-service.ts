@@ -1,36 +1,38 @@
 import type { Address } from '../../domain/address.js';
 import type { UnloggedTables } from '../../domain/checks/checkup.js';
-import type { Located, Topology } from '../../domain/cluster/topology.js';
-import type { SeenRecord } from '../../domain/replication/entitlement.js';
-import { PgcmError } from '../../domain/errors.js';
-import { events } from '../../domain/events.js';
 import type { NodeInspection } from '../../domain/checks/inspection.js';
-import type { Log } from '../../domain/log.js';
+import type { MemberRehearsal } from '../../domain/checks/rehearsal.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
 import type {
   NodeHealth,
   NodeService,
   PauseOrder,
   Probe,
-  Terminated,
-  TerminateOrder,
   RejoinOrder,
   RejoinOutcome,
   TargetOrder,
   TargetState,
+  Terminated,
+  TerminateOrder,
 } from '../../domain/cluster/node-api.js';
+import type { Located, Topology } from '../../domain/cluster/topology.js';
+import { PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import type { BundlePart } from '../../domain/operations/upgrade.js';
+import type { SeenRecord } from '../../domain/replication/entitlement.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { LogOnce } from '../../util/tasks/log-once.js';
-import { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import type { ClusterWatch } from '../observe/cluster-watch.js';
+import type { Handover } from '../act/handover.js';
+import type { ReaderDrain } from '../act/reader-drain.js';
 import { checkHealth, inspectNode, MAX_VIEW_AGE, type NodeParts } from './inspect.js';
 import { UNNAMED } from './janitor.js';
 import type { MandateGate } from './mandate-gate.js';
+import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
 import { Preference, prepareTarget } from './prepare-target.js';
 import type { Rejoin } from './rejoin.js';
-import { findTarget, moveTarget, requireStreamingSync } from './move-target.js';
-import type { BundlePart } from '../../domain/operations/upgrade.js';
-import type { MemberRehearsal } from '../../domain/checks/rehearsal.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
+import { LogOnce } from '../../util/tasks/log-once.js';
+import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 
 export interface SuperviseParts extends NodeParts {
   readonly prefer?: (member: string | undefined) => void;
@@ -41,19 +43,23 @@ export interface SuperviseParts extends NodeParts {
   readonly recordSeen: NodeService['recordSeen'];
   readonly upgradeFile?: NodeService['upgradeFile'];
   readonly rehearse?: NodeService['rehearse'];
+  /** Only in a native cluster. */
+  readonly handover?: Pick<Handover, 'untilReplayed' | 'wasClean'> | undefined;
+  /** Only if pgcm runs PostgreSQL. */
+  readonly readers?: Pick<ReaderDrain, 'drain'> | undefined;
   /**
    * Called when a switchover is about to move the primary away from this node. There may be several calls for one
    * switchover.
    */
-  readonly onPrepared: (mandate: Mandate) => void;
+  readonly onPrepared?: (mandate: Mandate) => void;
   /** Called when PostgreSQL on this node is about to be demoted. */
-  readonly onDemotion: () => void;
+  readonly onDemotion?: () => void;
   readonly log: Log;
 }
 
 /** Waits for a promotion of PostgreSQL on this node. */
 export interface PromotionWatch {
-  expect(): void;
+  expect?(): void;
   /** Waits until PostgreSQL accepts writes. @returns the state of PostgreSQL at that time */
   happened(ms: Milliseconds, signal: AbortSignal): Promise<Probe | 'timed-out' | 'aborted'>;
 }
@@ -119,7 +125,7 @@ export class SuperviseNode implements NodeService {
     const { postgres, promotion } = this.#parts;
     const probe = await postgres.probe(signal);
     if (!probe.inRecovery) return probe;
-    promotion.expect();
+    promotion.expect?.();
     if (wait === 0) return probe;
     const seen = await promotion.happened(wait, signal);
     return typeof seen === 'string' ? probe : seen;
@@ -166,8 +172,8 @@ export class SuperviseNode implements NodeService {
     await granted.stillGood();
     // Normally checkpoint() has already called `onPrepared`. Call it here too, in case the switchover skipped the
     // checkpoint, or `pgcm supervise` was restarted after the checkpoint.
-    if (isHere && mandate !== undefined) onPrepared(mandate);
-    if (isHere) onDemotion();
+    if (isHere && mandate !== undefined) onPrepared?.(mandate);
+    if (isHere) onDemotion?.();
     await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal, mandate?.handover);
     return target;
   }
@@ -207,18 +213,18 @@ export class SuperviseNode implements NodeService {
 
   async checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void> {
     await this.#parts.gate.pass(mandate, signal);
-    this.#parts.onPrepared(mandate);
+    this.#parts.onPrepared?.(mandate);
     await this.#parts.postgres.checkpoint(signal);
   }
 
   async prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState> {
-    const { gate, manager } = this.#parts;
+    const { gate, readers } = this.#parts;
     await gate.pass(mandate, signal);
     const stillWanted = (on: AbortSignal): Promise<void> => gate.pass(mandate, on);
     const [state] = await Promise.all([
       prepareTarget({ ...this.#parts, preference: this.#preference }, order, stillWanted, signal),
       // Readers return to the target if the switchover ends without a move, or if its command dies.
-      manager.builtIn?.drain?.(order.member, order.timeout, stillWanted, signal),
+      readers?.drain(order.member, order.timeout, stillWanted, signal),
     ]);
     return state;
   }
@@ -239,9 +245,9 @@ export class SuperviseNode implements NodeService {
   }
 
   async rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome> {
-    const { rejoin, gate, manager } = this.#parts;
+    const { rejoin, gate, handover } = this.#parts;
     const outcome = await rejoin.run(order, () => gate.pass(mandate, signal), signal);
-    const wasClean = manager.builtIn?.handover?.wasClean(mandate.switchover) === true;
+    const wasClean = handover?.wasClean(mandate.switchover) === true;
     return outcome.kind === 'streaming' && wasClean ? { ...outcome, wasClean } : outcome;
   }
 }

@@ -1,14 +1,17 @@
-import type { ClusterManager } from '../../domain/cluster/cluster.js';
-import { PgcmError } from '../../domain/errors.js';
+import type { ClusterControl } from '../../domain/cluster/cluster.js';
 import type { TargetOrder, TargetState } from '../../domain/cluster/node-api.js';
+import { PgcmError } from '../../domain/errors.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
+import type { Handover } from '../act/handover.js';
+import { findTarget } from './move-target.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
-import { findTarget } from './move-target.js';
 
 export interface TargetParts {
-  readonly manager: Pick<ClusterManager, 'look' | 'builtIn'>;
+  readonly manager: Pick<ClusterControl, 'look'>;
+  /** Only in a native cluster. */
+  readonly handover?: Pick<Handover, 'untilReplayed'> | undefined;
   readonly postgres: Pick<Postgres, 'senders'>;
   readonly preference: Preference;
 }
@@ -54,7 +57,7 @@ export async function prepareTarget(
   stillWanted: StillWanted,
   signal: AbortSignal,
 ): Promise<TargetState> {
-  const handover = parts.manager.builtIn?.handover;
+  const { handover } = parts;
   if (handover === undefined) {
     throw new PgcmError(
       'unsupported',

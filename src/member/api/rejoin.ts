@@ -1,23 +1,23 @@
-import type { Located } from '../../domain/cluster/topology.js';
+import {
+  whyRejoinIsUnsafe,
+  type Evidence,
+  type UnsafeRejoin,
+} from '../../adapters/postgres/data/divergence.js';
 import type { ClusterManager } from '../../domain/cluster/cluster.js';
+import type { RejoinOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
+import type { Located } from '../../domain/cluster/topology.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { RejoinOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { oldPrimaryState, REJOIN_INTERVAL, rejoinTimeout } from './await-rejoin.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
-import {
-  whyRejoinIsUnsafe,
-  type UnsafeRejoin,
-  type Evidence,
-} from '../../adapters/postgres/data/divergence.js';
 
 export interface RejoinParts {
   readonly postgres: Pick<Postgres, 'inspect'>;
-  readonly manager: Pick<ClusterManager, 'localName' | 'rejoin' | 'rejoinCommands' | 'builtIn'>;
+  readonly manager: Pick<ClusterManager, 'localName' | 'rejoin' | 'rejoinCommands'>;
   /** @throws PgcmError if the data directory cannot be determined */
   readonly dataDirectory: (signal: AbortSignal) => Promise<string>;
   /** Reads the control file on this node, and the timeline history of the primary. @throws PgcmError if that fails */
@@ -27,22 +27,12 @@ export interface RejoinParts {
   readonly interval?: Milliseconds;
 }
 
-const INTERVAL: Milliseconds = 250;
-
 /**
  * The time limit for the shutdown of the old primary. If this limit expires, pgcm assumes that PostgreSQL has crashed.
  */
 const SHUTDOWN_WAIT: Milliseconds = 10_000;
 
-/** The state of PostgreSQL on this node. */
-type State =
-  | { readonly kind: 'streaming' }
-  /** A standby that does not receive WAL yet. */
-  | { readonly kind: 'standby' }
-  | { readonly kind: 'primary' }
-  | { readonly kind: 'down'; readonly error: string };
-
-/** Starts an old primary as a standby. First verifies that its data has not diverged from the new primary. */
+/** Lets the cluster manager start an old primary as a standby, if its data has not diverged from the new primary. */
 export class Rejoin {
   readonly #parts: RejoinParts;
 
@@ -57,29 +47,24 @@ export class Rejoin {
    * @throws PgcmError with the code `timed-out` if PostgreSQL did not start streaming in time
    */
   async run(order: RejoinOrder, pass: () => Promise<void>, signal: AbortSignal): Promise<RejoinOutcome> {
-    const { log, manager, interval = INTERVAL } = this.#parts;
+    const { log, postgres, interval = REJOIN_INTERVAL } = this.#parts;
     const began = monotonic();
     await pass();
-    // If pgcm itself is the cluster manager, the old primary restarts as a standby automatically.
-    const isAutomatic = manager.builtIn !== undefined;
-    let isRequested = isAutomatic;
+    let isRequested = false;
     let lastProblem = 'pgcm has not checked PostgreSQL yet';
     for (;;) {
-      const state = await this.#state(order, signal);
+      const state = await oldPrimaryState(postgres, order, signal);
       if (state.kind === 'streaming') {
         log.info(events.rejoinEnd, { primary: order.primary.name, already: !isRequested });
         return { kind: 'streaming', already: !isRequested };
       }
-      if (state.kind === 'primary' && !isAutomatic) {
+      if (state.kind === 'primary') {
         // Do not suggest repair commands: they rewind or replace the data directory, and this server is still running.
         const why =
           'the old primary still runs as a primary. Run pgcm status before you change anything on its host';
         return this.#refuse(order, why, []);
       }
-      lastProblem =
-        state.kind === 'down'
-          ? state.error
-          : `PostgreSQL runs as a ${state.kind}, and receives no WAL of the new primary`;
+      lastProblem = state.problem;
       if (state.kind === 'down' && !isRequested) {
         const found = await this.#examine(order, signal);
         if (typeof found === 'string') lastProblem = found;
@@ -92,19 +77,13 @@ export class Rejoin {
           return this.#refuse(order, found.why, await this.#commands(order, found.remedy, signal));
         } else lastProblem = found.why;
       }
-      if (monotonic() - began >= order.timeout) throw this.#timeoutError(order, isRequested, lastProblem);
+      if (monotonic() - began >= order.timeout) {
+        const did = isRequested
+          ? 'pgcm has asked the cluster manager to start PostgreSQL as a standby'
+          : 'pgcm has not asked the cluster manager to start PostgreSQL';
+        throw rejoinTimeout(order, did, lastProblem);
+      }
       if ((await sleep(interval, signal)) === 'aborted') throw abortError(signal, 'rejoin');
-    }
-  }
-
-  async #state(order: RejoinOrder, signal: AbortSignal): Promise<State> {
-    try {
-      const { inRecovery, receiving, timeline } = await this.#parts.postgres.inspect(signal);
-      if (!inRecovery) return { kind: 'primary' };
-      // A standby that has diverged also receives WAL for a moment at each attempt, but never on the new timeline.
-      return receiving && timeline >= (order.timeline ?? 0) ? { kind: 'streaming' } : { kind: 'standby' };
-    } catch (error) {
-      return { kind: 'down', error: describeError(error) };
     }
   }
 
@@ -167,18 +146,6 @@ export class Rejoin {
         `# pgcm could not find out how to start PostgreSQL again: ${describeError(error)}`,
       ]);
     return [...repairCommands(remedy, directory, primary), ...start];
-  }
-
-  #timeoutError({ primary, timeout }: RejoinOrder, isRequested: boolean, lastProblem: string): PgcmError {
-    const requested =
-      this.#parts.manager.builtIn === undefined
-        ? 'pgcm has asked the cluster manager to start PostgreSQL as a standby'
-        : 'pgcm supervise starts PostgreSQL as a standby automatically';
-    const did = isRequested ? requested : 'pgcm has not asked the cluster manager to start PostgreSQL';
-    return new PgcmError(
-      'timed-out',
-      `rejoin: after ${formatDuration(timeout)} (in a switchover: rejoin-timeout), the old primary still does not stream from ${primary.name}; ${did}; last problem: ${lastProblem}`,
-    );
   }
 }
 

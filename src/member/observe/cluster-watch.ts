@@ -1,7 +1,7 @@
 import type { Address } from '../../domain/address.js';
 import {
   addressOf,
-  type ClusterManager,
+  type ClusterControl,
   type ClusterView,
   type ViewAttempt,
 } from '../../domain/cluster/cluster.js';
@@ -14,14 +14,14 @@ import { monotonic } from '../../util/time/clock.js';
  * restricts where clients may be sent. `addressOf` and `known` return only addresses that this option permits.
  */
 export class ClusterWatch {
-  readonly #manager: Pick<ClusterManager, 'follow'>;
+  readonly #manager: Pick<ClusterControl, 'follow'>;
   readonly #allows: (address: Address) => boolean;
   #newest: ViewAttempt | undefined;
   /** The result of the last successful query to the cluster manager. */
   #seen: { readonly view: ClusterView; readonly began: Milliseconds } | undefined;
 
   /** The function `allows` tells whether the option route-allow permits an address. */
-  constructor(manager: Pick<ClusterManager, 'follow'>, allows: (address: Address) => boolean = () => true) {
+  constructor(manager: Pick<ClusterControl, 'follow'>, allows: (address: Address) => boolean = () => true) {
     this.#manager = manager;
     this.#allows = allows;
   }

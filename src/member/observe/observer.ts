@@ -1,21 +1,21 @@
 import type { Address } from '../../domain/address.js';
-import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { Fitness, Server, ServerState } from '../../domain/server.js';
+import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { memberIn } from '../../domain/operations/spec.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalRole, LocalRoles } from '../../domain/replication/local-role.js';
-import { tryPort } from '../../util/net/listens.js';
-import { monotonic } from '../../util/time/clock.js';
-import { formatDuration } from '../../util/text/durations.js';
+import type { Fitness, Server, ServerState } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
 import type { View } from '../decide/decide.js';
+import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
 import { UNKNOWN, type LocalView } from './local-view.js';
 import type { LoginCheck } from './login-check.js';
 import type { SecondOpinion } from './second-opinion.js';
-import type { SharedState } from '../shared.js';
 import { StreamCheck } from './stream-check.js';
-import { placeOf } from '../decide/succession.js';
-import type { SortVerdict } from '../../domain/checks/sort-order.js';
+import type { SharedState } from '../shared.js';
+import { tryPort } from '../../util/net/listens.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { monotonic } from '../../util/time/clock.js';
 
 export interface ObserverOptions {
   readonly member: string;
@@ -41,6 +41,7 @@ export interface ObserverOptions {
   readonly upgrade?: (system?: string) => View['upgrade'];
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
+  readonly onLook?: (local: LocalView) => void;
   /** The option isolation-timeout. */
   readonly isolation: Milliseconds;
   /** The option hang-timeout. */
@@ -131,6 +132,7 @@ export class Observer {
     const found = upgrade === undefined && looked !== undefined ? looked : this.#withoutLook();
     const record = shared.trusted;
     const { local, role } = found;
+    this.#options.onLook?.(local);
     // `isClaimed` means that a standby has reserved the next promotion. Read the flag only once, because the
     // reservation can expire while this method runs.
     const { isClaimed } = shared;

@@ -1,22 +1,23 @@
-import type { BuiltInManager, ClusterManager } from '../../domain/cluster/cluster.js';
+import type { ClusterManager } from '../../domain/cluster/cluster.js';
+import type { Probe } from '../../domain/cluster/node-api.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Probe } from '../../domain/cluster/node-api.js';
 import type { Postgres, Replication } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
+import type { Observer } from './observer.js';
 import { Latest } from '../../util/tasks/latest.js';
-import { retryForever, type Backoff } from '../../util/time/retry.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
+import { retryForever, type Backoff } from '../../util/time/retry.js';
 
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
-  readonly manager: Pick<ClusterManager, 'dataDirectory'>;
+  readonly manager?: Pick<ClusterManager, 'dataDirectory'> | undefined;
   /** The control loop's last reading, if pgcm runs PostgreSQL. */
-  readonly observed?: BuiltInManager['observedRole'];
+  readonly observed?: (() => Observer['role']) | undefined;
   /** The option postgres-data-dir, or an empty string if it is not set. */
   readonly dataDirectory: string;
   readonly log: Log;
@@ -61,8 +62,8 @@ const FACTS_DELAY: Milliseconds = 1_000;
 const FACTS_RETRY: Backoff = { min: 1_000, max: 10_000 };
 
 /**
- * Watches PostgreSQL on this node. The monitor notices a promotion before the cluster manager reports the new primary.
- * An external cluster manager is slower, because it waits until its promotion script has finished.
+ * Watches PostgreSQL on this node, for the health checks. It also notices a promotion before an external cluster
+ * manager reports it, which waits until its promotion script has finished.
  */
 export class PostgresMonitor implements Service {
   readonly name = 'postgres-monitor';
@@ -135,7 +136,7 @@ export class PostgresMonitor implements Service {
   async dataDirectory(signal: AbortSignal): Promise<string> {
     const { dataDirectory, manager } = this.#options;
     const known = dataDirectory === '' ? this.#dataDirectory : dataDirectory;
-    const found = known ?? (await manager.dataDirectory(signal));
+    const found = known ?? (await manager?.dataDirectory(signal));
     if (found !== undefined) return found;
     throw new PgcmError(
       'unavailable',

@@ -40,8 +40,8 @@ export interface WatchedRole {
 }
 
 /**
- * The entitlement record, which lists who may be promoted. The record is kept in etcd. It exists only if pgcm itself is
- * the cluster manager, or if the cluster uses pgcm's own resource agent.
+ * The entitlement record, which lists who may be promoted. The record is kept in etcd. With an external cluster
+ * manager, it exists only if the cluster uses pgcm's own resource agent.
  */
 export interface WatchedRecord {
   /** Whether the record exists. Without a record, pgcm itself never promotes a member. */
@@ -59,10 +59,10 @@ export interface WatchedRecord {
 }
 
 /**
- * Tracks a promotion of the local PostgreSQL. `pgcm supervise` can see the promotion before the cluster manager reports
- * it. Until that report arrives, `pgcm supervise` relies on its own observation.
+ * Tracks a promotion of the local PostgreSQL by an external cluster manager. `pgcm supervise` can see the promotion
+ * before the cluster manager reports it. Until that report arrives, `pgcm supervise` relies on its own observation.
  */
-export class OwnPromotion {
+export class WatchedPromotion {
   readonly #role: WatchedRole;
   readonly #record: WatchedRecord;
 

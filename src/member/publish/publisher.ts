@@ -1,5 +1,5 @@
 import type { Address } from '../../domain/address.js';
-import type { ClusterManager, ViewAttempt } from '../../domain/cluster/cluster.js';
+import type { ClusterControl, ClusterManager, ViewAttempt } from '../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -12,22 +12,16 @@ import {
   type TopologyOutcome,
 } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
-import { formatDuration } from '../../util/text/durations.js';
+import type { ClusterWatch } from '../observe/cluster-watch.js';
+import { PRIMARY_HEAD_START, wantedPrimary, type Decision, type WatchedPromotion } from './decision.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import type { ClusterWatch } from '../observe/cluster-watch.js';
-import {
-  OwnPromotion,
-  PRIMARY_HEAD_START,
-  type Decision,
-  type WatchedRecord,
-  type WatchedRole,
-} from './decision.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { setBy } from '../../util/time/limits.js';
 
 /**
  * Writes the route (the published address of the primary) to etcd, together with the view on which the route is based.
@@ -40,12 +34,12 @@ export interface RouteWriter {
 }
 
 export interface PublisherOptions {
-  readonly manager: Pick<ClusterManager, 'localName' | 'hint' | 'remote'>;
+  readonly manager: Pick<ClusterControl, 'localName'> & Partial<Pick<ClusterManager, 'hint' | 'remote'>>;
   readonly cluster: ClusterWatch;
   readonly routes: RouteStore;
   readonly writer: RouteWriter;
-  readonly role: WatchedRole;
-  readonly record: WatchedRecord;
+  /** Undefined if the views themselves show a promotion on this host at once, or if there is no local PostgreSQL. */
+  readonly promotion?: WatchedPromotion | undefined;
   readonly log: Log;
   /** The wait after a failed write to etcd (host-key-update-retry-interval). */
   readonly retryInterval: Milliseconds;
@@ -69,7 +63,6 @@ type Look = ViewAttempt & {
 export class Publisher implements Service {
   readonly name = 'publisher';
   readonly #options: PublisherOptions;
-  readonly #promotion: OwnPromotion;
   readonly #problems = new LogOnce();
   /** Recent values of the route, oldest first. Used to find out which route was known when a view was requested. */
   #readings: readonly { readonly reading: RouteReading; readonly heardAt: Milliseconds }[] = [];
@@ -97,7 +90,6 @@ export class Publisher implements Service {
 
   constructor(options: PublisherOptions) {
     this.#options = options;
-    this.#promotion = new OwnPromotion(options.role, options.record);
   }
 
   /** The published route, as far as this process knows it. */
@@ -120,22 +112,22 @@ export class Publisher implements Service {
    * cluster manager might not show this promotion yet.
    */
   get isConfirmed(): boolean {
-    return this.#promotion.isConfirmed;
+    return this.#options.promotion?.isConfirmed === true;
   }
 
   /**
-   * Called when PostgreSQL on this node is about to be promoted.
+   * Called when a cluster manager is about to promote PostgreSQL on this node.
    * @returns true if there is no entitlement record. The caller must then poll PostgreSQL to notice the promotion.
    */
   expectPromotion(): boolean {
-    const { hasRecord } = this.#promotion;
-    this.#options.manager.hint(hasRecord ? 'move-expected' : 'promotion-expected');
+    const hasRecord = this.#options.promotion?.hasRecord === true;
+    this.#options.manager.hint?.(hasRecord ? 'move-expected' : 'promotion-expected');
     return !hasRecord;
   }
 
-  /** Called when PostgreSQL on this node is about to be demoted. */
+  /** Called when a cluster manager is about to demote PostgreSQL on this node. */
   expectDemotion(): void {
-    if (this.#promotion.hasRecord) this.#options.manager.hint('move-expected');
+    if (this.#options.promotion?.hasRecord === true) this.#options.manager.hint?.('move-expected');
   }
 
   /**
@@ -149,7 +141,7 @@ export class Publisher implements Service {
     this.#decideAgain.now();
     // If a view is cached, publishing from it is faster than waiting for a new one. If none is cached,
     // `#publishForever` has nothing to work with, so request a view now.
-    if (this.#newest === undefined) this.#options.manager.hint('clients-wait');
+    if (this.#newest === undefined) this.#options.manager.hint?.('clients-wait');
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -157,7 +149,7 @@ export class Publisher implements Service {
     const onReading = (reading: RouteReading): void => {
       this.#remember(reading);
       this.#changeCount.set(this.#changeCount.value + 1);
-      manager.hint('outdated');
+      manager.hint?.('outdated');
     };
     const written = (): Revision | undefined => this.published && revisionOf(this.published);
     const [failure] = await runServices(
@@ -188,8 +180,8 @@ export class Publisher implements Service {
       this.#isUrgent = false;
       if (this.#newest !== undefined) {
         const isRight = await this.#decideAndPublish(this.#usable(this.#newest), signal);
-        const waitsForRecord = !isRight && this.#promotion.isAboutToBeConfirmed;
-        if (isUrgent) this.#options.manager.hint(isRight || waitsForRecord ? 'outdated' : 'clients-wait');
+        const waitsForRecord = !isRight && this.#options.promotion?.isAboutToBeConfirmed === true;
+        if (isUrgent) this.#options.manager.hint?.(isRight || waitsForRecord ? 'outdated' : 'clients-wait');
         if (isUrgent && waitsForRecord) this.#isUrgent = true;
       }
       this.#options.onTurn?.();
@@ -203,7 +195,7 @@ export class Publisher implements Service {
    * needs only the list of members, and takes that list from the last successful attempt.
    */
   #usable(newest: Look): Look {
-    return newest.kind === 'failed' && this.#promotion.isConfirmed ? (this.#seen ?? newest) : newest;
+    return newest.kind === 'failed' && this.isConfirmed ? (this.#seen ?? newest) : newest;
   }
 
   /**
@@ -237,13 +229,13 @@ export class Publisher implements Service {
       // While clients wait for a route, pgcm polls the cluster manager more often. The hint 'published' ends this fast
       // polling. Skip the hint if the route or PostgreSQL's role has changed during this call, because the route may
       // then need another update.
-      if (isRight && this.#changeCount.value === changeCount) manager.hint('published');
+      if (isRight && this.#changeCount.value === changeCount) manager.hint?.('published');
       return isRight;
     } catch (error) {
       if (signal.aborted) return false;
       this.#warn(events.publishError, describeError(error), { next_try: formatDuration(retryInterval) });
       if (this.#changeCount.value === changeCount) await this.#changeCount.changed(retryInterval, signal);
-      manager.hint('publishing-failed');
+      manager.hint?.('publishing-failed');
       return false;
     }
   }
@@ -252,7 +244,8 @@ export class Publisher implements Service {
     if (look.kind === 'failed') throw look.error;
     this.#localName ??= await this.#options.manager.localName(signal);
     const { topology } = look.view;
-    return { topology, wanted: this.#promotion.wanted(topology, look.began, this.#localName) };
+    const early = this.#options.promotion?.wanted(topology, look.began, this.#localName);
+    return { topology, wanted: early ?? wantedPrimary(topology, this.#localName, { promotedHere: false }) };
   }
 
   /** @returns whether the published route now points to the member `name` */

@@ -1,6 +1,6 @@
-import type { Member, PrimaryFinding, Role, SyncState } from '../../domain/cluster/topology.js';
 import type { ClusterView } from '../../domain/cluster/cluster.js';
 import type { Coordination, ListedMember, MemberReport } from '../../domain/cluster/coordination.js';
+import type { Member, PrimaryFinding, Role, SyncState } from '../../domain/cluster/topology.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 
 export interface NativeState {
@@ -14,12 +14,17 @@ export interface NativeState {
   readonly coordination: Pick<Coordination, 'members' | 'reports'>;
   /** Whether etcd answers. */
   readonly hasQuorum: boolean;
+  /** The primary of the record, if it was promoted in this process and its report does not say so yet. */
+  readonly promoted?: string | undefined;
 }
 
 /** Builds the cluster topology from the entitlement record and the status that each member reports in etcd. */
 export function viewOf(known: NativeState): ClusterView {
   const { record, coordination, hasQuorum } = known;
-  const { members, reports } = coordination;
+  const { members } = coordination;
+  const reports = coordination.reports.map((report) =>
+    report.name === known.promoted ? { ...report, primaryOf: record?.timeline ?? 0 } : report,
+  );
   return {
     topology: {
       quorum: hasQuorum,
@@ -43,13 +48,13 @@ export function viewOf(known: NativeState): ClusterView {
   };
 }
 
-function findPrimary({ record, whyNone, coordination }: NativeState): PrimaryFinding {
+function findPrimary({ record, whyNone, coordination, promoted }: NativeState): PrimaryFinding {
   if (record === undefined) {
     return { kind: 'none', why: whyNone ?? 'there is no cluster yet. To create a cluster, run: pgcm create' };
   }
   const { primary, timeline } = record;
   const report = coordination.reports.find(({ name }) => name === primary);
-  if (report?.primaryOf === timeline) return { kind: 'one', name: primary };
+  if (report?.primaryOf === timeline || promoted === primary) return { kind: 'one', name: primary };
   const found =
     report === undefined
       ? 'pgcm on that host is down or cannot reach etcd'

@@ -1,22 +1,16 @@
-import type {
-  BuiltInManager,
-  ClusterManager,
-  ClusterView,
-  ViewAttempt,
-} from '../../domain/cluster/cluster.js';
-import { PgcmError } from '../../domain/errors.js';
 import type { ManagerInspection } from '../../domain/checks/inspection.js';
+import type { ClusterControl, ClusterView, ViewAttempt } from '../../domain/cluster/cluster.js';
 import { DEFAULT_HANDOVER_TIMEOUT } from '../../domain/cluster/mandate.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
-import { until } from '../../util/time/until.js';
-import { MAINTENANCE, withoutEtcd } from './obstacles.js';
+import type { Member } from '../member.js';
+import type { MemberOptions } from '../options.js';
 import type { SharedState } from '../shared.js';
+import { MAINTENANCE, withoutEtcd } from './obstacles.js';
 import { viewOf } from './topology.js';
 import { withUnusableRecords } from './unusable-record.js';
-
-import { Member, type MemberOptions } from '../member.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import { monotonic } from '../../util/time/clock.js';
+import { until } from '../../util/time/until.js';
 
 /** How often `follow()` reports the cluster state when nothing changes. */
 const REPEAT_INTERVAL: Milliseconds = 1_000;
@@ -35,23 +29,28 @@ const NO_MEMBERS = { members: [], reports: [] };
 /** How often `cancelSwitchover()` checks whether a promotion is still in progress. */
 const CLAIM_POLL_INTERVAL: Milliseconds = 50;
 
-/**
- * The cluster manager for native clusters, in which pgcm itself runs PostgreSQL. The members coordinate through etcd.
- * docs/architecture.md explains how.
- */
-export class Native implements ClusterManager {
+/** The cluster as a native member knows it from etcd. */
+export class NativeControl implements ClusterControl {
   readonly name = 'native';
   readonly maxSilence: Milliseconds = 3 * REPEAT_INTERVAL;
-  readonly builtIn: BuiltInManager;
   readonly #options: MemberOptions;
   readonly #member: Member;
   readonly #shared: SharedState;
+  /** Clients wait for the view that follows a promotion of this member, so it is not batched. */
+  readonly #promoted = new WakeUp();
 
-  constructor(options: MemberOptions) {
-    this.#options = options;
-    this.#member = new Member(options);
-    this.#shared = this.#member.shared;
-    this.builtIn = this.#member.builtIn;
+  constructor(member: Member) {
+    this.#options = member.options;
+    this.#member = member;
+    this.#shared = member.shared;
+    member.news.written.add(() => this.#isPromoted && this.#promoted.now());
+  }
+
+  /** Whether the entitlement record confirms a promotion that this member's report does not show yet. */
+  get #isPromoted(): boolean {
+    const { primary, timeline, claim } = this.#shared.trusted ?? {};
+    const isOwn = primary === this.#options.self.name && claim === undefined;
+    return isOwn && timeline === this.#member.observing.promotion.timeline;
   }
 
   localName(): Promise<string> {
@@ -68,21 +67,21 @@ export class Native implements ClusterManager {
   async follow(onAttempt: (attempt: ViewAttempt) => void, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       if (this.#shared.isComplete) {
-        onAttempt({ kind: 'seen', began: monotonic(), view: this.#view(this.#member.observer.isSure) });
+        onAttempt({
+          kind: 'seen',
+          began: monotonic(),
+          view: this.#view(this.#member.observing.observer.isSure),
+        });
       }
       await this.#member.changed.changed(REPEAT_INTERVAL, signal);
-      await sleep(this.#shared.clientsWaitForAnother ? MOVE_BATCH_DELAY : BATCH_DELAY, signal);
+      await this.#promoted.wait(this.#shared.clientsWaitForAnother ? MOVE_BATCH_DELAY : BATCH_DELAY, signal);
     }
   }
 
   #view(hasQuorum: boolean): ClusterView {
     const { trusted, whyUntrusted, coordination = NO_MEMBERS } = this.#shared;
-    return viewOf({ record: trusted, whyNone: whyUntrusted, coordination, hasQuorum });
-  }
-
-  hint(): void {
-    // A hint changes how often pgcm polls a cluster manager. The native manager needs no polling, because it watches
-    // etcd. So it ignores hints.
+    const promoted = this.#isPromoted ? this.#options.self.name : undefined;
+    return viewOf({ record: trusted, whyNone: whyUntrusted, coordination, hasQuorum, promoted });
   }
 
   async inspect(signal: AbortSignal): Promise<ManagerInspection> {
@@ -109,7 +108,7 @@ export class Native implements ClusterManager {
     signal: AbortSignal,
     handover = DEFAULT_HANDOVER_TIMEOUT,
   ): Promise<void> {
-    return this.#member.handover.request(to, id, handover, signal);
+    return this.#member.acting.handover.request(to, id, handover, signal);
   }
 
   /**
@@ -131,20 +130,5 @@ export class Native implements ClusterManager {
 
   async leftovers(signal: AbortSignal): Promise<readonly string[]> {
     return (await this.#options.coordination.read(signal)).moves.map(({ id }) => id);
-  }
-
-  /** No action is needed here: the control loop automatically turns an old primary into a standby. */
-  rejoin(): Promise<void> {
-    const { name } = this.#options.self;
-    if (this.#shared.trusted?.primary !== name) return Promise.resolve();
-    return Promise.reject(new PgcmError('refused', `${name} is the primary, and cannot rejoin as a standby`));
-  }
-
-  rejoinCommands(): Promise<readonly string[]> {
-    return Promise.resolve(['pgcm status']);
-  }
-
-  dataDirectory(): Promise<undefined> {
-    return Promise.resolve(undefined);
   }
 }

@@ -1,0 +1,154 @@
+import { events } from '../../domain/events.js';
+import { AdmissionCheck } from '../observe/admission-check.js';
+import { lacksStandby } from '../observe/cut-off.js';
+import { DiskCheck } from '../observe/disk-check.js';
+import { HostWatch } from '../observe/host-watch.js';
+import { LoginCheck } from '../observe/login-check.js';
+import { Observer } from '../observe/observer.js';
+import { OwnPromotion } from '../observe/own-promotion.js';
+import { Peers } from '../observe/peers.js';
+import { Rehearsal } from '../observe/rehearsal.js';
+import { SecondOpinion } from '../observe/second-opinion.js';
+import { ServingCheck } from '../observe/serving-check.js';
+import { SilentHosts } from '../observe/silent-hosts.js';
+import { SortOrderWatch } from '../observe/sort-order-watch.js';
+import type { Acting } from './acting.js';
+import type { Common } from './common.js';
+import { probeHost } from '../../util/net/probe-host.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { formatDuration } from '../../util/text/durations.js';
+import { mayBeDistant } from '../../domain/operations/spec.js';
+
+/** The parts that find out the state of this member and of the others. */
+export interface Observing {
+  readonly observer: Observer;
+  readonly promotion: OwnPromotion;
+  readonly host: HostWatch;
+  readonly opinion: SecondOpinion;
+  readonly peers: Peers;
+  readonly standbyHosts: SilentHosts;
+  readonly logins: LoginCheck;
+  readonly disk: DiskCheck;
+  readonly rehearsal: Rehearsal;
+  readonly sorting: SortOrderWatch | undefined;
+  readonly admission: AdmissionCheck | undefined;
+  readonly serving: ServingCheck | undefined;
+  readonly services: readonly (Service | undefined)[];
+}
+
+export function observingParts(common: Common, { handover, orders, upgrading, settings }: Acting): Observing {
+  const { options, member, shared, news, log, isNative } = common;
+  const { server, hang, isolation, dataDirectory } = options;
+  const onChange = news.changed.tell;
+  const others = otherMembers(common);
+  const { host, opinion, peers, standbyHosts } = others;
+  const local = options.local(onChange);
+  // The observer combines the checks below, and two of them run only on a primary.
+  const isPrimary = (): boolean => observer.isPrimary;
+  const logins = new LoginCheck({ probes: options.probes, hang, onChange, isPrimary });
+  const serving = isNative
+    ? new ServingCheck({
+        member,
+        shared,
+        log,
+        hang,
+        isPrimary,
+        probes: options.admission,
+        clients: options.clients,
+        answers: (name) => peers.answers(name) && name !== standbyHosts.justLost,
+        onChange: news.reportAndDecide,
+      })
+    : undefined;
+  const admission = isNative
+    ? new AdmissionCheck({ member, shared, probes: options.admission, onChange: news.reportDue.tell })
+    : undefined;
+  const sorting = isNative
+    ? new SortOrderWatch({ ...options.sorting, member, shared, log, onChange: news.decisionDue.tell })
+    : undefined;
+  const disk = new DiskCheck({
+    local,
+    hang,
+    onChange,
+    isPrimary: () => (shared.report(member)?.primaryOf ?? 0) !== 0,
+    isMoving: () => (shared.coordination?.moves ?? []).length > 0,
+  });
+  const rehearsal = new Rehearsal({
+    member,
+    shared,
+    log,
+    trials: options.trials,
+    onChange: news.rehearsed.tell,
+  });
+  const promotion = new OwnPromotion();
+  const observer: Observer = new Observer({
+    member,
+    shared,
+    server,
+    local,
+    host,
+    opinion,
+    logins,
+    isolation,
+    hang,
+    dataDirectory,
+    lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
+    isHandingOver: () => handover.due !== undefined,
+    cannotServe: () => serving?.cannotServe === true,
+    order: () => orders?.open?.kind,
+    isHalted: () => orders?.isHalted === true,
+    upgrade: (system) => upgrading.stateOf(system),
+    sorting: () => sorting?.verdict,
+    fitness: () => settings.fitness,
+    onCompared: onChange,
+    onLook: ({ timeline }) => promotion.seePrimaryOf(timeline),
+  });
+  news.changed.add(() => {
+    promotion.seeReport(shared.report(member));
+    admission?.wake();
+    serving?.wake();
+  });
+  const watching: Service = { name: 'watching the host of the primary', run: (signal) => host.run(signal) };
+  return {
+    ...others,
+    observer,
+    promotion,
+    logins,
+    disk,
+    rehearsal,
+    sorting,
+    admission,
+    serving,
+    services: [watching, peers, disk, logins, rehearsal, sorting, admission, serving],
+  };
+}
+
+function otherMembers({
+  options,
+  member,
+  shared,
+  news,
+  log,
+}: Common): Pick<Observing, 'host' | 'opinion' | 'peers' | 'standbyHosts'> {
+  const host = new HostWatch(options.silence, news.changed.tell, (span) => {
+    const text =
+      `pgcm on ${member} did not run for ${formatDuration(Math.round(span / 1_000) * 1_000)}, because this host was ` +
+      'frozen, suspended or overloaded. Another member may be the primary now. To check, run: pgcm status';
+    log.warn(events.nativeFrozen, { ms: Math.round(span) }, text);
+  });
+  const opinion = new SecondOpinion({
+    member,
+    reports: () => shared.coordination?.reports ?? [],
+    primary: () => shared.trusted?.primary,
+    isQuiet: () => host.isQuiet,
+  });
+  const peers = new Peers({
+    member,
+    members: () => shared.coordination?.members ?? [],
+    isRunning: (name) => shared.report(name) !== undefined,
+    mayBeDistant: (name) => mayBeDistant(shared.coordination?.spec, name),
+    seen: () => shared.seen,
+    ask: options.ask,
+  });
+  const standbyHosts = new SilentHosts(options.silence, (name) => shared.member(name), probeHost);
+  return { host, opinion, peers, standbyHosts };
+}

@@ -636,6 +636,7 @@ export const options = {
       'vip',
       'hand-over',
       'repair-etcd',
+      'proxy',
     ],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +

@@ -25,10 +25,9 @@ describe('a loss that leaves etcd its majority', () => {
     await eventually(
       async () => (await direct(hosts, sync, "select count(*) from t where round = 'shared'")) === '2',
     );
-    await block(hosts, sync, 'add', [primary]);
+    await block(hosts, primary, 'add', [sync], 'ipproto tcp sport 5432');
     await insert(hosts, primary, 'third', 5);
     await hosts.kill(primary);
-    await block(hosts, sync, 'del', [primary]);
     await block(hosts, survivor, 'del', [primary], 'ipproto tcp dport 5432');
     await untilStatus(hosts, 'app1', /no running member can be promoted.* pgcm recover --dry-run/);
     const behind = await hosts.run(survivor, `pgcm recover --lost ${primary}`, patient);

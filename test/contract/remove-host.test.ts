@@ -21,6 +21,13 @@ import type { Token } from '../../src/setup/join/tokens.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
 import { JoinSite, type Pem } from './join-site.js';
+import {
+  EtcdProxyRegistry,
+  proxyRegistration,
+} from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
+import { proxyOf } from '../fakes/proxies.js';
+import { eventually } from '../support/eventually.js';
+import { running } from './etcd-samples.js';
 
 const refused = (work: Promise<unknown>, why: RegExp): Promise<void> =>
   assert.rejects(work, (error) => hasCode(error, 'refused') && why.test(error.message));
@@ -176,6 +183,19 @@ for (const isExternalEtcd of [false, true]) {
         admitHost(access, { kind: 'database', name, key: name, address: '10.0.0.1' }, false, forever);
       await Promise.allSettled(['db-2', 'db_2', 'DB-2'].map(admit));
       assert.equal((await store.read(forever)).admitted.filter(({ name }) => /^db.2$/i.test(name)).length, 1);
+    });
+
+    it('forgets the proxy of a removed member, also if it has the full name of the machine', async (t) => {
+      const registry = new EtcdProxyRegistry(site.etcd, reading, access.log);
+      const ids = async () => (await registry.seen(forever)).map(({ id }) => id);
+      for (const member of ['pg07', 'pg08']) {
+        const id = `${member}.example.com`;
+        running(t, proxyRegistration(site.etcd, { id, host: id, member }, access.log)).set(proxyOf(id));
+      }
+      await eventually(async () => (await ids()).length === 2);
+      await list('pg07', 'id-7');
+      await remove('pg07');
+      assert.deepEqual(await ids(), ['pg08.example.com']);
     });
 
     it('the API refuses a removed database host, also if a new host has its name and address', async () => {

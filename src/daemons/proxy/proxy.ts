@@ -87,7 +87,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
     requests: new EtcdPauseRequests(etcd, followed, log),
-    registration: proxyRegistration(etcd, { id, host }, log),
+    registration: proxyRegistration(etcd, { id, host, member: config['member-name'] || undefined }, log),
     bouncers,
     connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,

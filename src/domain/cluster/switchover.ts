@@ -144,6 +144,8 @@ export interface SeenProxy {
   readonly host: string;
   /** The time at which the proxy last registered (RFC 3339). */
   readonly since: string;
+  /** The member on the same host. By default, the id is the host's full name, so the two can differ. */
+  readonly member?: string | undefined;
 }
 
 /** A problem or notice from the checks that run before a switchover. */

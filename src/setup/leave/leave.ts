@@ -41,10 +41,14 @@ export async function requireOtherPrimary(
 export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveOptions): Promise<void> {
   await hostStore({ etcd, log }).release({ kind: 'database', name }, signal);
   await new EtcdCoordinationStore(etcd, reading, log).unlist(name, signal);
-  // Delete the proxy's registration instead of waiting for its lease to expire. A running proxy can keep renewing the
-  // lease even after its etcd user has been removed.
-  await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + name }] }, signal);
-  await new EtcdProxyRegistry(etcd, reading, log).forget(name, signal);
+  const registry = new EtcdProxyRegistry(etcd, reading, log);
+  const beside = (await registry.seen(signal)).filter(({ member }) => member === name).map(({ id }) => id);
+  for (const id of new Set([name, ...beside])) {
+    // Delete the proxy's registration instead of waiting for its lease to expire. A running proxy can keep renewing
+    // the lease even after its etcd user has been removed.
+    await etcd.repeatableTxn({ compare: [], then: [{ delete: keys.proxies + id }] }, signal);
+    await registry.forget(id, signal);
+  }
   await new EtcdHostReports(etcd).remove(name, signal);
   if (isExternalEtcd) return;
   const admin = new EtcdAdmin(etcd);

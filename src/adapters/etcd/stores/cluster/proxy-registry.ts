@@ -211,6 +211,7 @@ export const seenProxy = new StoredRecord(
     id: id('The proxy-id.'),
     host: text(256, 'The name of the host.'),
     since: date('The time at which the proxy last registered.'),
+    member: text(64, 'The member on the same host, if there is one.').optional(),
   }),
 );
 
@@ -292,6 +293,7 @@ export interface ProxyIdentity {
   /** The value of the option proxy-id. */
   readonly id: string;
   readonly host: string;
+  readonly member?: string | undefined;
 }
 
 /**
@@ -301,7 +303,7 @@ export interface ProxyIdentity {
  */
 export function proxyRegistration(
   etcd: Etcd,
-  { id: proxy, host }: ProxyIdentity,
+  { id: proxy, host, member }: ProxyIdentity,
   log: Log,
   ttl?: Milliseconds,
 ): Registration<ProxyState> {
@@ -327,7 +329,10 @@ export function proxyRegistration(
         });
         if (whyNewer(kv) !== undefined) return [];
         return [
-          { put: key, value: seenProxy.stored({ id: proxy, host, since: new Date().toISOString() }, kv) },
+          {
+            put: key,
+            value: seenProxy.stored({ id: proxy, host, member, since: new Date().toISOString() }, kv),
+          },
         ];
       },
       ...(ttl === undefined ? {} : { ttl }),

@@ -1,12 +1,7 @@
 import { aliasTexts, commandTexts } from '../../src/cli/commands.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
-import {
-  commandNames,
-  declaration,
-  type OptionName,
-  optionNames,
-  variableName,
-} from '../../src/config/options.js';
+import { declaration, type OptionName, optionNames, variableName } from '../../src/config/options.js';
+import { commandNames } from '../../src/config/options/commands.js';
 import { outputFields, type Field } from '../../src/config/output-blocks.js';
 import { code, escapeBars, replaceGenerated, table } from './markdown.js';
 

@@ -23,13 +23,13 @@ const managers = [
 const names = /(pacemaker|patroni)-[a-z-]+|'(clients\.)?pacemaker\.[a-z_]+'/g;
 
 /** These files may name any cluster manager, because they register the managers or declare their options. */
-const allowed = ['src/managers/registry.ts', 'src/config/options.ts'];
+const allowed = ['src/managers/registry.ts', 'src/config/options/'];
 
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : ['src/'];
 const files = filesBelow(inRepository('src'))
   .map((path) => relative(repository, path))
   .filter((name) => wanted.some((path) => name.startsWith(path)))
-  .filter((name) => !allowed.includes(name));
+  .filter((name) => !allowed.some((path) => name.startsWith(path)));
 let found = 0;
 for (const file of files) {
   const lines = readFileSync(inRepository(file), 'utf8').replace(names, '').split('\n');

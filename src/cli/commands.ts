@@ -1,5 +1,6 @@
 import { clusterConfigHelp } from '../managers/registry.js';
-import type { CommandName, OptionName } from '../config/options.js';
+import type { OptionName } from '../config/options.js';
+import type { CommandName } from '../config/options/commands.js';
 import { daemon, interrupted, usual, type CommandText } from './command-text.js';
 import { recoveryTexts } from './recovery/help.js';
 import { operationStatuses, operationTexts } from './operations/help.js';

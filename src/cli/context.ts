@@ -1,4 +1,5 @@
-import type { CommandName, ConfigOf } from '../config/options.js';
+import type { ConfigOf } from '../config/options.js';
+import type { CommandName } from '../config/options/commands.js';
 import type { Log } from '../domain/log.js';
 import type { NotifyEnvironment } from '../util/sd-notify.js';
 import type { Terminal } from './terminal/device.js';

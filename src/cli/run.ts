@@ -1,4 +1,5 @@
-import { type CommandName, commandNames, declaration, flagNames, type Config } from '../config/options.js';
+import { declaration, flagNames, type Config } from '../config/options.js';
+import { type CommandName, commandNames } from '../config/options/commands.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
 import { showConfig } from '../config/show.js';
 import type { Environment } from '../config/sources.js';

@@ -1,4 +1,5 @@
-import { commandNames, declaration, type OptionName } from './options.js';
+import { declaration, type OptionName } from './options.js';
+import { commandNames } from './options/commands.js';
 
 /** Formats the default of an option for help texts, for example `5s`, `none`, `the value of pause-expiry`. */
 export function defaultText(name: OptionName): string {

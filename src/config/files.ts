@@ -4,7 +4,8 @@ import { hasCode, PgcmError } from '../domain/errors.js';
 import { readPemFile } from '../util/crypto/pem.js';
 import { readUserText, SMALL_FILE } from '../util/files/user-file.js';
 import { doubtAboutText } from './doubts.js';
-import { declaration, isOptionName, optionNames, type CommandName, type OptionName } from './options.js';
+import { declaration, isOptionName, optionNames, type OptionName } from './options.js';
+import type { CommandName } from './options/commands.js';
 import { origins, type Origin } from './sources.js';
 import type { TomlFile } from './toml-file.js';
 

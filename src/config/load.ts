@@ -1,14 +1,8 @@
 import { lstat } from 'node:fs/promises';
 import { namespaceOf } from '../domain/cluster/cluster-name.js';
 import { hasCode, PgcmError } from '../domain/errors.js';
-import {
-  type CommandName,
-  type Config,
-  declaration,
-  type OptionName,
-  optionNames,
-  options,
-} from './options.js';
+import { type Config, declaration, type OptionName, optionNames, options } from './options.js';
+import type { CommandName } from './options/commands.js';
 import { doubtsAbout } from './doubts.js';
 import { worldReadableWarning, hashOf, isWorldReadable, rank, readTomlFile, useFiles } from './files.js';
 import { settlePaths } from './paths.js';

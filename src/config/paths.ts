@@ -1,6 +1,7 @@
 import { realpathSync } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
-import { declaration, optionNames, type CommandName } from './options.js';
+import { declaration, optionNames } from './options.js';
+import type { CommandName } from './options/commands.js';
 
 /**
  * Gives each path in `values` one spelling: absolute, and without a trailing slash. pgcm compares these paths, stores

@@ -1,7 +1,5 @@
 import { quote } from '../domain/address.js';
 import {
-  type CommandName,
-  commandNames,
   declaration,
   flagNames,
   isOptionName,
@@ -9,6 +7,7 @@ import {
   optionNames,
   variableName,
 } from './options.js';
+import { type CommandName, commandNames } from './options/commands.js';
 import type { Reading } from './kinds.js';
 import { isSameFile } from './paths.js';
 import { didYouMean, suggest } from './suggest.js';

@@ -4,13 +4,8 @@ import { parse } from 'smol-toml';
 import { commandTexts, topics } from '../../src/cli/commands.js';
 import type { CommandContext } from '../../src/cli/context.js';
 import { run, type Commands } from '../../src/cli/run.js';
-import {
-  type CommandName,
-  commandNames,
-  type Config,
-  declaration,
-  flagNames,
-} from '../../src/config/options.js';
+import { type Config, declaration, flagNames } from '../../src/config/options.js';
+import { type CommandName, commandNames } from '../../src/config/options/commands.js';
 import { exitStatus } from '../../src/operations/switchover/outcome.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';

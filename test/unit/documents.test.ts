@@ -5,7 +5,8 @@ import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { parseCommandLine } from '../../src/cli/parse.js';
 import { usages } from '../../src/cli/usage.js';
-import { commandNames, declaration, isOptionName } from '../../src/config/options.js';
+import { declaration, isOptionName } from '../../src/config/options.js';
+import { commandNames } from '../../src/config/options/commands.js';
 import { fromFlags } from '../../src/config/sources.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
-import { commandNames } from '../../src/config/options.js';
+import { commandNames } from '../../src/config/options/commands.js';
 import { withRoleCommands } from '../../scripts/docs/etcd-roles.js';
 import { etcdRights } from '../../src/adapters/etcd/rights.js';
 import { packageFile } from '../../src/util/files/package-root.js';

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { loadConfig, type UsageError } from '../../src/config/load.js';
-import type { CommandName } from '../../src/config/options.js';
+import type { CommandName } from '../../src/config/options/commands.js';
 import { PgBouncerIni } from '../../src/adapters/pgbouncer/pgbouncer-ini.js';
 import {
   appHostConfig,

@@ -1,0 +1,73 @@
+/** The commands of pgcm that have options. show-config is not listed, because it accepts all options. */
+export const commandNames = [
+  'init',
+  'join',
+  'token',
+  'supervise',
+  'proxy',
+  'failover',
+  'cleanup',
+  'create',
+  'maintenance',
+  'config',
+  'member',
+  'restart',
+  'reload',
+  'rebuild',
+  'backup',
+  'restore',
+  'upgrade',
+  'operations',
+  'cancel',
+  'adopt',
+  'recover',
+  'salvage',
+  'rejoin',
+  'repair-etcd',
+  'recover-data',
+  'status',
+  'history',
+  'report',
+  'show-uri',
+  'cluster-config',
+  'vip',
+  'leave',
+  'remove',
+  'renew',
+  'certificates',
+  'upkeep',
+  'update-setup',
+  'join-service',
+  'hand-over',
+  'hand-over-port',
+  'stop-postgres',
+] as const;
+
+export const usingEtcd = commandNames.filter(
+  (name) =>
+    name !== 'token' && name !== 'update-setup' && name !== 'stop-postgres' && name !== 'hand-over-port',
+);
+
+export type CommandName = (typeof commandNames)[number];
+
+export const daemons = ['supervise', 'proxy'] as const;
+export const recovering = ['recover', 'recover-data', 'salvage', 'rejoin'] as const;
+export const native = ['supervise', 'create', 'restore', ...recovering] as const;
+/** The commands that request an operation, and those that also only look at operations. */
+export const requesting = [
+  'config',
+  'member',
+  'restart',
+  'reload',
+  'rebuild',
+  'maintenance',
+  'backup',
+  'restore',
+  'upgrade',
+] as const;
+export const operating = [...requesting, 'operations', 'cancel'] as const;
+/** The commands that may move the primary. */
+export const moving = ['failover', 'config', 'restart', 'maintenance', 'upgrade'] as const;
+/** The commands that read the status of the cluster. */
+export const looking = ['status', 'report'] as const;
+export const api = ['supervise', 'failover', 'cleanup', 'recover', 'salvage', ...looking] as const;

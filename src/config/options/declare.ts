@@ -1,0 +1,61 @@
+import { path, secret, type Kind } from '../kinds.js';
+import type { CommandName } from './commands.js';
+
+/** One option. Its flag, environment variable, TOML key, help text and documentation come from this declaration. */
+export interface Option<T, C extends CommandName = CommandName> {
+  readonly kind: Kind<T>;
+  readonly default: T;
+  /**
+   * The name of another option. If the administrator did not set this option, pgcm copies the value of the other
+   * option. Exception: if that value is 0, pgcm uses `default`.
+   */
+  readonly follows?: string;
+  readonly commands: readonly C[];
+  /** The description for administrators. For a timeout, it also describes the effect on database clients. */
+  readonly explain: string;
+  /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
+  readonly pem?: 'certificate' | 'private key';
+  /** Only for a password-file option: the name of the password option that receives the file's first line. */
+  readonly secretFor?: string;
+  /**
+   * Turns off the warning that pgcm prints when a secret is given as a flag. Set this field if pgcm's own instructions
+   * tell users to give the secret as a flag.
+   */
+  readonly usuallyAsFlag?: true;
+  /** The reason why this option has no effect. pgcm still accepts the option. */
+  readonly obsolete?: string;
+  /** The option can only be set in the TOML file. It has neither a flag nor an environment variable. */
+  readonly onlyInFile?: true;
+}
+
+export function option<T, const C extends CommandName>(
+  declaration: Omit<Option<T, C>, 'default'> & { readonly default: NoInfer<T> },
+): Option<T, C> {
+  return declaration;
+}
+
+export function pemFile<const C extends CommandName>(
+  pem: 'certificate' | 'private key',
+  commands: readonly C[],
+  explain: string,
+): Option<string, C> {
+  return option({ kind: path('allowed'), default: '', commands, pem, explain });
+}
+
+export function passwordOf<const C extends CommandName>(
+  user: string,
+  commands: readonly C[],
+): Option<string, C> {
+  const explain =
+    `The password of ${user}. Every user of this machine can read a password that is given as a flag. ` +
+    'Use a password file instead.';
+  return option({ kind: secret(), default: '', commands, explain });
+}
+
+export function passwordFile<const C extends CommandName>(
+  secretFor: string,
+  commands: readonly C[],
+): Option<string, C> {
+  const explain = `A file whose first line is the value of ${secretFor}.`;
+  return option({ kind: path('allowed'), default: '', commands, secretFor, explain });
+}

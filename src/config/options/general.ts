@@ -1,0 +1,114 @@
+import { boolean, choice, integer, path, secret } from '../kinds.js';
+import { hostText, optionalIPv4 } from '../network-kinds.js';
+import { commandNames, looking } from './commands.js';
+import { option, pemFile, passwordFile } from './declare.js';
+
+/** The options of every command, and those of the installation. */
+export const generalOptions = {
+  'config-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: commandNames,
+    explain:
+      'A TOML file with options. The file may contain the options of all commands. Flags and environment ' +
+      'variables override the file. By default, pgcm reads /etc/pgcm/config.toml if it exists.',
+  }),
+  'log-format': option({
+    kind: choice('auto', 'logfmt', 'json'),
+    default: 'auto',
+    commands: commandNames,
+    explain:
+      'The format of log lines on stderr. With "auto", pgcm writes logfmt if stderr is a terminal, and ' +
+      'JSON otherwise.',
+  }),
+
+  via: option({
+    kind: hostText('allowed'),
+    default: '',
+    commands: ['join'],
+    explain:
+      'The name or address of the database host on which the token was created. Pass it as a positional ' +
+      'argument: pgcm join HOST.',
+  }),
+  token: option({
+    kind: { ...secret(), label: 'TOKEN' },
+    default: '',
+    commands: ['join'],
+    usuallyAsFlag: true,
+    explain: 'The token from pgcm init or pgcm token. It allows this host to join.',
+  }),
+  'token-file': passwordFile('token', ['join']),
+  app: option({
+    kind: boolean(),
+    default: false,
+    commands: ['join', 'token'],
+    explain:
+      'With pgcm join: joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm ' +
+      'token: the new token admits only application hosts.',
+  }),
+  witness: option({
+    kind: boolean(),
+    default: false,
+    commands: ['join'],
+    explain:
+      'Joins as a witness, which runs only etcd. With it, two database hosts survive the loss of any one host. ' +
+      'It needs the token for database hosts.',
+  }),
+  hosts: option({
+    kind: integer(1, 1_000),
+    default: 5,
+    commands: ['token'],
+    explain: 'How many hosts may join with the new token.',
+  }),
+
+  existing: option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['init'],
+    explain:
+      'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes ' +
+      'control of this database, and keeps its data, settings and clients. If not set, pgcm creates a new ' +
+      'database.',
+  }),
+  'replace-certificate': option({
+    kind: boolean(),
+    default: false,
+    commands: ['init'],
+    explain:
+      "With --existing: lets pgcm replace a certificate of the server that the cluster's CA has not signed. " +
+      'Clients that verify the certificate then need /etc/pgcm/tls/ca.crt.',
+  }),
+  vip: option({
+    kind: optionalIPv4(),
+    default: '',
+    commands: ['init', 'show-uri', ...looking, 'vip'],
+    explain:
+      'A virtual IP address for clients without a PgBouncer of their own. One database host at a time has this ' +
+      'address. It must be unused, and in the subnet of the database hosts. Needs the package keepalived. pgcm ' +
+      'keeps this option up to date in the configuration file of each host. To change it, run: pgcm vip ADDRESS.',
+  }),
+  'vip-address': option({
+    kind: optionalIPv4(),
+    default: '',
+    commands: ['vip'],
+    explain: 'The new virtual address. Pass it as a positional argument: pgcm vip ADDRESS.',
+  }),
+  remove: option({
+    kind: boolean(),
+    default: false,
+    commands: ['vip', 'certificates'],
+    explain:
+      'vip: removes the virtual address from the cluster. Its clients lose their connections. certificates names: ' +
+      'removes all further names.',
+  }),
+  'ca-cert': pemFile(
+    'certificate',
+    ['certificates'],
+    'The certificate of your own new CA, followed by those of the CAs above it. Without it, pgcm creates a CA.',
+  ),
+  'ca-key': pemFile(
+    'private key',
+    ['certificates'],
+    'The private key for ca-cert. Every database host and witness gets a copy.',
+  ),
+} as const;

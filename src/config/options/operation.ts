@@ -1,0 +1,202 @@
+import { boolean, duration, list, path, size, text } from '../kinds.js';
+import { moving } from './commands.js';
+import { option } from './declare.js';
+
+/** Operations: restarts, backups, restores and upgrades. */
+export const operationOptions = {
+  at: option({
+    kind: text({ empty: 'allowed' }, 'TIME'),
+    default: '',
+    commands: ['failover', 'restart', 'upgrade'],
+    explain:
+      'Only in a native cluster: runs the command later, even if the terminal is closed. Examples: 03:00, ' +
+      '"2030-01-31 03:00", +30m. A time without a zone is the local time of this host.',
+  }),
+  pending: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restart'],
+    explain:
+      'Restarts only what needs it for a changed setting or an updated package: PostgreSQL, and then etcd, PgBouncer ' +
+      'and pgcm on all hosts. The clients of a restarted PgBouncer must reconnect once.',
+  }),
+  restart: option({
+    kind: boolean(),
+    default: false,
+    commands: ['config'],
+    explain: 'Restarts the members that need it for a setting of this command, as pgcm restart does.',
+  }),
+  member: option({
+    kind: text({ empty: 'allowed' }, 'MEMBER'),
+    default: '',
+    commands: ['config'],
+    explain: 'Sets or unsets a value for this member only. Such a value overrides the one for all members.',
+  }),
+  'backup-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two backups, such as 6h or 1d. At first it is 1d.',
+  }),
+  'backup-time': option({
+    kind: text({ empty: 'allowed' }, 'TIME'),
+    default: '',
+    commands: ['backup'],
+    explain: "The time of day of a backup, in this host's time zone. At first it is 02:00.",
+  }),
+  'full-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two full backups. Those in between are differential. At first it is 7d.',
+  }),
+  'keep-backups': option({
+    kind: text({ empty: 'allowed' }, 'DAYS'),
+    default: '',
+    commands: ['backup'],
+    explain:
+      'How far back you can restore: days, such as 30d, or a number of full backups. At first it is 14d.',
+  }),
+  'verify-every': option({
+    kind: text({ empty: 'allowed' }, 'SPAN'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The time between two tests of a restore. 0 means never. At first it is 7d.',
+  }),
+  'verify-folder': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'Where a test of a restore puts the data. At first it is beside the data directory.',
+  }),
+  'pgbackrest-option': option({
+    kind: list(text({ empty: 'refused' }, 'OPTION'), { empty: 'allowed' }),
+    default: [],
+    commands: ['backup'],
+    explain: 'Sets an option of pgBackRest on all members, such as process-max=8. NAME= removes it.',
+  }),
+  encrypt: option({
+    kind: boolean(),
+    default: false,
+    commands: ['backup'],
+    explain:
+      'Encrypts a new repository, with a passphrase that pgcm chooses. It is in the output of pgcm backup kit.',
+  }),
+  'passphrase-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'Encrypts the repository with the passphrase in this file.',
+  }),
+  's3-endpoint': option({
+    kind: text({ empty: 'allowed' }, 'HOST:PORT'),
+    default: '',
+    commands: ['backup'],
+    explain: "The address of S3-compatible storage. Without it, pgcm uses Amazon's.",
+  }),
+  's3-region': option({
+    kind: text({ empty: 'refused' }, 'REGION'),
+    default: 'us-east-1',
+    commands: ['backup'],
+    explain: 'The region of the bucket.',
+  }),
+  's3-credentials-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain:
+      'A file with aws_access_key_id and aws_secret_access_key. Without it, pgcm reads the variables with these names in upper case.',
+  }),
+  's3-ca-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['backup'],
+    explain: 'The certificate of the CA, if the storage has a private one.',
+  }),
+  full: option({
+    kind: boolean(),
+    default: false,
+    commands: ['backup'],
+    explain: 'Lets pgcm backup now make a full backup.',
+  }),
+  into: option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['restore'],
+    explain: 'Starts a separate server in this new or empty folder, and leaves the cluster alone.',
+  }),
+  'max-pause': option({
+    kind: duration(),
+    default: 25_000,
+    commands: ['upgrade'],
+    explain:
+      'The longest time for which clients may wait. pgcm refuses an upgrade that would take longer, and undoes one that is ' +
+      'about to. Keep the value below the timeouts of your clients.',
+  }),
+  finish: option({
+    kind: boolean(),
+    default: false,
+    commands: ['upgrade'],
+    explain: 'Upgrades the reserve, and deletes the old data. Afterwards, --back is not possible.',
+  }),
+  back: option({
+    kind: boolean(),
+    default: false,
+    commands: ['upgrade'],
+    explain: 'Returns to the old version on the reserve. All commits since the upgrade are lost.',
+  }),
+  'for-upgrade': option({
+    kind: text({ empty: 'allowed' }, 'ID'),
+    default: '',
+    commands: ['failover'],
+    explain: 'Only for pgcm supervise: pauses the clients for this upgrade, instead of moving the primary.',
+  }),
+  undo: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore'],
+    explain: 'Returns to the data that the cluster had before the last restore.',
+  }),
+  discard: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore'],
+    explain: 'Deletes the data that was kept at each restore.',
+  }),
+  yes: option({
+    kind: boolean(),
+    default: false,
+    commands: ['restore', 'upgrade', 'rejoin'],
+    explain: 'Does not ask for confirmation. It counts only as a flag.',
+  }),
+  'from-backup': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['init', 'create', 'restore'],
+    explain: 'A file with the output of pgcm backup kit. The data comes from the repository that it names.',
+  }),
+  'use-backup': option({
+    kind: boolean(),
+    default: false,
+    commands: ['rebuild'],
+    explain: 'Takes the data from the newest backup, so that the primary has no extra load.',
+  }),
+  'terminate-blockers': option({
+    kind: duration('allowed'),
+    default: 0,
+    commands: moving,
+    explain:
+      'Terminates every transaction on the primary that has been open for longer than this time. Such ' +
+      'transactions delay a switchover, because PgBouncer can pause only after they have ended. pgcm logs ' +
+      'each terminated transaction, and the affected client gets an error. With 0, pgcm terminates no ' +
+      'transaction.',
+  }),
+  'max-lag': option({
+    kind: size(),
+    default: 16 * 1_024 ** 2,
+    commands: ['failover'],
+    explain:
+      'The maximum flush lag of the standby that is to be promoted. With a larger lag, pgcm refuses the ' +
+      'switchover, because clients would have to wait for the standby to catch up.',
+  }),
+} as const;

@@ -1,0 +1,174 @@
+import { DEFAULT_HANDOVER_TIMEOUT } from '../../domain/cluster/mandate.js';
+import { boolean, duration, list, text } from '../kinds.js';
+import { hostPort } from '../network-kinds.js';
+import { requesting, moving, looking } from './commands.js';
+import { option } from './declare.js';
+
+/** `pgcm failover`. */
+export const switchoverOptions = {
+  'failover-api-endpoints': option({
+    kind: list(hostPort(), { distinct: true }),
+    default: ['pg01:8080', 'pg02:8080', 'pg03:8080'],
+    commands: ['supervise', 'failover', 'cleanup', ...looking],
+    explain:
+      'The addresses of the failover API on all hosts that run supervise. With Pacemaker, these hosts are ' +
+      'the Postgres nodes. If a node is missing from this list, pgcm does not check that node. A ' +
+      "switchover can then pause that node's PgBouncer only if pgcm proxy runs on the node. With " +
+      'cluster-manager = "native", you need not set this option, because pgcm uses the list of members in ' +
+      'etcd.',
+  }),
+  'health-check-timeout': option({
+    kind: duration(),
+    default: 2_000,
+    commands: ['supervise', 'failover', ...looking],
+    explain:
+      'How long each node may take to answer the checks of pgcm failover, pgcm status or the web page. Clients are not ' +
+      'paused during these checks.',
+  }),
+  'lock-timeout': option({
+    kind: duration(),
+    default: 5_000,
+    commands: ['failover', 'cleanup'],
+    explain:
+      'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients.',
+  }),
+  'quiet-timeout': option({
+    kind: duration('allowed'),
+    default: 30_000,
+    commands: moving,
+    explain:
+      'How long to wait for a moment without long transactions before pausing the clients. This wait does not ' +
+      'affect clients. pgcm failover gives up if a transaction has been open for longer than this time and ' +
+      'pause-timeout. With 0, or with force, pgcm does not wait.',
+  }),
+  'pause-timeout': option({
+    kind: duration(),
+    default: 5_000,
+    commands: ['failover'],
+    explain:
+      'How long PgBouncer may wait for open transactions to end. New statements wait meanwhile, so one ' +
+      'long transaction can make all other clients wait this long. pgcm failover first tries shorter times, ' +
+      'unless force is set. If an attempt of this length fails too, it gives up, and clients continue on the old primary.',
+  }),
+  'pause-expiry': option({
+    kind: duration('allowed'),
+    default: 25_000,
+    commands: ['failover'],
+    explain:
+      'The longest time that a switchover can keep clients paused. After this time, the pause ends, even ' +
+      'if the failover command has died. If the pause ends before there is a new primary, statements fail. ' +
+      "Keep the value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
+      'Otherwise, clients can get errors before the pause ends. The value 0 removes the limit, and is ' +
+      'accepted only together with allow-endless-pause.',
+  }),
+  'allow-endless-pause': option({
+    kind: boolean(),
+    default: false,
+    commands: ['failover'],
+    explain:
+      'Allows pause-expiry = 0. If the failover command dies during such a pause, clients wait until ' +
+      'somebody resumes every PgBouncer by hand. Exception: on a node without pgcm proxy, pgcm supervise ' +
+      'resumes PgBouncer after an hour.',
+  }),
+  'promote-timeout': option({
+    kind: duration(),
+    default: 25_000,
+    follows: 'pause-expiry',
+    commands: ['failover'],
+    explain:
+      'How long the standby may take to become primary and accept writes. Clients wait meanwhile. After ' +
+      'this time, pgcm cancels the move, and clients continue on whichever node accepts writes.',
+  }),
+  'checkpoint-timeout': option({
+    kind: duration(),
+    default: 60_000,
+    commands: ['failover'],
+    explain:
+      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This ' +
+      'option limits the time for both checkpoints together. Clients are not paused during the ' +
+      'checkpoints. If the checkpoints do not finish in time, the switchover continues anyway, but the ' +
+      'pause may last longer.',
+  }),
+  'no-checkpoint': option({
+    kind: boolean(),
+    default: false,
+    commands: ['failover'],
+    explain:
+      'Skips the two checkpoints before the pause. Then the old primary writes all dirty pages during its ' +
+      'shutdown, while clients wait.',
+  }),
+  'catch-up-timeout': option({
+    kind: duration(),
+    default: 30_000,
+    commands: ['failover'],
+    explain:
+      'Only in a native cluster: how long to wait until the target is synchronous and has replayed its WAL. ' +
+      'Clients are not paused meanwhile. After this time, pgcm gives up, and the primary stays where it is.',
+  }),
+  'handover-timeout': option({
+    kind: duration(),
+    default: DEFAULT_HANDOVER_TIMEOUT,
+    commands: ['failover'],
+    explain:
+      'Only in a native cluster: how long the clean shutdown of the old primary may take. Clients wait ' +
+      'meanwhile. After this time, pgcm stops the old primary immediately. That loses no commit, but members ' +
+      'may then need pg_rewind.',
+  }),
+  'rejoin-timeout': option({
+    kind: duration(),
+    default: 60_000,
+    commands: ['failover'],
+    explain:
+      'How long the old primary may take to become a streaming standby. This does not delay clients, ' +
+      'because they are already on the new primary. In a native cluster, pgcm then waits just as long until a ' +
+      'standby may be promoted again.',
+  }),
+  'no-rejoin': option({
+    kind: boolean(),
+    default: false,
+    commands: ['failover'],
+    explain:
+      'Skips restarting the old primary as a standby. If you use the stock Pacemaker agent ' +
+      '(ocf:heartbeat:pgsql), the old primary then stays down until an administrator starts it.',
+  }),
+  to: option({
+    kind: text({ empty: 'allowed' }, 'NODE|TIME|VERSION'),
+    default: '',
+    commands: ['failover', 'restore', 'upgrade', 'init', 'create'],
+    explain:
+      'upgrade: the major version of PostgreSQL. restore, init and create: where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore ' +
+      'point, or latest. failover: the member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
+      'any healthy standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
+  }),
+  'dry-run': option({
+    kind: boolean(),
+    default: false,
+    commands: [
+      'failover',
+      'adopt',
+      'init',
+      'join',
+      'leave',
+      'update-setup',
+      'certificates',
+      'recover',
+      'rejoin',
+      'repair-etcd',
+      ...requesting,
+    ],
+    explain:
+      'Prints what the command would do, but changes nothing. pgcm failover, adopt and recover also run their ' +
+      'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
+      'clients would wait.',
+  }),
+  force: option({
+    kind: boolean(),
+    default: false,
+    commands: ['failover', 'renew', 'init', 'create', 'recover', ...requesting],
+    explain:
+      'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
+      'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
+      'now, but only if force is given as a flag. The other commands: accepts what the command has refused, if its ' +
+      'message names this option.',
+  }),
+} as const;

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { fchmodSync, fstatSync } from 'node:fs';
-import type { Output } from './cli/context.js';
+import type { CommandOutput } from './cli/context.js';
 import { run } from './cli/run.js';
 import { terminalOf } from './cli/terminal/device.js';
 import { abortOnSignals } from './util/tasks/interrupt.js';
@@ -9,8 +9,8 @@ import { abortOnSignals } from './util/tasks/interrupt.js';
  * Wraps stdout or stderr so that a write error does not crash pgcm. For example, a switchover must continue if the
  * output is piped to a program and that program exits.
  */
-function output(stream: NodeJS.WriteStream & { readonly fd: number }): Output & { failure?: Error } {
-  const out: Output & { failure?: Error } = {
+function output(stream: NodeJS.WriteStream & { readonly fd: number }): CommandOutput & { failure?: Error } {
+  const out: CommandOutput & { failure?: Error } = {
     write: (text) => void stream.write(text),
     isTerminal: stream.isTTY,
     terminal: terminalOf(stream, () => process.stdin, process.env),

@@ -1,4 +1,4 @@
-import { etcdRights, type Place, type Rights } from '../../src/adapters/etcd/rights.js';
+import { etcdRights, type KeyArea, type Rights } from '../../src/adapters/etcd/rights.js';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { lockPrefix } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { replaceGenerated } from './markdown.js';
@@ -20,7 +20,7 @@ export function roleCommands(): string {
 }
 
 /** The last arguments of etcdctl: a key, or `--prefix` and a key prefix. */
-function keyOf(place: Place): string {
+function keyOf(place: KeyArea): string {
   const key = place === 'route' ? '$MASTER' : place === 'lock' ? lockPrefix('$MASTER') : keys[place];
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;
 }

@@ -1,4 +1,5 @@
-// Enforces the import rules between the folders of src/. Type-only imports count, too.
+// Enforces the structure of src/: which folder imports which, no circles of files, no crowded folder, and no two
+// exported types with one name. Type-only imports count, too.
 import { readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
@@ -41,19 +42,46 @@ const layers = {
 
 const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;
 
-let found = 0;
+const exportedTypes = /^export (?:interface|type|(?:abstract )?class) (\w+)/gm;
+const MOST_FILES = 23;
+
+const problems = [];
+const importsOf = new Map();
+const declarers = new Map();
+const counts = new Map();
 for (const path of filesBelow(inRepository('src'))) {
-  const file = relative(repository, path);
+  const [file, text] = [relative(repository, path), readFileSync(path, 'utf8')];
   const folder = Object.keys(layers).findLast((name) => file.startsWith(`src/${name}/`));
-  const imports = [...readFileSync(path, 'utf8').matchAll(importedNames)].map(([, name]) => name);
+  const imports = [...text.matchAll(importedNames)].map(([, name]) =>
+    name.startsWith('.') ? join(dirname(file), name) : name,
+  );
+  importsOf.set(file.replace(/\.tsx?$/, '.js'), imports);
   for (const name of imports) {
-    const problem = problemWith(folder, name.startsWith('.') ? join(dirname(file), name) : name);
-    if (problem === undefined) continue;
-    found += 1;
-    process.stdout.write(`${file} imports ${name}, but ${problem}\n`);
+    const problem = problemWith(folder, name);
+    if (problem !== undefined) problems.push(`${file} imports ${name}, but ${problem}`);
   }
+  for (const [, name] of text.matchAll(exportedTypes)) {
+    if (declarers.has(name))
+      problems.push(`${file} exports the type ${name}, and so does ${declarers.get(name)}.`);
+    declarers.set(name, file);
+  }
+  counts.set(dirname(file), (counts.get(dirname(file)) ?? 0) + 1);
 }
-process.exitCode = found === 0 ? 0 : 1;
+for (const [folder, count] of counts) {
+  if (count > MOST_FILES) problems.push(`${folder}/ has ${count} files. Group them by subject.`);
+}
+const visited = new Set();
+for (const file of importsOf.keys()) findCircles(file, []);
+process.stdout.write(problems.map((line) => `${line}\n`).join(''));
+process.exitCode = problems.length === 0 ? 0 : 1;
+
+function findCircles(file, way) {
+  if (way.includes(file))
+    problems.push(`a circle of imports: ${[...way.slice(way.indexOf(file)), file].join(' -> ')}`);
+  if (visited.has(file)) return;
+  visited.add(file);
+  for (const next of importsOf.get(file) ?? []) findCircles(next, [...way, file]);
+}
 
 function problemWith(folder, imported) {
   if (/^(playground|bench|demo|test|scripts)\//.test(imported))

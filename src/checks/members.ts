@@ -1,4 +1,4 @@
-import type { Member } from '../domain/cluster/topology.js';
+import type { TopologyMember } from '../domain/cluster/topology.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
 import type { Finding } from '../domain/cluster/switchover.js';
@@ -18,7 +18,7 @@ export interface MemberStatus {
    * The role that the cluster manager reports. If the cluster manager does not list the member, the role comes from the
    * published topology (the list of members that `pgcm supervise` writes to etcd).
    */
-  readonly role: Member['role'];
+  readonly role: TopologyMember['role'];
   readonly syncState: WalSender['syncState'] | 'unknown';
   /** Whether the cluster manager reports the member as online. Undefined if no node could query the cluster manager. */
   readonly online: boolean | undefined;

@@ -2,7 +2,7 @@ import type { NodeInspection } from '../domain/checks/inspection.js';
 import type { NodeApi, NodeHealth } from '../domain/cluster/node-api.js';
 import type { MemberRehearsal } from '../domain/checks/rehearsal.js';
 
-export type Answer<T> =
+export type NodeAnswer<T> =
   | { readonly kind: 'answer'; readonly value: T }
   | {
       readonly kind: 'failure';
@@ -20,10 +20,10 @@ export interface NodeFacts {
   readonly api: NodeApi;
   /** The node's name in the cluster manager. Empty if the node does not report one. */
   readonly name: string;
-  readonly health: Answer<NodeHealth>;
-  readonly inspection: Answer<NodeInspection>;
+  readonly health: NodeAnswer<NodeHealth>;
+  readonly inspection: NodeAnswer<NodeInspection>;
   /** Absent unless the command has asked for it. */
-  readonly rehearsal?: Answer<MemberRehearsal>;
+  readonly rehearsal?: NodeAnswer<MemberRehearsal>;
   /**
    * When `pgcm supervise` runs outside the database hosts, every instance can act for all members. So a switchover
    * needs only one working instance. This flag marks an instance that is down or cannot reach the cluster manager.

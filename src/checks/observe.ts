@@ -21,9 +21,9 @@ import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/cluster/sw
 import type { Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline, withEither } from '../util/time/deadline.js';
 import { growsWith, type Limit } from '../util/time/limits.js';
-import { askPresentNodes, type Absence, type Attendance, type Lookout } from './absence.js';
+import { askPresentNodes, type Absence, type Attendance, type AbsenceLookout } from './absence.js';
 import { memberApi } from './member-api.js';
-import type { Answer, NodeFacts } from './node-facts.js';
+import type { NodeAnswer, NodeFacts } from './node-facts.js';
 import type { CaChange, HostReport, HostReports } from '../domain/operations/upkeep.js';
 import type { Voter } from '../domain/checks/rehearsal.js';
 
@@ -45,24 +45,26 @@ export interface Facts {
   readonly nodes: readonly NodeFacts[];
   /** These members are not among `nodes`. Only a switchover looks for them. */
   readonly absent?: readonly Absence[];
-  readonly route: Answer<RouteReading>;
-  readonly topology: Answer<PublishedTopology | undefined>;
-  readonly proxies: Answer<ProxyListing>;
+  readonly route: NodeAnswer<RouteReading>;
+  readonly topology: NodeAnswer<PublishedTopology | undefined>;
+  readonly proxies: NodeAnswer<ProxyListing>;
   /** Every proxy that was ever registered, except proxies that `pgcm cleanup --forget-proxy` has removed. */
-  readonly seen: Answer<readonly SeenProxy[]>;
-  readonly history: Answer<HistoryListing>;
-  readonly lock: Answer<FoundLock | undefined>;
-  readonly request: Answer<PauseRequest | undefined>;
-  readonly entitlement: Answer<EntitlementReading>;
+  readonly seen: NodeAnswer<readonly SeenProxy[]>;
+  readonly history: NodeAnswer<HistoryListing>;
+  readonly lock: NodeAnswer<FoundLock | undefined>;
+  readonly request: NodeAnswer<PauseRequest | undefined>;
+  readonly entitlement: NodeAnswer<EntitlementReading>;
   /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
-  readonly coordination: Answer<Pick<Coordination, 'reports' | 'spec' | 'operations' | 'sortOrder' | 'turn'>>;
+  readonly coordination: NodeAnswer<
+    Pick<Coordination, 'reports' | 'spec' | 'operations' | 'sortOrder' | 'turn'>
+  >;
   /** Only `pgcm status` reads these two. */
-  readonly hosts?: Answer<readonly HostReport[]>;
-  readonly caChange?: Answer<CaChange | undefined>;
+  readonly hosts?: NodeAnswer<readonly HostReport[]>;
+  readonly caChange?: NodeAnswer<CaChange | undefined>;
   /** Undefined if this host cannot ask them. */
-  readonly voters: Answer<readonly Voter[] | undefined>;
+  readonly voters: NodeAnswer<readonly Voter[] | undefined>;
   /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */
-  readonly alarms: Answer<readonly string[]>;
+  readonly alarms: NodeAnswer<readonly string[]>;
 }
 
 /** The nodes and etcd stores that `observe()` reads. Stores that are left out are not read. */
@@ -78,7 +80,7 @@ export interface Sources {
   readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
   readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<readonly Voter[] | undefined> };
-  readonly lookout?: Lookout | undefined;
+  readonly lookout?: AbsenceLookout | undefined;
   readonly hosts?: HostReports;
   readonly certificates?: { caChange(signal: AbortSignal): Promise<CaChange | undefined> };
   /** When the CA in this host's own file expires. */
@@ -109,7 +111,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
   const read = <S, T>(
     store: S | undefined,
     work: (store: S, on: AbortSignal) => Promise<T>,
-  ): Promise<Answer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
+  ): Promise<NodeAnswer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
   const coordinating = read(sources.coordination, (store, on) => store.read(on));
   const [hosts, caChange, alarms, { nodes, absent }, ...answers] = await Promise.all([
     read(sources.hosts, (store, on) => store.list(on)),
@@ -149,7 +151,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 /** Asks each `pgcm supervise` for the state of its node. */
 async function attendance(
   { apis, lookout }: Sources,
-  coordination: Promise<Answer<Coordination>>,
+  coordination: Promise<NodeAnswer<Coordination>>,
   timeouts: Timeouts,
   signal: AbortSignal,
 ): Promise<Attendance> {
@@ -217,7 +219,7 @@ export async function ask<T>(
   whom: string,
   timeout: Milliseconds,
   signal: AbortSignal,
-): Promise<Answer<T>> {
+): Promise<NodeAnswer<T>> {
   if (work === undefined) return { kind: 'not-asked' };
   try {
     const limit: Limit = growsWith(timeout, whom === 'etcd' ? 'etcd-timeout' : 'health-check-timeout');
@@ -230,7 +232,7 @@ export async function ask<T>(
   }
 }
 
-export function valueOf<T>(answer: Answer<T>): T | undefined {
+export function valueOf<T>(answer: NodeAnswer<T>): T | undefined {
   return answer.kind === 'answer' ? answer.value : undefined;
 }
 

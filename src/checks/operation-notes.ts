@@ -1,7 +1,7 @@
 import type { Coordination } from '../domain/cluster/coordination.js';
 import { titleOf, unfinished } from '../domain/operations/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/operations/spec.js';
-import type { Upgraded } from '../domain/operations/upgrade.js';
+import type { Upgraded } from '../domain/operations/upgrade-state.js';
 
 /** What `pgcm status` says about operations, the spec and updates of PostgreSQL. */
 export function operationNotes({

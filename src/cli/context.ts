@@ -5,7 +5,7 @@ import type { NotifyEnvironment } from '../util/sd-notify.js';
 import type { Terminal } from './terminal/device.js';
 
 /** stdout or stderr. Writing never throws, even if the reader has closed the stream. */
-export interface Output {
+export interface CommandOutput {
   write(text: string): void;
   /** Whether the output goes to a terminal. */
   readonly isTerminal: boolean;
@@ -31,8 +31,8 @@ export interface CommandContext<C extends CommandName> {
   readonly signal: AbortSignal;
   /** The environment variables that systemd sets for a service. */
   readonly env: NotifyEnvironment;
-  readonly stdout: Output;
-  readonly stderr: Output;
+  readonly stdout: CommandOutput;
+  readonly stderr: CommandOutput;
 }
 
 /** @returns the exit status */

@@ -1,4 +1,4 @@
-import type { Output } from './context.js';
+import type { CommandOutput } from './context.js';
 
 /**
  * Escapes control characters as \uXXXX, which is also valid in JSON and TOML. Without escaping, a database user could
@@ -6,7 +6,7 @@ import type { Output } from './context.js';
  * Unicode characters that change the text direction are escaped too. All output of the commands goes through this
  * function, or through `paint` in terminal/lines.ts.
  */
-export function printable(output: Output): Output {
+export function printable(output: CommandOutput): CommandOutput {
   return {
     write: (text) => output.write(escapeControls(text)),
     isTerminal: output.isTerminal,

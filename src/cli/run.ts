@@ -8,7 +8,7 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { Interrupted } from '../util/tasks/interrupt.js';
 import { loadInSmallHeap } from '../util/small-heap.js';
-import type { Command, Output } from './context.js';
+import type { Command, CommandOutput } from './context.js';
 import { help } from './help.js';
 import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
@@ -17,8 +17,8 @@ import { buildId, version } from '../util/version.js';
 import { nameLimitsOf } from '../util/time/limits.js';
 
 export interface Streams {
-  readonly stdout: Output;
-  readonly stderr: Output;
+  readonly stdout: CommandOutput;
+  readonly stderr: CommandOutput;
 }
 
 /** Each command is loaded only when it runs, so that `pgcm --help` need not load the gRPC library. */
@@ -176,7 +176,7 @@ const FULL_LOG_COMMANDS: readonly CommandName[] = [
  */
 async function startLog(
   { config, file, warnings }: Loaded,
-  stderr: Output,
+  stderr: CommandOutput,
   command: CommandName | undefined,
 ): Promise<Log> {
   const { createLog } = await import('../adapters/telemetry/log.js');
@@ -200,7 +200,7 @@ function onlyProblems(log: Log): Log {
   };
 }
 
-function report(error: unknown, stderr: Output): number {
+function report(error: unknown, stderr: CommandOutput): number {
   const say = (text: string): void => stderr.write(`pgcm: ${text}\n`);
   if (error instanceof UsageError) {
     error.problems.forEach(say);

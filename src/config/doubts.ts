@@ -1,12 +1,12 @@
 import { quote } from '../domain/address.js';
 import { declaration } from './options.js';
-import type { Candidate } from './sources.js';
+import type { GivenValue } from './sources.js';
 
 /**
  * Warns about values that are valid, but probably not what their author meant. pgcm uses them as they are, because a
  * password or a path may contain any of this.
  */
-export function doubtsAbout({ name, where, reading }: Candidate): readonly string[] {
+export function doubtsAbout({ name, where, reading }: GivenValue): readonly string[] {
   if (!reading.ok) return [];
   const { kind } = declaration(name);
   return [reading.value].flat().flatMap((value) => {

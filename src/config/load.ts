@@ -11,11 +11,11 @@ import {
   fromEnvironment,
   fromFile,
   fromFlags,
-  type Candidate,
+  type GivenValue,
   type Environment,
   type Flags,
   type Origin,
-  type Source,
+  type OptionSource,
 } from './sources.js';
 
 /** Collects all configuration errors. Each one is printed on its own line. */
@@ -101,7 +101,7 @@ interface Merged {
  * Merges the values from the file, the environment and the flags, in this order. For each option, the last value wins.
  * An invalid value is reported even if a later value overrides it.
  */
-function merge(candidates: readonly Candidate[]): Merged {
+function merge(candidates: readonly GivenValue[]): Merged {
   const values: Record<string, unknown> = {};
   for (const name of optionNames) values[name] = options[name].default;
   const origins = new Map<OptionName, Origin>();
@@ -169,10 +169,10 @@ const DEFAULT_FILE = '/etc/pgcm/config.toml';
  * that all errors can be reported together.
  */
 async function readFile(
-  named: readonly Source[],
+  named: readonly OptionSource[],
   signal: AbortSignal,
-): Promise<{ readonly source: Source; readonly read: Loaded['file'] }> {
-  const empty: Source = { candidates: [], problems: [], warnings: [] };
+): Promise<{ readonly source: OptionSource; readonly read: Loaded['file'] }> {
+  const empty: OptionSource = { candidates: [], problems: [], warnings: [] };
   // A dead symbolic link counts as a file, so that pgcm reports it instead of using the defaults.
   const usual = await lstat(DEFAULT_FILE).then(() => DEFAULT_FILE, () => ''); // oxfmt-ignore
   const [path = usual] = named

@@ -18,7 +18,7 @@ export const origins = ['default', 'file', 'environment', 'flag'] as const;
 export type Origin = (typeof origins)[number];
 
 /** A value for an option from one source. The value may be invalid. */
-export interface Candidate {
+export interface GivenValue {
   readonly name: OptionName;
   readonly origin: Origin;
   /**
@@ -30,8 +30,8 @@ export interface Candidate {
 }
 
 /** All values from one source. Any entry in `problems` prevents pgcm from starting. `warnings` are only logged. */
-export interface Source {
-  readonly candidates: readonly Candidate[];
+export interface OptionSource {
+  readonly candidates: readonly GivenValue[];
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
 }
@@ -42,8 +42,8 @@ export type Flags = ReadonlyMap<OptionName, readonly string[]>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** `command` is the command that is running. Pass undefined for show-config, which accepts every command's flags. */
-export function fromFlags(flags: Flags, command: CommandName | undefined): Source {
-  const candidates: Candidate[] = [];
+export function fromFlags(flags: Flags, command: CommandName | undefined): OptionSource {
+  const candidates: GivenValue[] = [];
   const problems: string[] = [];
   const warnings: string[] = [];
   for (const [name, values] of flags) {
@@ -66,8 +66,8 @@ export function fromFlags(flags: Flags, command: CommandName | undefined): Sourc
 /**
  * Reads the PGCM_ variables. An empty variable counts as not set, as in pgsql-cluster-manager, the predecessor of pgcm.
  */
-export function fromEnvironment(env: Environment): Source {
-  const candidates = flagNames.flatMap((name): Candidate[] => {
+export function fromEnvironment(env: Environment): OptionSource {
+  const candidates = flagNames.flatMap((name): GivenValue[] => {
     const where = variableName(name);
     const text = env[where];
     if (text === undefined || text === '') return [];
@@ -93,8 +93,8 @@ export function fromEnvironment(env: Environment): Source {
 }
 
 /** Reads the options from a TOML file. The file may contain options for any command. */
-export function fromFile(file: TomlFile): Source {
-  const candidates: Candidate[] = [];
+export function fromFile(file: TomlFile): OptionSource {
+  const candidates: GivenValue[] = [];
   const problems: string[] = [];
   const { path, table } = file;
   for (const [key, value] of Object.entries(table)) {

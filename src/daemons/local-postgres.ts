@@ -4,7 +4,7 @@ import type { PostgresOptions } from '../adapters/postgres/client/connection.js'
 import { readControlFile } from '../adapters/postgres/data/control-file.js';
 import type { PostgresTls } from '../adapters/postgres/client/login.js';
 import { readLocalHistory, readPrimaryHistory } from '../adapters/postgres/wal/timeline-history.js';
-import type { Evidence } from '../adapters/postgres/data/divergence.js';
+import type { DivergenceEvidence } from '../adapters/postgres/data/divergence.js';
 
 type PostgresConfig = Pick<
   Config,
@@ -54,7 +54,7 @@ export function replicationOptions(
 export function evidenceReader(
   config: PostgresConfig,
   tls: PostgresTls | undefined,
-): (dataDirectory: string, primary: Located, signal: AbortSignal) => Promise<Evidence> {
+): (dataDirectory: string, primary: Located, signal: AbortSignal) => Promise<DivergenceEvidence> {
   const options = postgresOptions(config, tls);
   const { timeout } = options;
   const binDir = config['postgres-bin-dir'];

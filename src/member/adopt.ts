@@ -1,5 +1,5 @@
 import type { Address } from '../domain/address.js';
-import type { Member } from '../domain/cluster/topology.js';
+import type { TopologyMember } from '../domain/cluster/topology.js';
 import { addressOf, type ClusterManager } from '../domain/cluster/cluster.js';
 import {
   whyOlder,
@@ -13,7 +13,7 @@ import type { TopologyStore } from '../domain/stores.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 
 /** Describes this node's data directory. */
-export interface OwnData {
+export interface AdoptedData {
   readonly system: string;
   readonly timeline: number;
   readonly position: bigint;
@@ -29,7 +29,7 @@ export interface AdoptOptions {
   readonly store: Pick<EntitlementStore, 'read' | 'adopt'>;
   readonly topologies: Pick<TopologyStore, 'read'>;
   /** Inspects this node's data directory. Works even if PostgreSQL is stopped. */
-  readonly ownData: (signal: AbortSignal) => Promise<OwnData>;
+  readonly ownData: (signal: AbortSignal) => Promise<AdoptedData>;
   /** Returns the newest version of the entitlement record that this node has seen, if any. */
   readonly seen: (signal: AbortSignal) => Promise<SeenRecord | undefined>;
   /**
@@ -89,7 +89,7 @@ export async function adopt(options: AdoptOptions, signal: AbortSignal): Promise
 
 function sayFound(
   reading: EntitlementReading,
-  own: OwnData,
+  own: AdoptedData,
   seen: SeenRecord | undefined,
   say: (text: string) => void,
 ): void {
@@ -106,7 +106,7 @@ function sayFound(
 /** Returns the reason for refusing to write a new record, or undefined if the old record really is lost. */
 function whyNotLost(
   reading: EntitlementReading,
-  own: OwnData,
+  own: AdoptedData,
   seen: SeenRecord | undefined,
 ): string | undefined {
   if (seen !== undefined && seen.system !== own.system) {
@@ -166,7 +166,7 @@ async function requireOthersDown(
  * entitlement record. So this function returns `down: true` for that standby.
  */
 async function checkDown(
-  { name, online, unclean, role }: Member,
+  { name, online, unclean, role }: TopologyMember,
   findAddress: () => Address,
   listens: (address: Address) => Promise<boolean>,
   isNative: boolean,
@@ -212,7 +212,7 @@ const COUNTERS_AHEAD = 1_000;
 function newRecord(
   node: string,
   reading: EntitlementReading,
-  own: OwnData,
+  own: AdoptedData,
   seen: SeenRecord | undefined,
   topology: PublishedTopology | undefined,
 ): Entitlement {

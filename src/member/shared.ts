@@ -3,8 +3,8 @@ import type {
   CoordinationStore,
   ListedMember,
   MemberReport,
-  MoveRequest,
 } from '../domain/cluster/coordination.js';
+import type { MoveRequest } from '../domain/cluster/move-request.js';
 import {
   CLAIM_LIFETIME,
   whyOlder,

@@ -21,7 +21,7 @@ export const onlyPostgres: Access = { owner: 'postgres:postgres', mode: 0o600 };
 /** Readable only by the join service, which admits new hosts. For secrets that the user postgres must not read. */
 export const onlyJoinService: Access = { owner: 'pgcm:pgcm', mode: 0o600 };
 
-export interface RunOptions {
+export interface SystemRunOptions {
   /** The system user that runs the program. The default is root. */
   readonly as?: string;
   readonly input?: string | Buffer;
@@ -42,7 +42,7 @@ export class System {
   }
 
   /** Runs a program and returns its stdout. @throws PgcmError with the code `unavailable` if the program fails */
-  async run(program: string, args: readonly string[], options: RunOptions = {}): Promise<string> {
+  async run(program: string, args: readonly string[], options: SystemRunOptions = {}): Promise<string> {
     const [file, all] = command(program, args, options);
     const limits = { timeout: TIMEOUT, ...options, signal: this.#signal };
     const { status, stdout, stderr } = await exec(file, all, limits);
@@ -56,7 +56,7 @@ export class System {
   }
 
   /** Whether the program exits with status 0. Throws if the program cannot be started. */
-  async succeeds(program: string, args: readonly string[], options: RunOptions = {}): Promise<boolean> {
+  async succeeds(program: string, args: readonly string[], options: SystemRunOptions = {}): Promise<boolean> {
     const [file, all] = command(program, args, options);
     const { status } = await exec(file, all, { timeout: TIMEOUT, ...options, signal: this.#signal });
     return status === 0;
@@ -152,7 +152,7 @@ async function isLink(path: string): Promise<boolean> {
 function command(
   program: string,
   args: readonly string[],
-  { as }: RunOptions,
+  { as }: SystemRunOptions,
 ): readonly [string, readonly string[]] {
   return as === undefined ? [program, args] : ['runuser', ['-u', as, '--', program, ...args]];
 }

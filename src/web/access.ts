@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
-import type { Caller } from '../adapters/telemetry/http-server.js';
+import type { HttpCaller } from '../adapters/telemetry/http-server.js';
 
 /** The name or address in the header Host, without the port. Empty if the header is missing or malformed. */
-export function hostOf({ headers }: Caller): string {
+export function hostOf({ headers }: HttpCaller): string {
   const [, inBrackets, name] =
     /^(?:\[([\da-f:.]+)\]|([\w.-]+?)\.?)(?::\d+)?$/i.exec(headers.host ?? '') ?? [];
   return (inBrackets ?? name ?? '').toLowerCase();

@@ -1,6 +1,6 @@
 import { oneLine } from '../domain/one-line.js';
 import { withoutStatements } from '../domain/checks/statements.js';
-import type { View } from './view.js';
+import type { PageView } from './view.js';
 
 const LONGEST_TEXT = 2_000;
 
@@ -18,7 +18,7 @@ const SECRETS: readonly (readonly [RegExp, string])[] = [
 const DIRECTION_MARKS = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** A view as JSON. Treats every text in it alike, so that a new field cannot be forgotten. */
-export function viewText(view: View): string {
+export function viewText(view: PageView): string {
   return JSON.stringify(view, (_, value: unknown) =>
     typeof value === 'string' ? withoutSecrets(withoutStatements(value)) : value,
   );

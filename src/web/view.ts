@@ -9,16 +9,16 @@ import type { Milliseconds } from '../domain/time.js';
 /** The page shows each level with a symbol of its own, and not only with a colour. */
 export type Level = 'well' | 'busy' | 'unknown' | 'problem';
 
-export interface Answer {
+export interface PageAnswer {
   /** The build of pgcm that has answered. */
   readonly build: string;
   /** The time since `view` was made. */
   readonly age: Milliseconds;
   /** Missing until the first checks have ended. */
-  readonly view?: View;
+  readonly view?: PageView;
 }
 
-export interface View {
+export interface PageView {
   /** The host that serves the page. */
   readonly host: string;
   readonly now: number;

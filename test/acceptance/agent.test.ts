@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { asPostgres, missingInCluster } from '../../playground/cluster.js';
-import type { Answer } from '../../src/web/view.js';
+import type { PageAnswer } from '../../src/web/view.js';
 import { nextSucceeds } from '../faults/quorum.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';
@@ -52,7 +52,7 @@ describe("pgcm's own resource agent on a real cluster", () => {
         '10',
         'http://localhost:8632/page/state',
       );
-      const { members = [] } = (JSON.parse(state) as Answer).view ?? {};
+      const { members = [] } = (JSON.parse(state) as PageAnswer).view ?? {};
       const entitled = members.filter(({ role, mayBePromoted }) => role === 'primary' || mayBePromoted);
       return entitled.map(({ name }) => name).join() === expected;
     };

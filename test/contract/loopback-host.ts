@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Host } from '../../src/setup/host.js';
 import type { InitOptions } from '../../src/setup/init/init-options.js';
 import { places } from '../../src/setup/places.js';
-import { System, type Access, type RunOptions } from '../../src/setup/system.js';
+import { System, type Access, type SystemRunOptions } from '../../src/setup/system.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { FakeLog } from '../fakes/log.js';
 import { forever } from './etcd-support.js';
@@ -52,7 +52,7 @@ export class LoopbackHost extends System {
     return super.removeFolders(folders.map((folder) => this.path(folder)));
   }
 
-  override async run(program: string, args: readonly string[], options?: RunOptions): Promise<string> {
+  override async run(program: string, args: readonly string[], options?: SystemRunOptions): Promise<string> {
     if (program === 'systemctl' && args.includes('disable')) await this.killEtcd();
     if (program === 'systemctl' || program === 'chown') return '';
     return super.run(

@@ -5,7 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Browser } from 'playwright-core';
 import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
-import type { Answer } from '../../src/web/view.js';
+import type { PageAnswer } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { NARROW, startBrowser, Tab } from './browser.js';
 import { monitoredCluster, type MonitoredCluster } from './monitored-cluster.js';
@@ -62,7 +62,7 @@ describe('the web page in Chromium, with a real cluster', () => {
   }
 
   async function hasSeenWaits(): Promise<boolean> {
-    const { view } = (await (await fetch(`${url}page/state`)).json()) as Answer;
+    const { view } = (await (await fetch(`${url}page/state`)).json()) as PageAnswer;
     return (
       view?.waits.some(({ at, clients }) => clients > 0 && at > (view.switchover?.startedAt ?? 0)) === true
     );

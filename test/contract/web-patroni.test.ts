@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, it } from 'node:test';
 import { programFile } from '../../src/util/files/package-root.js';
-import type { Answer, View } from '../../src/web/view.js';
+import type { PageAnswer, PageView } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { PatroniServers } from './patroni-servers.js';
@@ -36,9 +36,9 @@ async function supervise(
 
 it('the web page shows the members of a Patroni cluster', async (test) => {
   const url = await supervise(test);
-  let view: View | undefined;
+  let view: PageView | undefined;
   const isWell = async (): Promise<boolean> => {
-    ({ view } = (await (await fetch(`${url}page/state`)).json()) as Answer);
+    ({ view } = (await (await fetch(`${url}page/state`)).json()) as PageAnswer);
     return view?.verdict.level === 'well';
   };
   await eventually(isWell, { limit: 90_000, every: 200 }).catch(() => assert.fail(JSON.stringify(view)));

@@ -1,5 +1,5 @@
 import { parseAddress } from '../../src/domain/address.js';
-import type { Member, Topology } from '../../src/domain/cluster/topology.js';
+import type { TopologyMember, Topology } from '../../src/domain/cluster/topology.js';
 import type {
   ClusterHint,
   ClusterManager,
@@ -8,7 +8,7 @@ import type {
 } from '../../src/domain/cluster/cluster.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { ManagerInspection, Obstacle } from '../../src/domain/checks/inspection.js';
-import { ClusterPoller } from '../../src/managers/pacemaker/cluster-poller.js';
+import { PacemakerPoller } from '../../src/managers/pacemaker/cluster-poller.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { WakeUp } from '../../src/util/tasks/wake-up.js';
 
@@ -25,7 +25,7 @@ export function healthyTopology(): Topology {
   };
 }
 
-export function member(name: string, rest: Partial<Member> = {}): Member {
+export function member(name: string, rest: Partial<TopologyMember> = {}): TopologyMember {
   return { name, role: 'standby', syncState: 'unknown', online: true, unclean: false, ...rest };
 }
 
@@ -140,7 +140,7 @@ export class FakeManager implements ClusterManager {
 export class PolledManager extends FakeManager {
   /** The time between two polls while the cluster is idle, in ms. Set this before `follow` or `hint` is called. */
   pollInterval = 20;
-  #poller: ClusterPoller | undefined;
+  #poller: PacemakerPoller | undefined;
 
   override follow(onAttempt: (attempt: ViewAttempt) => void, signal: AbortSignal): Promise<void> {
     return this.#polling().run(onAttempt, signal);
@@ -150,8 +150,8 @@ export class PolledManager extends FakeManager {
     this.#polling().hint(hint);
   }
 
-  #polling(): ClusterPoller {
-    this.#poller ??= new ClusterPoller({ look: () => this.look(), pollInterval: this.pollInterval });
+  #polling(): PacemakerPoller {
+    this.#poller ??= new PacemakerPoller({ look: () => this.look(), pollInterval: this.pollInterval });
     return this.#poller;
   }
 }

@@ -1,5 +1,5 @@
 import { parseAddress, type Address } from '../../src/domain/address.js';
-import type { Located, Member } from '../../src/domain/cluster/topology.js';
+import type { Located, TopologyMember } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type {
   NodeApi,
@@ -282,7 +282,7 @@ export class FakeCluster {
     return this.primary === 'pg02' ? 'pg01' : 'pg02';
   }
 
-  #member(name: string): Member {
+  #member(name: string): TopologyMember {
     const primary = name === this.primary;
     return {
       name,

@@ -9,8 +9,8 @@ import type { FoundLock, ProxyListing, RouteReading } from '../../src/domain/sto
 import type { PauseRequest, ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
-import { Collector, type CollectorSources, type Pace } from '../../src/web/collecting/collector.js';
-import type { View } from '../../src/web/view.js';
+import { Collector, type CollectorSources, type CollectorPace } from '../../src/web/collecting/collector.js';
+import type { PageView } from '../../src/web/view.js';
 import { Followers } from './followers.js';
 import { proxyOf } from './proxies.js';
 
@@ -36,7 +36,7 @@ class Key<T> {
     this.#followers.follow(this.value, onValue, signal);
 }
 
-const QUICK: Pace = { gap: 20, interval: 100, patience: 0, frame: 10 };
+const QUICK: CollectorPace = { gap: 20, interval: 100, patience: 0, frame: 10 };
 const RUN = '5e1f0c1a-run';
 
 /** A made-up cluster behind the real collector of the web page. At first it is healthy, with the first name as primary. */
@@ -52,7 +52,7 @@ export class WatchedCluster {
   entries: readonly JournalEntry[] = [];
   isEtcdDown = false;
   inspections = 0;
-  view: View | undefined;
+  view: PageView | undefined;
   #primary = '';
   #down = '';
   #revision = 0n;
@@ -73,7 +73,7 @@ export class WatchedCluster {
     this.promote(names[0] ?? '');
   }
 
-  start(pace: Partial<Pace> = {}): this {
+  start(pace: Partial<CollectorPace> = {}): this {
     const collector = new Collector({
       ...{ sources: this.#sources(), timeouts: { etcd: 60_000, inspection: 60_000 }, host: 'pg03' },
       onView: (view) => (this.view = view),

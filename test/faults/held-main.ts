@@ -6,7 +6,7 @@
  *   TEST_HOLD_FILE  the step continues when this file is deleted
  * When the step blocks, the program prints a JSON line with the event `test.held` on stderr.
  */
-import type { Output } from '../../src/cli/context.js';
+import type { CommandOutput } from '../../src/cli/context.js';
 import { runFailover } from '../../src/cli/switchover/failover.js';
 import { allCommands, run } from '../../src/cli/run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -27,7 +27,7 @@ const tell = (hold: Hold): void => {
   );
 };
 const steps = heldSteps(switchoverSteps, { step, point, file, tell });
-const output = (stream: NodeJS.WriteStream): Output => ({
+const output = (stream: NodeJS.WriteStream): CommandOutput => ({
   write: (text) => void stream.write(text),
   isTerminal: false,
 });

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
-import type { Step } from '../../src/operations/switchover/pipeline.js';
+import type { SwitchoverStep } from '../../src/operations/switchover/pipeline.js';
 
 /**
  * The moments at which a test can make a step of `pgcm failover` wait:
@@ -29,9 +29,9 @@ const lookEveryMs = 20;
  * and deadline.
  */
 export function heldSteps(
-  steps: readonly Step<SwitchoverContext>[],
+  steps: readonly SwitchoverStep<SwitchoverContext>[],
   hold: Hold,
-): readonly Step<SwitchoverContext>[] {
+): readonly SwitchoverStep<SwitchoverContext>[] {
   if (!steps.some(({ name }) => name === hold.step))
     throw new Error(
       `a switchover has no step '${hold.step}', only ${steps.map(({ name }) => name).join(', ')}`,
@@ -39,7 +39,7 @@ export function heldSteps(
   return steps.map((step) => (step.name === hold.step ? heldStep(step, hold) : step));
 }
 
-function heldStep(step: Step<SwitchoverContext>, hold: Hold): Step<SwitchoverContext> {
+function heldStep(step: SwitchoverStep<SwitchoverContext>, hold: Hold): SwitchoverStep<SwitchoverContext> {
   return {
     ...step,
     async run(context, signal) {

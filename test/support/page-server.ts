@@ -1,7 +1,7 @@
 import { httpServer } from '../../src/adapters/telemetry/http-server.js';
 import { viewText } from '../../src/web/conceal.js';
 import { webPages, type WebPageOptions } from '../../src/web/routes.js';
-import type { View } from '../../src/web/view.js';
+import type { PageView } from '../../src/web/view.js';
 import { FakeLog } from '../fakes/log.js';
 
 export interface PageServer {
@@ -12,7 +12,7 @@ export interface PageServer {
 
 /** Serves the web page on loopback, with the views of a test. */
 export async function servePage(
-  view: () => View | undefined,
+  view: () => PageView | undefined,
   options: Partial<WebPageOptions> = {},
 ): Promise<PageServer> {
   const feed: WebPageOptions['feed'] = {

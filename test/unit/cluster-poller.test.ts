@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, it } from 'node:test';
 import { monotonic } from '../../src/util/time/clock.js';
-import { ClusterPoller } from '../../src/managers/pacemaker/cluster-poller.js';
+import { PacemakerPoller } from '../../src/managers/pacemaker/cluster-poller.js';
 import { healthyTopology, viewOf } from '../fakes/manager.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -19,7 +19,7 @@ describe('the code that polls the cluster manager', () => {
   it('pauses between polls for at least the duration of the last poll, even if clients are waiting', async () => {
     const looks: { began: number; ended: number }[] = [];
     const done = new AbortController();
-    const poller = new ClusterPoller({
+    const poller = new PacemakerPoller({
       look: async () => {
         const began = monotonic();
         await delay(60);
@@ -42,7 +42,7 @@ describe('the code that polls the cluster manager', () => {
   it('stops polling for 2 s when the primary is about to move', async () => {
     const done = new AbortController();
     const began: number[] = [];
-    const poller = new ClusterPoller({ look: () => Promise.resolve(view), pollInterval: 100 });
+    const poller = new PacemakerPoller({ look: () => Promise.resolve(view), pollInterval: 100 });
     const running = poller.run((attempt) => began.push(attempt.began), done.signal);
     await eventually(() => began.length > 0);
     const restsFrom = monotonic();
@@ -64,7 +64,7 @@ describe('the code that polls the cluster manager', () => {
   it('polls again as soon as a hint asks for a poll', async () => {
     const done = new AbortController();
     let looks = 0;
-    const poller = new ClusterPoller({ look: () => Promise.resolve(view), pollInterval: 3_600_000 });
+    const poller = new PacemakerPoller({ look: () => Promise.resolve(view), pollInterval: 3_600_000 });
     poller.hint('move-expected');
     const running = poller.run(() => (looks += 1), done.signal);
     await eventually(() => looks === 1);

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { planFor, type Situation } from '../../src/domain/replication/entitlement-plan.js';
+import { planFor, type EntitlementSituation } from '../../src/domain/replication/entitlement-plan.js';
 import { listOf } from '../../src/domain/replication/synchronous-names.js';
 import { UnfitStandbys } from '../../src/member/replication/unfit-standbys.js';
 
 describe('standbys that could not take over', () => {
-  const situation: Situation = {
+  const situation: EntitlementSituation = {
     record: {
       ...{ system: '7', counter: 1, primary: 'a', timeline: 1, claim: undefined, highest: 1 },
       entitled: new Map(['a', 'b'].map((name) => [name, 0n])),
@@ -13,7 +13,9 @@ describe('standbys that could not take over', () => {
     ...{ self: 'a', names: listOf(['b']), there: new Set(['b']), candidates: ['b', 'c', 'd'] },
     ...{ couldTakeOver: (name) => name === 'd', replaceable: ['b'], wanted: 1, strict: false },
   };
-  const entitled = (change: Partial<Situation>) => [...planFor({ ...situation, ...change }).standbys];
+  const entitled = (change: Partial<EntitlementSituation>) => [
+    ...planFor({ ...situation, ...change }).standbys,
+  ];
 
   it('one that can replaces the entitled standby in one step', () => {
     const { kind, added, removed } = planFor(situation);

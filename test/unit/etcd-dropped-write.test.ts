@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { status } from '@grpc/grpc-js';
 import { hasCode } from '../../src/domain/errors.js';
 import { memberFailure } from '../../src/adapters/etcd/client/failure.js';
-import type { Member } from '../../src/adapters/etcd/client/member.js';
-import { Members } from '../../src/adapters/etcd/client/members.js';
+import type { EtcdConnection } from '../../src/adapters/etcd/client/member.js';
+import { EtcdConnections } from '../../src/adapters/etcd/client/members.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -13,8 +13,8 @@ useVirtualTime();
 const never = new AbortController().signal;
 const url = 'http://127.0.0.1:1';
 const alive = (): Promise<void> => Promise.resolve();
-const members = (timeout: number): Members =>
-  new Members([{ url } as Member], timeout, new FakeLog(), () => []);
+const members = (timeout: number): EtcdConnections =>
+  new EtcdConnections([{ url } as EtcdConnection], timeout, new FakeLog(), () => []);
 
 /** A write that fails `times` times with this error of etcd, and then returns the number of attempts. */
 function failing(times: number, details: string): () => Promise<number> {

@@ -4,7 +4,7 @@ import { EtcdLeader } from '../../src/member/duties/etcd-leader.js';
 import { events } from '../../src/domain/events.js';
 import { MemberFailure } from '../../src/adapters/etcd/client/failure.js';
 import { moveLeader } from '../../src/adapters/etcd/client/leader.js';
-import type { Member } from '../../src/adapters/etcd/client/member.js';
+import type { EtcdConnection } from '../../src/adapters/etcd/client/member.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -30,7 +30,7 @@ describe('moving the leader of etcd', () => {
     };
     const standings = Object.entries(leaders).map(([id, leader]) => ({ id, leader }));
     await moveLeader(
-      { within: () => ({ exec }) } as unknown as Member,
+      { within: () => ({ exec }) } as unknown as EtcdConnection,
       { signal: new AbortController().signal, timeout: 1_000 },
       { avoid: [], onlyIfBetter: false },
       { allAnswer: () => Promise.resolve(false), standings: () => Promise.resolve(standings) },

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, beforeEach, describe, it } from 'node:test';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
-import type { Step } from '../../src/operations/switchover/pipeline.js';
+import type { SwitchoverStep } from '../../src/operations/switchover/pipeline.js';
 import { heldSteps, type HoldPoint } from '../faults/hold.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -35,7 +35,7 @@ describe('a switchover step that is blocked by a test', () => {
       },
     ],
   } as unknown as SwitchoverContext;
-  const migrate: Step<SwitchoverContext> = {
+  const migrate: SwitchoverStep<SwitchoverContext> = {
     name: 'migrate',
     describe: () => '',
     run: async ({ apis }) => {
@@ -43,7 +43,11 @@ describe('a switchover step that is blocked by a test', () => {
       done.push(`answer ${String(target)}`);
     },
   };
-  const other: Step<SwitchoverContext> = { name: 'other', describe: () => '', run: () => Promise.resolve() };
+  const other: SwitchoverStep<SwitchoverContext> = {
+    name: 'other',
+    describe: () => '',
+    run: () => Promise.resolve(),
+  };
   const run = async (point: HoldPoint, signal = new AbortController().signal): Promise<void> => {
     const steps = heldSteps([other, migrate], { step: 'migrate', point, file, tell: () => (held += 1) });
     for (const step of steps) await step.run(context, signal);

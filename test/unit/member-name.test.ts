@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { memberName } from '../../src/daemons/supervise/native.js';
+import { memberName } from '../../src/daemons/supervise/this-member.js';
 
 it('member-name defaults to the short host name, or to the full name if cluster-members lists the full name', () => {
   const name = (members: readonly string[], given = ''): string =>

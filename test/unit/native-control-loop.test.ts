@@ -7,7 +7,7 @@ import type { LocalView } from '../../src/member/observe/local-view.js';
 import type { Observer } from '../../src/member/observe/observer.js';
 import { SharedState } from '../../src/member/shared.js';
 import { parseAddress } from '../../src/domain/address.js';
-import type { MoveRequest } from '../../src/domain/cluster/coordination.js';
+import type { MoveRequest } from '../../src/domain/cluster/move-request.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import type { Server, Upstream } from '../../src/domain/server.js';

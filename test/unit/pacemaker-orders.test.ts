@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { View } from '../../src/member/decide/decide.js';
 import type { DirectedParts } from '../../src/member/director.js';
 import type { LocalView } from '../../src/member/observe/local-view.js';
-import { Orders } from '../../src/managers/pacemaker/orders.js';
+import { AgentOrders } from '../../src/managers/pacemaker/orders.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { FakeLog } from '../fakes/log.js';
@@ -24,7 +24,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   const primary: LocalView = { state: 'primary', timeline: 3, streams: false, position: 0n, isKnown: true };
   let folder: string;
   let ending: AbortController;
-  let orders: Orders;
+  let orders: AgentOrders;
   let running: Promise<void>;
   let stops: number;
   let stopping: Promise<void>;
@@ -34,7 +34,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
     [ending, stops, stopping] = [new AbortController(), 0, Promise.resolve()];
     observer = { unansweredSince: undefined, hasOwnChanges: false };
     let isListening = false;
-    orders = new Orders({
+    orders = new AgentOrders({
       ...{ member: 'pg01', log: new FakeLog() },
       scores: {
         resource: undefined,

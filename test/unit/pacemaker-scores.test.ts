@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { parseOrder } from '../../src/managers/pacemaker/agent-socket.js';
 import { createFirstRecord } from '../../src/managers/pacemaker/first-record.js';
 import type { StandbyData } from '../../src/domain/server.js';
-import { rate, type Situation } from '../../src/managers/pacemaker/scores.js';
+import { rate, type ScoreSituation } from '../../src/managers/pacemaker/scores.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
@@ -19,8 +19,8 @@ const record: Entitlement = {
 /** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('the score with which Pacemaker chooses the next primary', () => {
   const score = (
-    { state = 'standby', timeline = 0, streams = false }: Partial<Situation['local']>,
-    more: Partial<Situation> = {},
+    { state = 'standby', timeline = 0, streams = false }: Partial<ScoreSituation['local']>,
+    more: Partial<ScoreSituation> = {},
   ): unknown =>
     rate({
       local: { state, timeline, streams, position: 0n, isKnown: true },

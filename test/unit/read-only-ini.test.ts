@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { nextHealth } from '../../src/domain/replication/replica-health.js';
 import { routeView } from '../../src/domain/routing/route-view.js';
-import type { Settings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import type { BouncerSettings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { oneOf, withVerifiableHosts } from '../../src/adapters/pgbouncer/endpoints/read-only-hosts.js';
 import { readOnlyIni } from '../../src/adapters/pgbouncer/endpoints/read-only-ini.js';
 import { topologyOf } from '../fakes/topologies.js';
@@ -15,9 +15,9 @@ describe('the configuration for readers', () => {
   const view = routeView(parseAddress('10.77.0.11'), topology, nextHealth(topology, new Map(), 1, 0), 'none');
   const iniWith = (entry: string, mode: string, ca = '/cluster.crt'): string =>
     `[databases]\n${entry}\n[pgbouncer]\nserver_tls_sslmode = ${mode}\nserver_tls_ca_file = ${ca}\n`;
-  const derive = (ini: string, local: Settings = {}) =>
+  const derive = (ini: string, local: BouncerSettings = {}) =>
     readOnlyIni({ ini, view, isRecent: true, local }, '/cluster.crt');
-  const tls = (mode: string, ca: string, local?: Settings): readonly unknown[] => {
+  const tls = (mode: string, ca: string, local?: BouncerSettings): readonly unknown[] => {
     const { ini, defaults } = derive(iniWith('* = host=10.77.0.11', mode, ca), local);
     return [/host=(\S+)/.exec(ini)?.[1]?.split(',').length, defaults['server_tls_sslmode']];
   };

@@ -7,7 +7,7 @@ import {
   lostIn,
   whyRefused,
   type Sighting,
-  type Situation,
+  type RecoverySituation,
 } from '../../src/operations/recovery/verdict.js';
 
 const gone = (name: string, change: Partial<Sighting> = {}): Sighting => ({
@@ -19,7 +19,7 @@ const gone = (name: string, change: Partial<Sighting> = {}): Sighting => ({
 const standby = (name: string, timeline: number, position: bigint, streams = false): Sighting =>
   gone(name, { votes: false, hasPgcm: true, postgres: { kind: 'standby', timeline, position, streams } });
 
-function situation(change: Partial<Situation> = {}, entitled = ['pg01', 'pg02']): Situation {
+function situation(change: Partial<RecoverySituation> = {}, entitled = ['pg01', 'pg02']): RecoverySituation {
   return {
     ...{ self: 'pg03', hasMajority: false, isOutdated: false, isForced: false },
     own: { timeline: 3, position: 100n, isPrimary: false, votes: true },
@@ -32,11 +32,11 @@ function situation(change: Partial<Situation> = {}, entitled = ['pg01', 'pg02'])
   };
 }
 
-const withFourth = (fourth: Sighting): Situation =>
+const withFourth = (fourth: Sighting): RecoverySituation =>
   situation({ others: [gone('pg01'), gone('pg02'), fourth] });
 
 describe('pgcm recover goes on', () => {
-  const cases: Record<string, readonly [Situation, readonly string[]]> = {
+  const cases: Record<string, readonly [RecoverySituation, readonly string[]]> = {
     'if two of three hosts are gone': [situation(), ['pg01', 'pg02']],
     'if another survivor has the same WAL': [withFourth(standby('pg04', 3, 100n)), ['pg01', 'pg02']],
     'if another survivor is further on an abandoned timeline': [
@@ -66,7 +66,7 @@ describe('pgcm recover goes on', () => {
 
 describe('pgcm recover refuses', () => {
   const primary = gone('pg04', { postgres: { kind: 'primary', timeline: 3, position: 1n } });
-  const cases: Record<string, readonly [Situation, RegExp]> = {
+  const cases: Record<string, readonly [RecoverySituation, RegExp]> = {
     'beside another primary, even with --force': [
       { ...withFourth(primary), isForced: true },
       /^pg04 runs as a primary/,

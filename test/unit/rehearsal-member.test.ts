@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test';
 import type { MemberReport, RehearsalStanding } from '../../src/domain/cluster/coordination.js';
 import { isOutdone, type Failure, type MemberTrials } from '../../src/domain/checks/rehearsal.js';
 import type { Spec } from '../../src/domain/operations/spec.js';
-import { Rehearsal, type RehearsalOptions } from '../../src/member/observe/rehearsal.js';
+import { MemberRehearser, type MemberRehearserOptions } from '../../src/member/observe/rehearsal.js';
 import { placeOf } from '../../src/member/decide/succession.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { memberReport } from '../fakes/checkup.js';
@@ -22,7 +22,7 @@ describe('the rehearsal of a member', () => {
   let calls: string[];
   let found: { local: readonly Failure[]; ofProxies: readonly Failure[]; proxies: number; unreached: string };
   let standing: RehearsalStanding | undefined;
-  let rehearsal: Rehearsal;
+  let rehearsal: MemberRehearser;
   let stop: () => Promise<void>;
 
   beforeEach(() => {
@@ -45,8 +45,8 @@ describe('the rehearsal of a member', () => {
       },
       trusted: { primary: 'pg01' },
       report: (name: string) => reports.find((report) => report.name === name),
-    } as unknown as RehearsalOptions['shared'];
-    rehearsal = new Rehearsal({
+    } as unknown as MemberRehearserOptions['shared'];
+    rehearsal = new MemberRehearser({
       member: 'pg02',
       shared,
       trials,

@@ -4,7 +4,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import type { ClientWay, ProxyTrials, Trial } from '../../src/domain/checks/rehearsal.js';
 import { routeView } from '../../src/domain/routing/route-view.js';
-import { Rehearsal } from '../../src/proxy/rehearsal/rehearsal.js';
+import { ProxyRehearser } from '../../src/proxy/rehearsal/rehearsal.js';
 import type { VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
 import { manyListeners, sleep } from '../../src/util/time/deadline.js';
 import { Latest } from '../../src/util/tasks/latest.js';
@@ -42,7 +42,7 @@ class Site {
   answer: (member: string, user: string | undefined) => Trial = () => passed;
 
   /** @param running how many of the proxies to simulate */
-  start(proxies = 1, running = proxies): readonly Rehearsal[] {
+  start(proxies = 1, running = proxies): readonly ProxyRehearser[] {
     const route = { address: addressOf('pg01'), revision: 1n };
     const verified = new Latest({ route } as VerifiedRoute | undefined);
     const knock = (address: string, user: string | undefined): Promise<Trial> => {
@@ -61,7 +61,7 @@ class Site {
     const all = Array.from(
       { length: running },
       () =>
-        new Rehearsal({
+        new ProxyRehearser({
           ...{ trials, verified, topology: this.topology, asked: this.asked, log: this.log },
           viewOf: (host) => routeView(host, this.topology.value, new Map(), 'none'),
           isPaused: () => this.isPaused,
@@ -77,7 +77,7 @@ class Site {
   }
 }
 
-function startOne(): { site: Site; failures: () => readonly string[]; rehearsal: Rehearsal } {
+function startOne(): { site: Site; failures: () => readonly string[]; rehearsal: ProxyRehearser } {
   const site = new Site();
   const [rehearsal = assert.fail()] = site.start();
   const failures = () =>

@@ -8,7 +8,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import type { PostgresInspection } from '../../src/domain/checks/inspection.js';
 import type { ControlFile } from '../../src/domain/postgres.js';
-import { whyRejoinIsUnsafe, type Evidence } from '../../src/adapters/postgres/data/divergence.js';
+import { whyRejoinIsUnsafe, type DivergenceEvidence } from '../../src/adapters/postgres/data/divergence.js';
 import { Rejoin } from '../../src/member/api/rejoin.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakeManager, healthyTopology, member } from '../fakes/manager.js';
@@ -21,7 +21,7 @@ useVirtualTime();
  * Returns evidence that a rejoin is safe. The old primary was shut down on timeline 3. The new primary is on
  * timeline 4, which begins after the last WAL record of the old primary.
  */
-function proven(control: Partial<ControlFile> = {}): Evidence {
+function proven(control: Partial<ControlFile> = {}): DivergenceEvidence {
   return {
     control: {
       systemIdentifier: '7000000000000000001',
@@ -71,7 +71,7 @@ describe('an old primary', () => {
   });
 
   const { primary, control, ownHistory } = proven();
-  const doubts: readonly [string, Evidence, RegExp, 'rewind' | 'copy'][] = [
+  const doubts: readonly [string, DivergenceEvidence, RegExp, 'rewind' | 'copy'][] = [
     [
       'its data belongs to another cluster',
       proven({ systemIdentifier: '42' }),
@@ -138,7 +138,7 @@ describe('the rejoin of an old primary as a standby', () => {
   const never = new AbortController().signal;
   const order = { primary: { name: 'pg02', address: parseAddress('10.77.0.12') }, timeout: 2_000 };
   let state: State;
-  let evidence: () => Promise<Evidence>;
+  let evidence: () => Promise<DivergenceEvidence>;
   let manager: FakeManager;
   let passed: number;
   let dataDirectory: string;

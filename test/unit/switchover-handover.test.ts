@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
-import type { Member } from '../../src/domain/cluster/topology.js';
+import type { TopologyMember } from '../../src/domain/cluster/topology.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
@@ -10,7 +10,7 @@ useVirtualTime();
 
 describe('a switchover in a cluster that hands over', () => {
   let cluster: FakeCluster;
-  let change: (member: Member) => Member;
+  let change: (member: TopologyMember) => TopologyMember;
   beforeEach(() => {
     cluster = new FakeCluster();
     cluster.rejoined = { kind: 'streaming', already: false, wasClean: true };

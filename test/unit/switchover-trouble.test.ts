@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Member } from '../../src/domain/cluster/topology.js';
+import type { TopologyMember } from '../../src/domain/cluster/topology.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { describeReport } from '../../src/operations/switchover/report.js';
@@ -78,7 +78,11 @@ describe('a switchover with problems', () => {
 
   describe('shortly after the primary has changed', () => {
     /** While `isActive()` returns true, applies `changes` to the reported state of every standby. */
-    const standbys = (cluster: FakeCluster, changes: Partial<Member>, isActive: () => boolean): void =>
+    const standbys = (
+      cluster: FakeCluster,
+      changes: Partial<TopologyMember>,
+      isActive: () => boolean,
+    ): void =>
       void cluster.inspections.set('pg01', ({ manager, ...found }) => {
         if (manager === undefined || !isActive()) return { ...found, manager };
         const members = manager.topology.members.map((one) =>

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { printable } from '../../src/cli/printable.js';
 import { terminalOf } from '../../src/cli/terminal/device.js';
 import { fold, print, type Line } from '../../src/cli/terminal/lines.js';
-import { frame, showLive, type View } from '../../src/cli/terminal/live.js';
+import { frame, showLive, type LiveContent } from '../../src/cli/terminal/live.js';
 import { FullScreen } from '../../src/cli/terminal/screen.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { runSteps } from '../../src/setup/steps.js';
@@ -68,7 +68,11 @@ describe('a long line', () => {
 });
 
 describe('a frame of the live view', () => {
-  const view: View = { exitStatus: 0, lines: linesOf('a', 'b', 'c'), rest: linesOf('events', '1', '2', '3') };
+  const view: LiveContent = {
+    exitStatus: 0,
+    lines: linesOf('a', 'b', 'c'),
+    rest: linesOf('events', '1', '2', '3'),
+  };
   const fresh = { clock: '03:00:00', outdated: undefined };
   const rows = (count: number): readonly string[] =>
     textsOf(frame(view, fresh, { columns: 80, rows: count }));
@@ -98,15 +102,15 @@ describe('the full screen', () => {
 });
 
 describe('the live view', () => {
-  const well: View = { exitStatus: 0, lines: linesOf('All is well.') };
+  const well: LiveContent = { exitStatus: 0, lines: linesOf('All is well.') };
 
   /** Each look takes the next answer. After the last one, a look hangs. */
   function watch(
-    answers: (View | Error)[],
+    answers: (LiveContent | Error)[],
     signal = never,
   ): { terminal: FakeTerminal; ended: Promise<number> } {
     const terminal = new FakeTerminal();
-    const look = async (on: AbortSignal): Promise<View> => {
+    const look = async (on: AbortSignal): Promise<LiveContent> => {
       if (answers.length === 0) await untilAborted(on);
       const answer = answers.shift() ?? new PgcmError('aborted', 'stop');
       if (answer instanceof Error) throw answer;

@@ -4,7 +4,7 @@ import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { newOperation, type Operation, type OrderKind } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
-import type { Upgraded } from '../../src/domain/operations/upgrade.js';
+import type { Upgraded } from '../../src/domain/operations/upgrade-state.js';
 import { plan } from '../../src/operations/plan.js';
 import type { Next, World } from '../../src/operations/planning.js';
 

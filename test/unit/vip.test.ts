@@ -7,7 +7,7 @@ import { parse } from 'smol-toml';
 import { optionalIPv4 } from '../../src/config/network-kinds.js';
 import { ownAddresses } from '../../src/setup/host.js';
 import { localVip } from '../../src/setup/programs/virtual-address.js';
-import { requireUsable, type Candidate } from '../../src/setup/vip/change.js';
+import { requireUsable, type VipCandidate } from '../../src/setup/vip/change.js';
 import { withVip } from '../../src/setup/vip/follow.js';
 import { channelOf, unitSettings } from '../../src/setup/vip/keepalived.js';
 import { placeFor, type Assignment } from '../../src/setup/vip/network.js';
@@ -83,7 +83,7 @@ describe('the interface for a virtual address', () => {
 });
 
 describe('a new virtual address', () => {
-  const check = (machine: FakeHost, given: Partial<Candidate>): Promise<void> => {
+  const check = (machine: FakeHost, given: Partial<VipCandidate>): Promise<void> => {
     const members = [{ name: 'pg02', address: '10.0.0.2' }];
     const candidate = { vip: '10.0.0.100', current: undefined, host, members, ...given };
     return requireUsable(candidate, machine, new AbortController().signal);

@@ -4,7 +4,7 @@ import { newOperation } from '../../src/domain/operations/operation.js';
 import { WaitTrack } from '../../src/web/collecting/wait-track.js';
 import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
 import { viewText } from '../../src/web/conceal.js';
-import type { View } from '../../src/web/view.js';
+import type { PageView } from '../../src/web/view.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
@@ -17,11 +17,11 @@ describe('the data of the web page', () => {
   let cluster: WatchedCluster;
   afterEach(() => cluster.stop());
 
-  async function shown(check: (view: View) => boolean): Promise<View> {
+  async function shown(check: (view: PageView) => boolean): Promise<PageView> {
     await eventually(() => cluster.view !== undefined && check(cluster.view), { what: check.toString() });
     return cluster.view ?? assert.fail();
   }
-  const verdict = (text: string): Promise<View> => shown((view) => view.verdict.text === text);
+  const verdict = (text: string): Promise<PageView> => shown((view) => view.verdict.text === text);
 
   it('has the zone, role, link and lag of each member', async () => {
     cluster = new WatchedCluster().start();
@@ -46,7 +46,7 @@ describe('the data of the web page', () => {
   it('follows a switchover phase by phase, and then takes the steps from its report', async () => {
     cluster = new WatchedCluster().start();
     await verdict('All is well');
-    const phase = (name: string): Promise<View> =>
+    const phase = (name: string): Promise<PageView> =>
       shown((view) => view.switchover?.steps.at(-1)?.name === name);
     const id = cluster.takeLock();
     assert.equal((await phase('prepare')).verdict.text, 'A switchover is running');

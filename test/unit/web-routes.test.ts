@@ -5,7 +5,7 @@ import { text as textOf } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
 import { viewText } from '../../src/web/conceal.js';
-import type { Answer, View } from '../../src/web/view.js';
+import type { PageAnswer, PageView } from '../../src/web/view.js';
 import { reportOf } from '../fakes/history.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
 import { problemsOf } from '../support/config.js';
@@ -80,12 +80,15 @@ describe('the paths of the web page', () => {
   it('show no statement, not even on loopback', async () => {
     const { body } = await ask('/page/state');
     assert.doesNotMatch(body, /4111|cards/);
-    assert.match((JSON.parse(body) as Answer).view?.events[0]?.text ?? '', /pid 7 .* statement is hidden/);
+    assert.match(
+      (JSON.parse(body) as PageAnswer).view?.events[0]?.text ?? '',
+      /pid 7 .* statement is hidden/,
+    );
   });
 
   it('hide statements in the reports of the first release, and passwords in any text', () => {
     const shown = (host: string): string =>
-      (JSON.parse(viewText({ ...(cluster.view ?? assert.fail()), host })) as View).host;
+      (JSON.parse(viewText({ ...(cluster.view ?? assert.fail()), host })) as PageView).host;
     assert.doesNotMatch(shown(blocker.replace('has had', 'has')), /4111/);
     for (const text of [
       'invalid value "host=a password=hunter2 port=1"',

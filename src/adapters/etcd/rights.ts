@@ -5,9 +5,9 @@ import type { keys } from './stores/keys.js';
  * The full names of these two keys are derived from the option etcd-postgres-master-key. The full names of all other
  * keys are listed in stores/keys.ts.
  */
-export type Place = 'route' | 'lock' | keyof typeof keys;
+export type KeyArea = 'route' | 'lock' | keyof typeof keys;
 export type Right = 'read' | 'write' | 'readwrite';
-export type Rights = Readonly<Partial<Record<Right, readonly Place[]>>>;
+export type Rights = Readonly<Partial<Record<Right, readonly KeyArea[]>>>;
 
 /** The rights in etcd that each command needs. The etcd role for a command gets exactly these rights. */
 export const etcdRights = {

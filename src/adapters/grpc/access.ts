@@ -14,14 +14,14 @@ import type { TlsHost } from '../../util/net/tls-host.js';
 export interface ApiAccess {
   /** Every call must contain this token. */
   readonly token?: string | undefined;
-  readonly tls?: ServerTls | undefined;
+  readonly tls?: ApiTls | undefined;
 }
 
 /**
  * The TLS settings of the server. Only clients with a certificate signed by the CA can connect. The name in the
  * certificate decides what they may do.
  */
-export interface ServerTls {
+export interface ApiTls {
   readonly certificates: Certificates;
   /** Certificate names that may make any call. The name `*` matches every certificate that the CA has signed. */
   readonly operators: readonly string[];
@@ -31,7 +31,7 @@ export interface ServerTls {
   readonly isRevoked?: ((commonName: string, certificate: X509Certificate) => Promise<boolean>) | undefined;
 }
 
-export interface Caller {
+export interface ApiCaller {
   /** Identifies the caller in the log. */
   readonly name: string;
   readonly may: 'everything' | 'read';
@@ -60,7 +60,7 @@ export async function callerOf(
   call: CallerCredentials,
   { token, tls }: ApiAccess,
   rpc = '',
-): Promise<Caller> {
+): Promise<ApiCaller> {
   const host = hostOf(call.getPeer());
   if (token !== undefined) checkToken(call.metadata, token, host);
   if (tls === undefined) return { name: token === undefined ? 'anybody' : 'token', may: 'everything' };
@@ -91,7 +91,7 @@ export async function callerOf(
 }
 
 /** @throws PgcmError `forbidden` if the caller has read-only access */
-export function requireOperator({ name, may }: Caller, rpc: string): void {
+export function requireOperator({ name, may }: ApiCaller, rpc: string): void {
   if (may === 'everything') return;
   throw new PgcmError(
     'forbidden',

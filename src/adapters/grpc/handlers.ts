@@ -8,7 +8,7 @@ import type { Log } from '../../domain/log.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
 import type { NodeHealth, NodeService, PauseOrder, RejoinOutcome } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { requireOperator, type Caller } from './access.js';
+import { requireOperator, type ApiCaller } from './access.js';
 import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
 import { inspectResponse } from './inspection.js';
@@ -54,7 +54,7 @@ type Call = grpc.ServerUnaryCall<unknown, object>;
 export interface CallHost {
   readonly log: Log;
   /** @throws PgcmError if the caller is not allowed to use the API */
-  readonly admit: (call: Call, rpc: string) => Promise<Caller>;
+  readonly admit: (call: Call, rpc: string) => Promise<ApiCaller>;
   /** Called when an authenticated call begins. @returns a function to run when the call finishes */
   readonly begin: (call: Call) => () => void;
 }
@@ -71,7 +71,7 @@ type Handle<S extends z.ZodType> = (
   request: z.output<S>,
   signal: AbortSignal,
   call: Call,
-  caller: Caller,
+  caller: ApiCaller,
 ) => Promise<object>;
 
 type Unary = <S extends z.ZodType>(

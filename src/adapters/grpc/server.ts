@@ -7,7 +7,7 @@ import type { NodeService } from '../../domain/cluster/node-api.js';
 import { ConnectionLimit } from '../../util/net/connection-limit.js';
 import { untilAborted } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
-import { callerOf, type ApiAccess, type ServerTls } from './access.js';
+import { callerOf, type ApiAccess, type ApiTls } from './access.js';
 import { handlers } from './handlers.js';
 import { listen, socketPath } from './listen.js';
 import { failoverService } from './proto.js';
@@ -87,11 +87,11 @@ export function apiServer(node: Partial<NodeService>, options: ApiServerOptions)
  */
 function receiver(
   server: grpc.Server,
-  tls: ServerTls | undefined,
+  tls: ApiTls | undefined,
   signal: AbortSignal,
 ): (socket: Socket) => void {
   let injector = server.createConnectionInjector(serverCredentials(tls?.certificates));
-  const renew = async (certificates: ServerTls['certificates']): Promise<void> => {
+  const renew = async (certificates: ApiTls['certificates']): Promise<void> => {
     while ((await certificates.current.changed(undefined, signal)) !== 'aborted') {
       const old = injector;
       injector = server.createConnectionInjector(serverCredentials(certificates));

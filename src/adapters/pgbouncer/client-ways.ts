@@ -1,7 +1,7 @@
 import { access } from 'node:fs/promises';
 import { dirname, isAbsolute } from 'node:path';
 import type { ClientWay, ServerTls } from '../../domain/checks/rehearsal.js';
-import type { ConsoleClient, Row } from './console-connection.js';
+import type { ConsoleClient, ConsoleRow } from './console-connection.js';
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 
@@ -22,7 +22,7 @@ export async function waysTo(
     ...{ mode: setting('sslmode'), ca: setting('ca_file') },
     ...{ cert: setting('cert_file'), key: setting('key_file') },
   };
-  const databases = new Map<unknown, Row>(
+  const databases = new Map<unknown, ConsoleRow>(
     (await console.ask('SHOW DATABASES', signal))
       .filter(({ host }) => host === primary)
       .map((row) => [row['name'], row]),

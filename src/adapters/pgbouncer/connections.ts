@@ -2,7 +2,13 @@ import type { ServerConnection, ServerConnections } from '../../domain/routing/e
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
-import { ALREADY_PAUSED, errorContains, quoted, type ConsoleClient, type Row } from './console-connection.js';
+import {
+  ALREADY_PAUSED,
+  errorContains,
+  quoted,
+  type ConsoleClient,
+  type ConsoleRow,
+} from './console-connection.js';
 
 const ANSWERED_WITHIN: Milliseconds = 10;
 
@@ -90,7 +96,7 @@ export class PgBouncerConnections implements ServerConnections {
   }
 }
 
-function textOf(row: Row, column: string): string {
+function textOf(row: ConsoleRow, column: string): string {
   const value = row[column];
   return typeof value === 'string' || typeof value === 'number' ? String(value) : '';
 }

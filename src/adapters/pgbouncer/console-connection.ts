@@ -31,7 +31,7 @@ export interface ConsoleOptions {
   readonly staysOpen?: boolean;
 }
 
-export type Row = Record<string, unknown>;
+export type ConsoleRow = Record<string, unknown>;
 
 /** Builds the socket path the way libpq does, for example `/var/run/postgresql/.s.PGSQL.6432`. */
 export function socketPath({ socketDir, port }: ConsoleOptions): string {
@@ -96,13 +96,13 @@ export class ConsoleConnection {
    * Sends a command. Closes the connection if PgBouncer does not answer, because a late answer could be mistaken for
    * the answer to the next command.
    */
-  async ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
+  async ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const onAbort = (): void => this.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
       signal.throwIfAborted();
       // Send no parameters, because the console does not support the extended protocol.
-      const { rows } = await this.#client.query<Row>(command);
+      const { rows } = await this.#client.query<ConsoleRow>(command);
       return rows;
     } catch (error) {
       // Keep the connection only if the severity is ERROR. After FATAL, PgBouncer closes the connection anyway.
@@ -222,7 +222,7 @@ export class ConsoleClient {
    * one connection. A second one would be no faster, because PgBouncer has a single thread.
    * @throws PgcmError with the code `unavailable`, `refused`, `timed-out` or `aborted`
    */
-  ask(command: string, signal: AbortSignal): Promise<readonly Row[]> {
+  ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
     return runWithDeadline(what, setBy(this.#options.timeout, 'pgbouncer-timeout'), signal, (within) => {
       const asking = this.#lastAsk.then(() => {
@@ -239,7 +239,11 @@ export class ConsoleClient {
    * @param onSent a callback that runs right before the command is sent. From then on, PgBouncer may have received the
    * command
    */
-  async askPatiently(command: string, signal: AbortSignal, onSent: () => void): Promise<readonly Row[]> {
+  async askPatiently(
+    command: string,
+    signal: AbortSignal,
+    onSent: () => void,
+  ): Promise<readonly ConsoleRow[]> {
     const kept = this.#take();
     if (kept !== undefined) {
       try {
@@ -259,7 +263,7 @@ export class ConsoleClient {
     connection: ConsoleConnection,
     command: string,
     signal: AbortSignal,
-  ): Promise<readonly Row[]> {
+  ): Promise<readonly ConsoleRow[]> {
     try {
       return await connection.ask(command, signal);
     } finally {

@@ -17,7 +17,7 @@ import {
   quoted,
   socketPath,
   type ConsoleOptions,
-  type Row,
+  type ConsoleRow,
 } from './console-connection.js';
 import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../../domain/checks/rehearsal.js';
@@ -114,11 +114,16 @@ export class PgBouncer implements Bouncer {
    * PgBouncer would then reject queries after the pause. See docs/architecture.md.
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    const isLoggingIn = (pool: Row): boolean => this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
+    const isLoggingIn = (pool: ConsoleRow): boolean =>
+      this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
     await this.#untilNone('SHOW POOLS', isLoggingIn, signal);
   }
 
-  async #untilNone(command: string, isLogin: (row: Row) => boolean, signal: AbortSignal): Promise<void> {
+  async #untilNone(
+    command: string,
+    isLogin: (row: ConsoleRow) => boolean,
+    signal: AbortSignal,
+  ): Promise<void> {
     try {
       await runWithDeadline(
         'waiting for logins',
@@ -198,7 +203,8 @@ export class PgBouncer implements Bouncer {
   async reload(signal: AbortSignal): Promise<void> {
     // RELOAD frees the TLS settings that a handshake with PostgreSQL still reads, and PgBouncer can then crash. A login
     // to a lost primary has no TLS yet, so it does not delay a failover.
-    const isShakingHands = (server: Row): boolean => server['state'] === 'new' && Boolean(server['tls']);
+    const isShakingHands = (server: ConsoleRow): boolean =>
+      server['state'] === 'new' && Boolean(server['tls']);
     await this.#untilNone('SHOW SERVERS', isShakingHands, signal);
     await this.#console.ask('RELOAD', signal);
   }
@@ -236,7 +242,8 @@ export class PgBouncer implements Bouncer {
    * - Once anybody has run WAIT_CLOSE, PgBouncer 1.18 and 1.24 answer every PAUSE at once.
    */
   async #untilDrained(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    const inUse = (row: Row): number => this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
+    const inUse = (row: ConsoleRow): number =>
+      this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
     const isDrained = async (): Promise<boolean> =>
       !(await this.#console.ask('SHOW POOLS', signal)).some(
         (row) => this.#isIn(scope, row) && inUse(row) > 0,
@@ -263,11 +270,11 @@ export class PgBouncer implements Bouncer {
     }
   }
 
-  #isIn(scope: PauseScope, pool: Row): boolean {
+  #isIn(scope: PauseScope, pool: ConsoleRow): boolean {
     return scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '');
   }
 
-  #database(row: Row): BouncerDatabase {
+  #database(row: ConsoleRow): BouncerDatabase {
     return {
       name: this.#text(row, 'name') ?? '',
       host: this.#text(row, 'host'),
@@ -277,7 +284,7 @@ export class PgBouncer implements Bouncer {
     };
   }
 
-  #pool(row: Row): BouncerPool {
+  #pool(row: ConsoleRow): BouncerPool {
     return {
       database: this.#text(row, 'database') ?? '',
       user: this.#text(row, 'user') ?? '',
@@ -292,7 +299,7 @@ export class PgBouncer implements Bouncer {
   }
 
   /** @throws PgcmError `invalid-answer` */
-  #text(row: Row, column: string): string | undefined {
+  #text(row: ConsoleRow, column: string): string | undefined {
     const value = row[column];
     if (value === null) return undefined;
     if (typeof value === 'string' || typeof value === 'number') return String(value);
@@ -302,14 +309,14 @@ export class PgBouncer implements Bouncer {
   }
 
   /** @throws PgcmError `invalid-answer` */
-  #number(row: Row, column: string): number {
+  #number(row: ConsoleRow, column: string): number {
     const text = this.#text(row, column) ?? '';
     if (/^\d+$/.test(text)) return Number(text);
     throw this.#invalid(`the answer should contain a number in the column ${column}, but contains "${text}"`);
   }
 
   /** Returns undefined if the default pool mode applies. */
-  #poolMode(row: Row): PoolMode | undefined {
+  #poolMode(row: ConsoleRow): PoolMode | undefined {
     const text = this.#text(row, 'pool_mode');
     return text === 'session' || text === 'transaction' || text === 'statement' ? text : undefined;
   }

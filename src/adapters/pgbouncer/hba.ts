@@ -41,7 +41,7 @@ export interface Network {
   readonly netmask: string;
 }
 
-export interface Surroundings {
+export interface HbaSurroundings {
   /** The databases of PgBouncer that have another name in PostgreSQL. */
   readonly aliases: ReadonlyMap<string, string>;
   /** The addresses of this host, for `samehost` and `samenet`. */
@@ -87,11 +87,11 @@ const EVERYWHERE: readonly Network[] = [
 ];
 
 /** Without rules, the file admits only local clients. */
-export function bouncerRules(rules: readonly SiteRule[], around: Surroundings): string {
+export function bouncerRules(rules: readonly SiteRule[], around: HbaSurroundings): string {
   return [HEADER, ...LOCAL_RULES, ...rules.flatMap((rule) => translate(rule, around)), ''].join('\n');
 }
 
-function translate(rule: SiteRule, { aliases, interfaces }: Surroundings): readonly string[] {
+function translate(rule: SiteRule, { aliases, interfaces }: HbaSurroundings): readonly string[] {
   const type = TYPES[rule.type ?? ''];
   const method = METHODS[rule.method ?? ''] ?? 'reject';
   const names = rule.databases && namesInBouncer(rule.databases, aliases);
@@ -104,7 +104,10 @@ function translate(rule: SiteRule, { aliases, interfaces }: Surroundings): reado
   return networks.map((one) => `${type} ${databases} ${roles} ${baseOf(one)} ${one.netmask} ${method}`);
 }
 
-function namesInBouncer(databases: readonly string[], aliases: Surroundings['aliases']): readonly string[] {
+function namesInBouncer(
+  databases: readonly string[],
+  aliases: HbaSurroundings['aliases'],
+): readonly string[] {
   const others = [...aliases].flatMap(([alias, target]) => (databases.includes(target) ? [alias] : []));
   return [...databases.filter((name) => !aliases.has(name)), ...others];
 }

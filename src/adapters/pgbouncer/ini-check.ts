@@ -39,7 +39,7 @@ export function dialectOf(bouncers: readonly Speaker[], signal: AbortSignal): Pr
   return runWithDeadline('asking PgBouncer for its settings', TIMEOUT, signal, ask).catch(() => undefined);
 }
 
-export interface Surroundings {
+export interface IniSurroundings {
   /** Without it, only what no version of PgBouncer accepts is a problem. */
   readonly dialect: Dialect | undefined;
   /** The path of pgbouncer.ini. */
@@ -47,14 +47,14 @@ export interface Surroundings {
   readonly signal: AbortSignal;
 }
 
-interface Reading extends Surroundings {
+interface Reading extends IniSurroundings {
   /** `unknown` after an included file that pgcm cannot read. */
   section: string | undefined;
   mayHaveMain: boolean;
 }
 
 /** Returns the first problem of a whole pgbouncer.ini, and of the files that it includes. */
-export async function problemOfIni(ini: string, around: Surroundings): Promise<IniProblem | undefined> {
+export async function problemOfIni(ini: string, around: IniSurroundings): Promise<IniProblem | undefined> {
   const reading: Reading = { ...around, section: undefined, mayHaveMain: false };
   const problem = await firstProblem(ini, reading, 0);
   // A host without PgBouncer runs pgcm proxy for its outputs, with a stub of a template.

@@ -7,7 +7,7 @@ import { setBy } from '../../util/time/limits.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
-import { ConsoleConnection, socketPath, type ConsoleOptions, type Row } from './console-connection.js';
+import { ConsoleConnection, socketPath, type ConsoleOptions, type ConsoleRow } from './console-connection.js';
 
 /**
  * Lets a new PgBouncer start while the old one still serves its clients. Both use the same paths for their socket and
@@ -33,7 +33,7 @@ export async function handOverPort(
   signal: AbortSignal,
 ): Promise<void> {
   const admin = await ConsoleConnection.open(options, 'handing over the port', signal);
-  const ask = (command: string): Promise<readonly Row[]> =>
+  const ask = (command: string): Promise<readonly ConsoleRow[]> =>
     runWithDeadline(command, setBy(options.timeout, 'pgbouncer-timeout'), signal, (on) =>
       admin.ask(command, on),
     );

@@ -16,12 +16,12 @@ export interface Reply {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-export interface Caller {
+export interface HttpCaller {
   readonly headers: IncomingHttpHeaders;
 }
 
 /** The handler for one URL path. It answers from data that is already in memory. */
-export type Page = (query: URLSearchParams, caller: Caller) => Reply | Promise<Reply>;
+export type Page = (query: URLSearchParams, caller: HttpCaller) => Reply | Promise<Reply>;
 
 export interface HttpServerOptions {
   /** The value of the option http-address. Used only in messages. */

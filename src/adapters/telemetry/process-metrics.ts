@@ -29,7 +29,7 @@ export function processMetrics(version: string, vitals: Vitals): readonly Metric
   ];
 }
 
-export interface Source {
+export interface MetricSource {
   readonly name: string;
   /**
    * Returns the time of the last answer from the source (for example etcd or PostgreSQL), on the monotonic clock.
@@ -62,7 +62,7 @@ export function authorityMetric(
   );
 }
 
-export function sourceMetric(sources: readonly Source[]): Metric {
+export function sourceMetric(sources: readonly MetricSource[]): Metric {
   return gaugeBy(
     'source',
     'pgcm_source_age_seconds',

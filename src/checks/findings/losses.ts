@@ -1,6 +1,6 @@
 import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
-import type { Answer } from '../node-facts.js';
+import type { NodeAnswer } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { notice, overridable } from './finding.js';
 
@@ -72,7 +72,7 @@ export function lostBackupFindings(facts: Facts): readonly Finding[] {
     });
 }
 
-export function unloggedFindings(answer: Answer<UnloggedTables>, primary: string): readonly Finding[] {
+export function unloggedFindings(answer: NodeAnswer<UnloggedTables>, primary: string): readonly Finding[] {
   const unknown = (text: string): Finding =>
     notice(
       'not-known',

@@ -1,5 +1,5 @@
 import { isSameHost } from '../../domain/address.js';
-import type { Member, Topology } from '../../domain/cluster/topology.js';
+import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
 import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
@@ -149,7 +149,7 @@ function unfitness(name: string, facts: Facts): Problems {
 
 /** The problems that the cluster manager reports about this member. */
 function managerProblems(
-  { online, unclean, role, syncState }: Member,
+  { online, unclean, role, syncState }: TopologyMember,
   mustBeSync: boolean,
 ): readonly string[] {
   if (!online) return ['this member is offline'];

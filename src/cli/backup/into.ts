@@ -13,7 +13,7 @@ import { exec, execOk } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import type { CommandContext } from '../context.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { progressBar } from '../operations/watch.js';
 
 const OWNER = 'postgres';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { env } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import { removeTree } from '../../util/files/folders.js';
-import type { Output } from '../context.js';
+import type { CommandOutput } from '../context.js';
 
 /**
  * Lets the user edit a text, and runs `use` with the file. Unless that returns 0, the file stays, so that no work is lost.
@@ -14,7 +14,7 @@ import type { Output } from '../context.js';
  */
 export async function withEdited(
   text: string,
-  stderr: Output,
+  stderr: CommandOutput,
   use: (file: string) => Promise<number>,
 ): Promise<number> {
   const folder = await mkdtemp(join(tmpdir(), 'pgcm-'));

@@ -5,13 +5,13 @@ import type { Milliseconds } from '../../domain/time.js';
 import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
-import type { Output } from '../context.js';
+import type { CommandOutput } from '../context.js';
 import { localTime } from './time.js';
 
 interface Watcher {
   readonly config: { readonly json: boolean };
-  readonly stdout: Output;
-  readonly stderr: Output;
+  readonly stdout: CommandOutput;
+  readonly stderr: CommandOutput;
   readonly signal: AbortSignal;
 }
 
@@ -55,11 +55,11 @@ export async function watchOperation(
 }
 
 class ProgressLines {
-  readonly #output: Output;
+  readonly #output: CommandOutput;
   #shown = 0;
   #waiting = { text: '', since: 0, isShown: false };
 
-  constructor(output: Output) {
+  constructor(output: CommandOutput) {
     this.#output = output;
   }
 
@@ -113,7 +113,7 @@ const LEADS: Readonly<Record<Outcome['result'], string>> = {
 export function showOutcome(
   operation: Operation,
   isJson: boolean,
-  stdout: Output,
+  stdout: CommandOutput,
   planLead = 'Dry run',
 ): number {
   const { id, at = '', summary, outcome, flags } = operation;

@@ -4,14 +4,14 @@ import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { System } from '../../setup/system.js';
 import { exec } from '../../util/exec.js';
 import { programFile } from '../../util/files/package-root.js';
-import type { Output } from '../context.js';
+import type { CommandOutput } from '../context.js';
 
 /** What the commands of a recovery share. */
 
 const REFUSED = 3;
 
 /** Turns a refusal into its exit status. */
-export async function refusing(stderr: Output, work: () => Promise<void>): Promise<number> {
+export async function refusing(stderr: CommandOutput, work: () => Promise<void>): Promise<number> {
   try {
     await work();
     return 0;

@@ -25,9 +25,14 @@ import { ownData, type OwnData } from '../../operations/recovery/own-data.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { readKeys, type ClusterKeys } from '../../operations/recovery/plan.js';
 import { askPostgres, survey } from '../../operations/recovery/survey.js';
-import { describeRisk, lostIn, type Sighting, type Situation } from '../../operations/recovery/verdict.js';
+import {
+  describeRisk,
+  lostIn,
+  type Sighting,
+  type RecoverySituation,
+} from '../../operations/recovery/verdict.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { apiIdentity, coordinationStore, isOwnEtcd } from '../../daemons/parts.js';
 import { asDataOwner, type DataOwner } from './commands.js';
 
@@ -51,7 +56,7 @@ interface Source {
 export interface Findings extends Source {
   readonly self: ListedMember;
   readonly known: ClusterKeys;
-  readonly situation: Situation;
+  readonly situation: RecoverySituation;
   readonly seen: readonly SeenRecord[];
   readonly data: OwnData;
   readonly sortsOtherwise: string | undefined;
@@ -139,7 +144,7 @@ export async function look(given: Recovering): Promise<Findings> {
   const { timeline = 1, position = 0n } =
     own?.kind === 'standby' || own?.kind === 'primary' ? own : (data.lineage.at(-1) ?? {});
   const votes = source.inEtcd.some(({ name, isLearner }) => name === self.name && !isLearner);
-  const situation: Situation = {
+  const situation: RecoverySituation = {
     ...{ self: self.name, others: found.others, hasMajority: live !== undefined, record },
     own: { timeline, position, votes, isPrimary: own?.kind === 'primary' },
     isOutdated: seen.some((one) => whyOlder(record, one) !== undefined),

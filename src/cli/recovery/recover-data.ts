@@ -13,7 +13,7 @@ import {
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { recordIn, recoveryPlan } from '../../operations/recovery/plan.js';
 import type { Command } from '../context.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { refusing, type DataAction } from './commands.js';
 
 export const run: Command<'recover-data'> = ({ config, words = [], log, signal, stdout, stderr }) => {

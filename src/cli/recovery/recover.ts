@@ -6,7 +6,7 @@ import { runSteps, type Step } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import { prompt } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { refusing, unfinished } from './commands.js';
 import { describeHosts, describeLoss, look, type Recovering } from './look.js';

@@ -11,7 +11,7 @@ import { places } from '../../setup/places.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import type { Command } from '../context.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { refusing, unfinished } from './commands.js';
 import { requireRoot, showPlan } from '../setup/setup.js';

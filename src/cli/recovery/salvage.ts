@@ -5,7 +5,7 @@ import { accountFor, openReadOnly } from '../../operations/recovery/lost-data.js
 import { shellWord } from '../../util/text/shell-word.js';
 import { becomeOwner } from '../backup/into.js';
 import type { Command } from '../context.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { refusing } from './commands.js';
 import { memberNotices } from '../../daemons/supervise/recovery.js';
 import { requireRoot } from '../setup/setup.js';

@@ -16,7 +16,7 @@ import { insist, type Step } from '../../setup/steps.js';
 import { parseStored, withFormat } from '../../setup/stored-file.js';
 import { removeDurably, syncFolder } from '../../adapters/postgres/files.js';
 import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, isOwnEtcd, routeStore } from '../../daemons/parts.js';
 import { thisHost } from '../setup/setup.js';
 import { asDataOwner } from './commands.js';

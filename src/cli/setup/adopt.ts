@@ -1,4 +1,4 @@
-import { adopt, type OwnData } from '../../member/adopt.js';
+import { adopt, type AdoptedData } from '../../member/adopt.js';
 import { viewOf } from '../../member/view/topology.js';
 import { createDefaultManager } from '../../managers/registry.js';
 import type { ConfigOf } from '../../config/options.js';
@@ -13,7 +13,7 @@ import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import type { Command } from '../context.js';
 import { postgresOptions } from '../../daemons/local-postgres.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import {
   coordinationStore,
   entitlementStore,
@@ -87,7 +87,7 @@ async function ownData(
   config: ConfigOf<'adopt'>,
   manager: Pick<ClusterManager, 'dataDirectory'>,
   signal: AbortSignal,
-): Promise<OwnData> {
+): Promise<AdoptedData> {
   const timeout = config['postgres-timeout'];
   const directory = config['postgres-data-dir'] || (await manager.dataDirectory(signal));
   if (directory === undefined) {

@@ -7,7 +7,7 @@ import { PostgresServer } from '../../adapters/postgres/server.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import { restore } from '../backup/create.js';
 import type { Command } from '../context.js';
-import { serverOptions } from '../../daemons/supervise/native.js';
+import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
 
 export const run: Command<'create'> = async ({ config, log, signal, stdout, stderr }) => {

@@ -8,7 +8,7 @@ import { System } from '../../setup/system.js';
 import { takeTurn } from '../../operations/upkeep/turns.js';
 import { until } from '../../util/time/until.js';
 import type { Command } from '../context.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { runSwitchover } from '../switchover/switchover-child.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
 

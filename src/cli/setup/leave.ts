@@ -8,9 +8,9 @@ import { places } from '../../setup/places.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import { witnessLeaveSteps } from '../../setup/join/witness.js';
-import type { Command, Output } from '../context.js';
+import type { Command, CommandOutput } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { requireRoot, showPlan } from './setup.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
@@ -54,7 +54,11 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   return 0;
 };
 
-async function handBack(given: Omit<HandBack, 'note'>, isDryRun: boolean, stdout: Output): Promise<void> {
+async function handBack(
+  given: Omit<HandBack, 'note'>,
+  isDryRun: boolean,
+  stdout: CommandOutput,
+): Promise<void> {
   const notes: string[] = [];
   const steps = handBackSteps({ ...given, note: (text) => notes.push(`${text}\n`) });
   // package/prerm looks for the beginning of this text.

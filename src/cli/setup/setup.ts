@@ -13,8 +13,8 @@ import { places } from '../../setup/places.js';
 import type { Step } from '../../setup/steps.js';
 import type { System } from '../../setup/system.js';
 import { programFile } from '../../util/files/package-root.js';
-import type { Output } from '../context.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import type { CommandOutput } from '../context.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { waysToConnect } from './ways-to-connect.js';
 
@@ -70,7 +70,7 @@ export async function howToConnect(system: System, signal: AbortSignal): Promise
   return waysToConnect(endpoints, login, vip) + (await oldBouncerWarning(system));
 }
 
-export function showPlan(steps: readonly Step[], stdout: Output): void {
+export function showPlan(steps: readonly Step[], stdout: CommandOutput): void {
   stdout.write(steps.map(({ what }, index) => `  ${index + 1}. ${what}\n`).join(''));
   stdout.write('\nThis was only the plan. Nothing was changed.\n');
 }

@@ -13,7 +13,7 @@ import { Upkeep } from '../../operations/upkeep/upkeep.js';
 import { sleep } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Command } from '../context.js';
-import { memberName } from '../../daemons/supervise/native.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { requireRoot } from './setup.js';
 

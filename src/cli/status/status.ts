@@ -10,10 +10,10 @@ import { eventLines } from './events.js';
 import { statusLines } from './layout.js';
 import { SETTLE_TIME, StatusReader } from './reader.js';
 import { print } from '../terminal/lines.js';
-import { showLive, type View } from '../terminal/live.js';
+import { showLive, type LiveContent } from '../terminal/live.js';
 import { statusJson } from '../text/json.js';
 
-interface Result extends View {
+interface Result extends LiveContent {
   json(): string;
 }
 

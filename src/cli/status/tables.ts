@@ -4,12 +4,12 @@ import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Line, Tone } from '../terminal/lines.js';
 import { bytes, columns } from '../text/format.js';
 
-export interface Row {
+export interface TableRow {
   readonly cells: readonly string[];
   readonly tone?: Tone | undefined;
 }
 
-export function table(heads: readonly string[], rows: readonly Row[]): readonly Line[] {
+export function table(heads: readonly string[], rows: readonly TableRow[]): readonly Line[] {
   const texts = columns(
     heads,
     rows.map(({ cells }) => cells),
@@ -57,14 +57,14 @@ const MOST_PROXIES = 5;
 
 /** Without `verbose`, only the first few proxies that do not serve their clients. */
 export function proxyTable(status: ClusterStatus, verbose: boolean): readonly Line[] {
-  const rows: readonly Row[] = [
+  const rows: readonly TableRow[] = [
     ...(status.proxies ?? [])
       .filter((proxy) => verbose || !isServing(proxy, status))
-      .map((proxy): Row => ({
+      .map((proxy): TableRow => ({
         cells: proxyCells(proxy, status.route),
         tone: isServing(proxy, status) ? undefined : 'doubtful',
       })),
-    ...status.vanished.map(({ id, host }): Row => ({
+    ...status.vanished.map(({ id, host }): TableRow => ({
       cells: [id, host, 'gone', '-', '-', '-'],
       tone: 'bad',
     })),

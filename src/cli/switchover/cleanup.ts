@@ -8,7 +8,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { EtcdFailoverLock } from '../../adapters/etcd/stores/switchover/lock.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
-import type { Command, Output } from '../context.js';
+import type { Command, CommandOutput } from '../context.js';
 import { apiEndpoints, apiIdentity, openEtcd, pauseRequests, proxyRegistry } from '../../daemons/parts.js';
 
 /** How long a node or etcd may take to report its state. */
@@ -56,6 +56,6 @@ export const run: Command<'cleanup'> = async ({ config, log, signal, stdout, std
   }
 };
 
-function sayLine({ kind, text }: CleanupLine, stdout: Output): void {
+function sayLine({ kind, text }: CleanupLine, stdout: CommandOutput): void {
   stdout.write(`${kind}  ${oneLine(text)}\n`);
 }

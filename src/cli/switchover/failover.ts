@@ -27,7 +27,7 @@ import {
 } from '../../operations/switchover/context.js';
 import { describeDryRun, dryRun } from '../../operations/switchover/dry-run.js';
 import type { Interrupt } from '../../operations/switchover/outcome.js';
-import type { Step } from '../../operations/switchover/pipeline.js';
+import type { SwitchoverStep } from '../../operations/switchover/pipeline.js';
 import { describeReport } from '../../operations/switchover/report.js';
 import { switchoverSteps } from '../../operations/switchover/switchover.js';
 import { switchOverOrBack } from '../../operations/switchover/way-back.js';
@@ -66,7 +66,7 @@ export const run: Command<'failover'> = async (context) => {
 /** @param steps lets tests override the switchover steps, for example to kill a process during one of them */
 export async function runFailover(
   { config, log, signal, stdout }: CommandContext<'failover'>,
-  { steps = switchoverSteps }: { readonly steps?: readonly Step<SwitchoverContext>[] } = {},
+  { steps = switchoverSteps }: { readonly steps?: readonly SwitchoverStep<SwitchoverContext>[] } = {},
 ): Promise<number> {
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);

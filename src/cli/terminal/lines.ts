@@ -1,4 +1,4 @@
-import type { Output } from '../context.js';
+import type { CommandOutput } from '../context.js';
 import { escapeControls } from '../printable.js';
 
 /** The parameters of the escape sequence for each tone. The words of a line must say as much as its colour. */
@@ -31,7 +31,7 @@ export function paint({ text, tone }: Line, hasColour: boolean): string {
 }
 
 /** Long lines stay whole, so that a command in them can be copied, and grep finds them. */
-export function print(lines: readonly Line[], output: Output): void {
+export function print(lines: readonly Line[], output: CommandOutput): void {
   const { terminal } = output;
   if (terminal?.hasColour === true) terminal.control(lines.map((line) => `${paint(line, true)}\n`).join(''));
   else output.write(plainText(lines));

@@ -8,7 +8,7 @@ import type { Size, Terminal } from './device.js';
 import { BLANK, fold, type Line } from './lines.js';
 import { FullScreen } from './screen.js';
 
-export interface View {
+export interface LiveContent {
   readonly exitStatus: number;
   readonly lines: readonly Line[];
   /** A title and a list, of which the screen shows as much as fits below `lines`. */
@@ -17,7 +17,7 @@ export interface View {
 
 export interface LiveOptions {
   readonly terminal: Terminal;
-  readonly look: (signal: AbortSignal) => Promise<View>;
+  readonly look: (signal: AbortSignal) => Promise<LiveContent>;
   /** The pause between two looks. */
   readonly interval: Milliseconds;
 }
@@ -37,7 +37,7 @@ export async function showLive(
 ): Promise<number> {
   const screen = new FullScreen(terminal);
   const quit = new AbortController();
-  let view: View = { exitStatus: 1, lines: [{ text: 'Asking the cluster ...' }] };
+  let view: LiveContent = { exitStatus: 1, lines: [{ text: 'Asking the cluster ...' }] };
   let taken: { readonly at: Milliseconds; readonly clock: string } | undefined;
   const draw = (): void => {
     const age = taken === undefined ? 0 : monotonic() - taken.at;
@@ -74,7 +74,7 @@ export async function showLive(
   return quit.signal.reason === CTRL_C ? interruptStatus.SIGINT : view.exitStatus;
 }
 
-function failureView(error: unknown): View {
+function failureView(error: unknown): LiveContent {
   if (!(error instanceof PgcmError)) throw error;
   const text = `Not known: ${plainUpTo(2_000, describeError(error))}`;
   return { exitStatus: 1, lines: [{ text, tone: 'bad' }, BLANK, { text: 'pgcm keeps trying.' }] };
@@ -88,7 +88,11 @@ export interface Freshness {
 }
 
 /** Lays a view out in exactly `size.rows` rows. */
-export function frame(view: View, { clock, outdated }: Freshness, { columns, rows }: Size): readonly Line[] {
+export function frame(
+  view: LiveContent,
+  { clock, outdated }: Freshness,
+  { columns, rows }: Size,
+): readonly Line[] {
   const warning: readonly Line[] =
     outdated === undefined
       ? []

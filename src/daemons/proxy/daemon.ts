@@ -29,7 +29,7 @@ import { StandbyWatch, type StandbyWatchOptions } from '../../proxy/routing/stan
 import { TopologyFeed } from '../../proxy/routing/topology-feed.js';
 import { isLost, TroubleWatch } from '../../proxy/holding/trouble-watch.js';
 import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.js';
-import { Rehearsal } from '../../proxy/rehearsal/rehearsal.js';
+import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -228,7 +228,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const keepers = bouncers.flatMap(keeperOf);
   const rehearsal =
     parts.trials &&
-    new Rehearsal({
+    new ProxyRehearser({
       ...{ trials: parts.trials, verified, topology: topologies.latest, asked: requests.rehearsal, log },
       viewOf: (host) => views.of(host),
       isPaused: () => pauses.paused,

@@ -8,7 +8,7 @@ import {
   certificateMetric,
   processMetrics,
   sourceMetric,
-  type Source,
+  type MetricSource,
 } from '../../adapters/telemetry/process-metrics.js';
 import type { ConfigOf } from '../../config/options.js';
 import { httpEndpoint } from '../http.js';
@@ -221,7 +221,7 @@ function clusterSources({
   etcd,
   cluster,
   janitor,
-}: Pick<SuperviseMetricsParts, 'etcd' | 'cluster' | 'janitor'>): readonly Source[] {
+}: Pick<SuperviseMetricsParts, 'etcd' | 'cluster' | 'janitor'>): readonly MetricSource[] {
   return [
     { name: 'etcd', heardAt: () => etcd.heardAt },
     { name: 'cluster_manager', heardAt: () => cluster.seenAt },

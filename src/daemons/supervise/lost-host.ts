@@ -8,7 +8,7 @@ import { accountFor } from '../../operations/recovery/lost-data.js';
 import { sdNotify } from '../../util/sd-notify.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { CommandContext } from '../../cli/context.js';
-import { serverOptions } from './native.js';
+import { serverOptions } from './this-member.js';
 import { runDaemon } from '../parts.js';
 
 /** `pgcm supervise` on a host that was declared lost. It only tells the cluster what this host has. */

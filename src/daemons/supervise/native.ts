@@ -1,66 +1,55 @@
-import { randomUUID } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
-import { hostname } from 'node:os';
-import { join } from 'node:path';
-import type { LocalBackups } from '../../operations/backup/local.js';
-import type { PresenceParts } from '../../operations/backup/presence.js';
-import { Removals } from '../../member/duties/removals.js';
-import type { LocalParts } from '../../managers/registry.js';
-import type { ConfigOf } from '../../config/options.js';
-import { parseAddress, type Address } from '../../domain/address.js';
-import { clusterIn } from '../../domain/cluster/cluster-name.js';
-import type { ListedMember } from '../../domain/cluster/coordination.js';
-import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
-import { PgcmError } from '../../domain/errors.js';
-import type { Log } from '../../domain/log.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { memberRegistration } from '../../adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdSortOrderStore } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
+import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
-import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
-import type { NodeApi } from '../../domain/cluster/node-api.js';
+import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { listen } from '../../adapters/grpc/listen.js';
-import type { PostgresTls } from '../../adapters/postgres/client/login.js';
+import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
 import { PostgresClients } from '../../adapters/postgres/client/local-clients.js';
 import { LocalRoleReader } from '../../adapters/postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../../adapters/postgres/client/login-probes.js';
-import { PostgresAdmission } from '../../adapters/postgres/process/admission.js';
-import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
-import { storedSettings } from '../../adapters/postgres/settings/spec-files.js';
-import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
+import type { PostgresTls } from '../../adapters/postgres/client/login.js';
+import { PostgresCollations } from '../../adapters/postgres/data/collations.js';
 import {
   lastOrder,
   markUpgrade,
   rememberOrder,
   upgradeMark,
 } from '../../adapters/postgres/data/state-files.js';
-import { disconnectStandbys } from '../../adapters/postgres/promotion/disconnect.js';
 import { finishExchange } from '../../adapters/postgres/disk/exchange.js';
 import { allLimits } from '../../adapters/postgres/disk/limits.js';
-import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
-import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
-import { askStandby } from '../../adapters/postgres/wal/primary-wal.js';
+import { PostgresAdmission } from '../../adapters/postgres/process/admission.js';
 import { countReaders } from '../../adapters/postgres/process/readers.js';
-import { ownAddresses } from '../../setup/host.js';
-import { hostStore } from '../../setup/programs/roster.js';
-import { PostgresServer } from '../../adapters/postgres/server.js';
+import { disconnectStandbys } from '../../adapters/postgres/promotion/disconnect.js';
 import { LastKnownFile } from '../../adapters/postgres/replication/last-known-file.js';
 import { PostgresReplication } from '../../adapters/postgres/replication/replication.js';
 import { seenRecord, storeSeenRecord } from '../../adapters/postgres/replication/seen-record.js';
-import type { LocalUpgrade } from '../../operations/upgrade/local.js';
-import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
-import { ifExists } from '../../util/files/if-exists.js';
-import { markFormat, requireKnownFormat } from '../../util/files/state-format.js';
+import { PostgresServer } from '../../adapters/postgres/server.js';
+import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
+import { storedSettings } from '../../adapters/postgres/settings/spec-files.js';
+import { askStandby } from '../../adapters/postgres/wal/primary-wal.js';
+import type { ConfigOf } from '../../config/options.js';
 import { replicationOptions } from '../local-postgres.js';
 import { backupStoreOf, coordinationStore, entitlementStore } from '../parts.js';
-import { buildId } from '../../util/version.js';
-import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
-import { EtcdSortOrderStore } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
-import { PostgresCollations } from '../../adapters/postgres/data/collations.js';
-import { places } from '../../setup/places.js';
 import type { MemberRecovery } from './recovery.js';
+import { serverOptions, thisMember } from './this-member.js';
 import { memberTrials } from '../trials.js';
+import { clusterIn } from '../../domain/cluster/cluster-name.js';
+import type { NodeApi } from '../../domain/cluster/node-api.js';
+import type { Log } from '../../domain/log.js';
+import type { LocalParts } from '../../managers/registry.js';
+import { Removals } from '../../member/duties/removals.js';
+import type { LocalBackups } from '../../operations/backup/local.js';
+import type { PresenceParts } from '../../operations/backup/presence.js';
+import type { LocalUpgrade } from '../../operations/upgrade/local.js';
+import { places } from '../../setup/places.js';
+import { hostStore } from '../../setup/programs/roster.js';
+import { markFormat, requireKnownFormat } from '../../util/files/state-format.js';
+import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
+import { buildId } from '../../util/version.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -201,90 +190,4 @@ export async function nativeOptions(
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
   };
-}
-
-/** @throws PgcmError `usage` if an option is missing */
-export function serverOptions(
-  config: Omit<
-    ConfigOf<'create'>,
-    'standby-password' | 'standby-password-file' | 'force' | 'from-backup' | 'to'
-  > & {
-    readonly 'standby-password'?: string;
-  },
-): ServerOptions {
-  const dataDirectory = config['postgres-data-dir'];
-  if (dataDirectory === '') {
-    throw new PgcmError(
-      'usage',
-      'postgres-data-dir is missing: pgcm runs PostgreSQL on this host, and needs its data directory',
-    );
-  }
-  return {
-    member: memberName(config),
-    dataDirectory,
-    binDir: config['postgres-bin-dir'],
-    configFile: config['postgres-config-file'],
-    logFile: config['postgres-log-file'] || DEFAULT_LOG_FILE,
-    stateDirectory: config['agent-state-dir'],
-    local: replicationOptions(config, undefined),
-    standbyUser: config['standby-user'],
-    standbyPassword: config['standby-password'] || undefined,
-    standbyConninfo: config['standby-conninfo'],
-  };
-}
-
-/**
- * Returns the `member-name` option, or the host name if that option is empty. The domain is stripped from the host name
- * unless `cluster-members` lists the fully qualified name.
- */
-export function memberName(
-  config: { readonly 'member-name': string; readonly 'cluster-members'?: readonly string[] },
-  host = hostname(),
-): string {
-  const isListed = config['cluster-members']?.some((entry) => entry.startsWith(`${host}=`)) === true;
-  const name = config['member-name'] || (isListed ? host : host.replace(/\..*/, ''));
-  if (MEMBER_NAME.test(name)) return name;
-  throw new PgcmError(
-    'usage',
-    `member-name: ${JSON.stringify(name)} is not a valid name. Use at most 63 characters: letters, digits, dots, underscores and hyphens. Begin with a letter or digit`,
-  );
-}
-
-export async function thisMember(config: NativeConfig): Promise<ListedMember> {
-  const name = memberName(config);
-  const listed = config['cluster-members'].find((entry) => entry.startsWith(`${name}=`));
-  const address = memberAddress(config['member-address'] || (listed?.slice(name.length + 1) ?? ''));
-  const [, port = ''] = /:(\d+)$/.exec(config['bind-address']) ?? [];
-  const host = address.includes(':') ? `[${address}]` : address;
-  return {
-    name,
-    host: await hostId(config['agent-state-dir']),
-    address,
-    port: config['postgres-port'],
-    api: `${host}:${port}`,
-  };
-}
-
-/** @throws PgcmError `usage` if member-address is empty, and this host does not have exactly one IPv4 address */
-function memberAddress(given: string): Address {
-  if (given !== '') return parseAddress(given);
-  const found = ownAddresses();
-  const [only, ...others] = found;
-  if (only !== undefined && others.length === 0) return parseAddress(only);
-  throw new PgcmError(
-    'usage',
-    `this host has ${found.length === 0 ? 'no IPv4 address' : `several addresses (${found.join(', ')})`}: ` +
-      'set member-address to the address at which clients and other members reach this host',
-  );
-}
-
-/** Returns an id of this host that survives restarts. pgcm uses it to detect two hosts with the same member name. */
-async function hostId(stateDirectory: string): Promise<string> {
-  const file = join(stateDirectory, 'host');
-  const known = (await ifExists(readFile(file, 'utf8')))?.trim();
-  if (known !== undefined && known !== '') return known;
-  const id = randomUUID();
-  await makeFolder(stateDirectory);
-  await replaceDurably(file, `${id}\n`);
-  return id;
 }

@@ -17,7 +17,7 @@ import { places } from '../../setup/places.js';
 import { untilAborted } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
-import { serverOptions, thisMember } from './native.js';
+import { serverOptions, thisMember } from './this-member.js';
 import { isOwnEtcd } from '../parts.js';
 import { exchanger, hears } from '../recovery-contact.js';
 

@@ -31,7 +31,7 @@ export interface Fork {
 }
 
 /** A timeline with its ancestors. The oldest comes first. */
-export interface Line {
+export interface TimelineSpan {
   readonly timeline: number;
   readonly forks: readonly Fork[];
 }
@@ -49,7 +49,7 @@ export interface Holdings extends Wal {
 }
 
 /** An unbroken replay from a backup. It has the segments `first` to `last`, of which the last was stored at `to`. */
-export interface Replay {
+export interface ReplayPath {
   readonly from: number;
   readonly to: number;
   readonly first: number;
@@ -58,7 +58,7 @@ export interface Replay {
 
 export interface Reach {
   /** The times since the cluster took this line. */
-  readonly replays: readonly Replay[];
+  readonly replays: readonly ReplayPath[];
   /** The missing segments at which the replays of the line's backups stop. The last is that of the newest backup. */
   readonly stops: readonly Segment[];
   /** The label of the newest backup on this line that can be restored. */
@@ -67,12 +67,12 @@ export interface Reach {
   readonly left: number | undefined;
 }
 
-export function reachOf(line: Line, holdings: Holdings): Reach {
+export function reachOf(line: TimelineSpan, holdings: Holdings): Reach {
   const { segmentSize, runs, backups, beginnings } = holdings;
   const numberOf = (position: bigint): number => Number(position / segmentSize);
   const stretches = stretchesOf(line, holdings);
   const entry = entryOf(line, runs);
-  const replays = new Map<Run, Replay>();
+  const replays = new Map<Run, ReplayPath>();
   const stops = new Set<number>();
   let newest: string | undefined;
   for (const backup of backups.filter((one) => isOn(line, one))) {
@@ -99,7 +99,7 @@ export function reachOf(line: Line, holdings: Holdings): Reach {
 }
 
 /** The segments of a line that the archive lacks, from the number `from` to just before `limit`. */
-export function* missingOn(line: Line, wal: Wal, from: number, limit: number): Generator<Segment> {
+export function* missingOn(line: TimelineSpan, wal: Wal, from: number, limit: number): Generator<Segment> {
   let number = from;
   for (const { first, last } of [...stretchesOf(line, wal), { first: limit, last: limit }]) {
     for (; number < Math.min(first, limit); number += 1) yield segmentOn(line, wal.segmentSize, number);
@@ -108,16 +108,16 @@ export function* missingOn(line: Line, wal: Wal, from: number, limit: number): G
 }
 
 /** A replay reads each segment from the last timeline that has a part in it. */
-export function segmentOn({ timeline, forks }: Line, size: bigint, number: number): Segment {
+export function segmentOn({ timeline, forks }: TimelineSpan, size: bigint, number: number): Segment {
   return { timeline: forks.find(({ position }) => number < position / size)?.timeline ?? timeline, number };
 }
 
-const isOn = ({ timeline, forks }: Line, backup: Anchor): boolean =>
+const isOn = ({ timeline, forks }: TimelineSpan, backup: Anchor): boolean =>
   backup.timeline === timeline ||
   forks.some((fork) => fork.timeline === backup.timeline && backup.end <= fork.position);
 
 /** The timeline from which only promotions have led to the line's own. */
-function entryOf({ timeline, forks }: Line, runs: readonly Run[]): number {
+function entryOf({ timeline, forks }: TimelineSpan, runs: readonly Run[]): number {
   let entry = timeline;
   for (const fork of forks.toReversed()) {
     // The undoing of a restore looks like a promotion, but passes over the restore's timelines.
@@ -128,7 +128,7 @@ function entryOf({ timeline, forks }: Line, runs: readonly Run[]): number {
 }
 
 /** The unbroken parts of a line. */
-function stretchesOf({ timeline, forks }: Line, { runs, segmentSize }: Wal): readonly Run[] {
+function stretchesOf({ timeline, forks }: TimelineSpan, { runs, segmentSize }: Wal): readonly Run[] {
   const timelines = [...forks.map((fork) => fork.timeline), timeline];
   const borders = forks.map(({ position }) => Number(position / segmentSize));
   return joined(

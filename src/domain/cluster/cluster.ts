@@ -1,7 +1,7 @@
 import type { Address } from '../address.js';
 import type { ManagerInspection, PostgresInspection } from '../checks/inspection.js';
 import type { Probe } from './node-api.js';
-import type { Member, Topology } from './topology.js';
+import type { TopologyMember, Topology } from './topology.js';
 import { PgcmError } from '../errors.js';
 import type { Milliseconds } from '../time.js';
 
@@ -155,7 +155,7 @@ export function addressOf({ addresses }: ClusterView, member: string): Address {
 }
 
 /** A standby to which a switchover may move the primary now, if there is one. */
-export function switchoverTarget({ members, asyncTargets }: Topology): Member | undefined {
+export function switchoverTarget({ members, asyncTargets }: Topology): TopologyMember | undefined {
   return members.find(
     ({ online, unclean, role, syncState, barred }) =>
       online &&

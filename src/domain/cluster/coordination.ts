@@ -4,11 +4,11 @@ import type { LayoutLimit } from '../checks/layout.js';
 import type { Answer, Operation } from '../operations/operation.js';
 import type { Spec } from '../operations/spec.js';
 import type { ReaderState } from '../routing/readers.js';
-import type { Milliseconds } from '../time.js';
 import type { Exposure } from '../server.js';
 import type { Admission } from '../checks/serving.js';
 import type { SortOrder } from '../checks/sort-order.js';
 import type { Turn } from '../operations/upkeep.js';
+import type { MoveRequest } from './move-request.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -104,22 +104,6 @@ export interface MemberReport {
   readonly rehearsal?: RehearsalStanding | undefined;
   /** The newest format that this build can read. Absent means 1. */
   readonly knowsFormat?: number | undefined;
-}
-
-/** A request to move the primary. The request is only valid while `from` is the primary on `timeline`. */
-export interface MoveRequest {
-  /** The id of the switchover. */
-  readonly id: string;
-  readonly from: string;
-  readonly timeline: number;
-  readonly to: string;
-  /**
-   * How long the shutdown of `from` may take. If this field is present, `to` had all commits of `from` when the request
-   * was written. Version 0.1.0 omits it, and promotes `to` while `from` still runs.
-   */
-  readonly handover?: Milliseconds | undefined;
-  /** The etcd key of the failover lock under which the request was made. The request is void without this key. */
-  readonly lock?: string | undefined;
 }
 
 export interface Coordination {

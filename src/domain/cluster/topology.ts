@@ -10,7 +10,7 @@ export type Role = 'primary' | 'standby' | 'stopped' | 'unknown';
  */
 export type SyncState = 'sync' | 'potential' | 'async' | 'unknown';
 
-export interface Member {
+export interface TopologyMember {
   readonly name: string;
   readonly role: Role;
   readonly syncState: SyncState;
@@ -37,7 +37,7 @@ export type PrimaryFinding =
 export interface Topology {
   readonly quorum: boolean;
   readonly primary: PrimaryFinding;
-  readonly members: readonly Member[];
+  readonly members: readonly TopologyMember[];
   /**
    * The primary's system identifier and timeline. If the cluster manager does not report them, `pgcm supervise` reads
    * them from the local PostgreSQL.

@@ -2,7 +2,7 @@ import type { Entitlement } from '../replication/entitlement.js';
 import type { Revision } from '../routing/route.js';
 import type { RestartFacts, Spec } from './spec.js';
 import type { Milliseconds } from '../time.js';
-import type { UpgradeFindings, UpgradePlan } from './upgrade.js';
+import type { UpgradeFindings, UpgradePlan } from './upgrade-state.js';
 
 /** The orders of `pgcm backup setup` and `pgcm restore`. They run in the background. `swap` includes `halt`. */
 export const taskKinds = ['write-probe', 'read-probes', 'end-probe', 'prepare', 'swap', 'discard'] as const;

@@ -1,5 +1,5 @@
 import { withArchiveSettings, type BackupPolicy, type Restored } from '../backup/backup.js';
-import type { Upgraded } from './upgrade.js';
+import type { Upgraded } from './upgrade-state.js';
 
 /** Settings of PostgreSQL, by their names in lower case. */
 export type Values = Readonly<Record<string, string>>;

@@ -2,7 +2,7 @@ import type { Entitlement } from './entitlement.js';
 import { barrierAround, listOf } from './synchronous-names.js';
 
 /** The input of `planFor`. A member is called entitled if it may be promoted after a failure of the primary. */
-export interface Situation {
+export interface EntitlementSituation {
   /** The primary's own name. */
   readonly self: string;
   readonly record: Entitlement;
@@ -46,14 +46,14 @@ export interface Situation {
  *
  * The `standbys` field lists the standbys that will be entitled after the change.
  */
-export interface Plan {
+export interface EntitlementPlan {
   readonly kind: 'keep' | 'shrink' | 'grow' | 'settle';
   readonly standbys: ReadonlySet<string>;
   readonly added: readonly string[];
   readonly removed: readonly string[];
 }
 
-export function planFor(situation: Situation): Plan {
+export function planFor(situation: EntitlementSituation): EntitlementPlan {
   const { record, self, names, there, candidates, couldTakeOver, replaceable, wanted, strict } = situation;
   const entitled = standbysOf(record, self);
   const { rank = () => 0 } = situation;

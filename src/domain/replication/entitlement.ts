@@ -1,4 +1,4 @@
-import type { MoveRequest } from '../cluster/coordination.js';
+import type { MoveRequest } from '../cluster/move-request.js';
 import { PgcmError } from '../errors.js';
 import type { Revision } from '../routing/route.js';
 import type { Milliseconds } from '../time.js';

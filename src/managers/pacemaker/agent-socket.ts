@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { withEither } from '../../util/time/deadline.js';
 
 /** An action that Pacemaker requests, such as start or promote. The resource agent forwards it to pgcm. */
-export interface Order {
+export interface AgentOrder {
   readonly action: string;
   /** The name of this node in Pacemaker. */
   readonly node: string;
@@ -17,7 +17,7 @@ export interface Order {
 }
 
 /** The exit status of the resource agent, and a text for the log of Pacemaker. */
-export interface Answer {
+export interface AgentAnswer {
   readonly status: number;
   readonly text?: string | undefined;
 }
@@ -36,7 +36,7 @@ const MAX_REQUEST_LENGTH = 100_000;
  */
 export function serveAgent(
   socket: Socket,
-  take: (order: Order, signal: AbortSignal) => Promise<Answer>,
+  take: (order: AgentOrder, signal: AbortSignal) => Promise<AgentAnswer>,
   ending: AbortSignal,
 ): void {
   const gone = new AbortController();
@@ -60,7 +60,7 @@ export function serveAgent(
 
 const PARAMETER_PREFIX = 'OCF_RESKEY_';
 
-export function parseOrder(text: string): Order {
+export function parseOrder(text: string): AgentOrder {
   const [action = '', ...lines] = text.trimEnd().split('\n');
   const variables = new Map(lines.map((line) => [line.replace(/=.*/s, ''), line.replace(/^[^=]*=/, '')]));
   const ofPacemaker = (name: string): string => variables.get(`${PARAMETER_PREFIX}CRM_meta_${name}`) ?? '';

@@ -1,6 +1,6 @@
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalView } from '../../member/observe/local-view.js';
-import type { Answer } from './agent-socket.js';
+import type { AgentAnswer } from './agent-socket.js';
 import { isDown } from './decisions.js';
 
 /** The exit statuses of resource agents. */
@@ -29,7 +29,7 @@ export function answerOf(
   member: string,
   comesBack: boolean,
   record: Entitlement | undefined,
-): Answer {
+): AgentAnswer {
   if (isDown(state)) {
     if (!comesBack) return { status: OCF.notRunning };
     return problem === undefined ? { status: OCF.success } : { status: OCF.error, text: problem };

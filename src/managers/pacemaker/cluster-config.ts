@@ -6,7 +6,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { packageFile } from '../../util/files/package-root.js';
-import { parameterOf, type Settings } from './parameters.js';
+import { parameterOf, type AgentSettings } from './parameters.js';
 
 const PATH = [/^\/[A-Za-z0-9._/+@-]*$/, 'use an absolute path with letters, digits and . _ / + @ -'] as const;
 const WORD = [/^\w[\w.-]*$/, 'use letters, digits and . _ -'] as const;
@@ -33,7 +33,7 @@ const pinnable = {
 type Pinned = keyof typeof pinnable;
 
 /** The options of `pgcm cluster-config`. */
-export interface ClusterConfig extends Pick<Settings, Pinned> {
+export interface ClusterConfig extends Pick<AgentSettings, Pinned> {
   readonly 'cluster-tool': 'crm' | 'pcs';
   readonly 'cluster-members': readonly string[];
   readonly 'pacemaker-resource': string;

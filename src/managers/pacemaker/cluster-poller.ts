@@ -3,7 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 
-export interface ClusterPollerOptions {
+export interface PacemakerPollerOptions {
   /** Runs crm_mon once, and returns the state of the cluster. */
   readonly look: (signal: AbortSignal) => Promise<ClusterView>;
   /**
@@ -52,15 +52,15 @@ const PROXY_HEAD_START: Milliseconds = 250;
  * Polls Pacemaker: often while clients wait, and rarely at other times. Each poll runs crm_mon, and that load can slow
  * down a promotion.
  */
-export class ClusterPoller {
-  readonly #options: ClusterPollerOptions;
+export class PacemakerPoller {
+  readonly #options: PacemakerPollerOptions;
   readonly #pollNow = new WakeUp();
   #expectingUntil: Milliseconds = 0;
   #settlingUntil: Milliseconds = 0;
   #restingUntil: Milliseconds = Number.NEGATIVE_INFINITY;
   #delayedPoll: NodeJS.Timeout | undefined;
 
-  constructor(options: ClusterPollerOptions) {
+  constructor(options: PacemakerPollerOptions) {
     this.#options = options;
   }
 

@@ -7,7 +7,7 @@ import { PgcmError } from '../../domain/errors.js';
  * A score that a Pacemaker location constraint gives to a node. The score is set in the constraint itself, or in one of
  * its rules.
  */
-export interface Preference {
+export interface NodePreference {
   /** `INFINITY`, `-INFINITY` or a number. It is `?` if the score comes from a node attribute. */
   readonly score: string;
   /** The role that the score applies to, such as `Promoted`. Undefined if it applies to every role. */
@@ -26,7 +26,7 @@ export interface LocationConstraint {
   readonly resources: readonly string[];
   /** A regular expression for the names of resources. */
   readonly pattern: string | undefined;
-  readonly preferences: readonly Preference[];
+  readonly preferences: readonly NodePreference[];
 }
 
 interface Rule {
@@ -108,7 +108,7 @@ function toConstraint(element: z.output<typeof location>): LocationConstraint {
   const sets = element.resource_set.flatMap((set) => (set === '' ? [] : set.resource_ref));
   const named = element['@rsc'] === undefined ? [] : [element['@rsc']];
   const role = element['@role'];
-  const own: readonly Preference[] =
+  const own: readonly NodePreference[] =
     element['@score'] === undefined
       ? []
       : [{ score: element['@score'], role, node: element['@node'], end: undefined }];
@@ -121,7 +121,7 @@ function toConstraint(element: z.output<typeof location>): LocationConstraint {
 }
 
 /** Converts a rule to a Preference. A rule that sets no role inherits `role` from its constraint. */
-function toPreference(of: Rule, role: string | undefined): Preference {
+function toPreference(of: Rule, role: string | undefined): NodePreference {
   const all = of['@boolean-op'] !== 'or';
   const node = of.expression.find((e) => e['@attribute'] === '#uname' && e['@operation'] === 'eq');
   const ends = of.date_expression.flatMap((e) => endOf(e) ?? []);

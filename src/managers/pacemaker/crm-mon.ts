@@ -1,7 +1,13 @@
 import { XMLParser } from 'fast-xml-parser';
 import { z } from 'zod';
 import { quote } from '../../domain/address.js';
-import type { Member, PrimaryFinding, Role, SyncState, Topology } from '../../domain/cluster/topology.js';
+import type {
+  TopologyMember,
+  PrimaryFinding,
+  Role,
+  SyncState,
+  Topology,
+} from '../../domain/cluster/topology.js';
 import { PgcmError } from '../../domain/errors.js';
 
 const flag = z.enum(['true', 'false']).transform((text) => text === 'true');
@@ -191,7 +197,7 @@ export function topologyOf(
   { summary, nodes, instances, attributes }: CrmMon,
   resource: string,
 ): PacemakerTopology {
-  const members = nodes.map((n): Member => {
+  const members = nodes.map((n): TopologyMember => {
     const here = instances.filter((i) => i.node.some((on) => on['@name'] === n['@name']));
     return {
       name: n['@name'],
@@ -253,7 +259,7 @@ export function primitiveOf(instance: MonInstance): string {
   return instance['@id'].replace(/:\d+$/, '');
 }
 
-function findPrimary(members: readonly Member[], resource: string): PrimaryFinding {
+function findPrimary(members: readonly TopologyMember[], resource: string): PrimaryFinding {
   const promoted = members.filter((m) => m.role === 'primary');
   const [first] = promoted;
   if (promoted.length > 1) return { kind: 'several', names: promoted.map((m) => m.name) };

@@ -1,5 +1,5 @@
 import { decide, decisions, type Decision, type View } from '../../member/decide/decide.js';
-import type { Order } from './agent-socket.js';
+import type { AgentOrder } from './agent-socket.js';
 
 /** `table` below reuses the decision table of member/control/decide.ts. It omits these rows, which Pacemaker handles itself. */
 const PACEMAKER_DECIDES = [
@@ -33,19 +33,19 @@ export function isDown(local: View['local']): boolean {
 }
 
 /** Reads the allowed repair methods from the parameters of the Pacemaker resource. */
-export function repairsOf({ rewind = 'yes', rebuild = 'no' }: Order['parameters']): {
+export function repairsOf({ rewind = 'yes', rebuild = 'no' }: AgentOrder['parameters']): {
   readonly rewind: boolean;
   readonly copy: boolean;
 } {
   return { rewind: isOn(rewind), copy: isOn(rebuild) };
 }
 
-export interface Situation {
+export interface AgentSituation {
   readonly view: View;
   /** The name of the Pacemaker resource. After pgcm starts, the name is undefined until the resource agent sends it. */
   readonly resource: string | undefined;
   /** The parameters of the resource. After pgcm starts, they are undefined until the resource agent sends them. */
-  readonly parameters: Order['parameters'] | undefined;
+  readonly parameters: AgentOrder['parameters'] | undefined;
   /** How the data of this member differ from the data of the primary. */
   readonly difference: string;
   /** True if pg_rewind cannot repair this member, so that it needs a full copy of the primary. */
@@ -62,7 +62,7 @@ export interface Situation {
  * resource parameters `rewind` and `rebuild` say which methods are allowed. Retrying an interrupted base backup needs
  * no such permission.
  */
-export function decideUnderPacemaker(situation: Situation): Decision {
+export function decideUnderPacemaker(situation: AgentSituation): Decision {
   const { view, resource, parameters, difference, needsCopy, hasOwnChanges } = situation;
   const decision = decide(view, table);
   if (decision.action !== 'repair' && !(decision.action === 'copy' && hasOwnChanges)) return decision;

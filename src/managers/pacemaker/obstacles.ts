@@ -1,11 +1,11 @@
 import type { Obstacle } from '../../domain/checks/inspection.js';
-import type { LocationConstraint, Preference } from './constraints.js';
+import type { LocationConstraint, NodePreference } from './constraints.js';
 import { primitiveOf, type CrmMon, type MonFailure, type MonNode } from './crm-mon.js';
 import { switchoverOf } from './moves.js';
 import { IDLE } from './tools.js';
 
 /** The state of Pacemaker at one moment. */
-export interface Situation {
+export interface PacemakerSituation {
   readonly mon: CrmMon;
   readonly constraints: readonly LocationConstraint[];
   /** The id of the promotable clone. */
@@ -26,7 +26,7 @@ export interface Situation {
 }
 
 /** Everything that would delay a switchover, make a switchover fail, or move the primary to the wrong member. */
-export function obstaclesOf(situation: Situation): readonly Obstacle[] {
+export function obstaclesOf(situation: PacemakerSituation): readonly Obstacle[] {
   return [
     ...unsupportedAgent(situation),
     ...maintenance(situation),
@@ -43,7 +43,7 @@ export function obstaclesOf(situation: Situation): readonly Obstacle[] {
  * - pgcm moves the primary with a temporary location constraint. When pgcm removes the constraint, PAF cancels the
  *   promotion.
  */
-function* unsupportedAgent({ mon }: Situation): Generator<Obstacle> {
+function* unsupportedAgent({ mon }: PacemakerSituation): Generator<Obstacle> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));
   if (agent === undefined) return;
   yield {
@@ -54,7 +54,7 @@ function* unsupportedAgent({ mon }: Situation): Generator<Obstacle> {
   };
 }
 
-function* maintenance({ mon, resource }: Situation): Generator<Obstacle> {
+function* maintenance({ mon, resource }: PacemakerSituation): Generator<Obstacle> {
   const options = mon.summary.cluster_options;
   const found = (text: string, wayOut: string): Obstacle => ({ kind: 'maintenance', text, wayOut });
   if (options?.['@maintenance-mode'] === true) {
@@ -101,7 +101,7 @@ function* nodeMaintenance(
   }
 }
 
-function* uncleanNodes({ mon }: Situation): Generator<Obstacle> {
+function* uncleanNodes({ mon }: PacemakerSituation): Generator<Obstacle> {
   for (const node of mon.nodes) {
     if (!node['@unclean']) continue;
     yield {
@@ -112,7 +112,7 @@ function* uncleanNodes({ mon }: Situation): Generator<Obstacle> {
   }
 }
 
-function* failedActions({ mon, resource, lockFile }: Situation): Generator<Obstacle> {
+function* failedActions({ mon, resource, lockFile }: PacemakerSituation): Generator<Obstacle> {
   const own = new Set(mon.instances.map(primitiveOf));
   const failures = mon.failures.filter((f) => own.has(resourceOf(f)));
   const remove =
@@ -156,7 +156,7 @@ function describeFailure(failure: MonFailure): string {
  * Uses the state of the designated controller to tell whether Pacemaker is busy. The `pending` flags that crm_mon shows
  * for resources are unreliable: a cancelled monitor operation stays `pending` forever.
  */
-function* pendingActions({ mon, controller }: Situation): Generator<Obstacle> {
+function* pendingActions({ mon, controller }: PacemakerSituation): Generator<Obstacle> {
   const found = (text: string, wayOut: string): Obstacle => ({ kind: 'pending-action', text, wayOut });
   if (controller !== IDLE) {
     const doing = mon.instances.flatMap((i) => i['@pending'] ?? []);
@@ -172,7 +172,7 @@ function* pendingActions({ mon, controller }: Situation): Generator<Obstacle> {
   }
 }
 
-function* preferencesOfOthers(situation: Situation): Generator<Obstacle> {
+function* preferencesOfOthers(situation: PacemakerSituation): Generator<Obstacle> {
   const { constraints, resource, now } = situation;
   for (const constraint of constraints) {
     if (switchoverOf(constraint.id) !== undefined || !isAbout(constraint, situation)) continue;
@@ -195,7 +195,7 @@ function* preferencesOfOthers(situation: Situation): Generator<Obstacle> {
 }
 
 /** Whether the constraint applies to the clone or to a resource in it. */
-function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: Situation): boolean {
+function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: PacemakerSituation): boolean {
   const own = [resource, ...mon.instances.map(primitiveOf)];
   if (resources.some((one) => own.includes(one))) return true;
   if (pattern === undefined) return false;
@@ -217,7 +217,7 @@ function isAbout({ resources, pattern }: LocationConstraint, { mon, resource }: 
  * so do bans created with crm_resource (`cli-ban-*`). Any other ban is harmless if it names a node without PostgreSQL,
  * such as an arbiter.
  */
-function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situation): boolean {
+function isBan(preference: NodePreference, { id }: LocationConstraint, { mon }: PacemakerSituation): boolean {
   if (!isInfinite(preference.score, '-')) return false;
   if (id.startsWith('cli-') || preference.node === undefined || isForPromoted(preference)) return true;
   return mon.instances.some((i) => i['@active'] && i.node.some((n) => n['@name'] === preference.node));
@@ -227,12 +227,12 @@ function isBan(preference: Preference, { id }: LocationConstraint, { mon }: Situ
  * Whether this preference pins the primary to a node (score +INFINITY). Only two kinds of preference count: those for
  * the Promoted role, and those created with crm_resource (`cli-*`).
  */
-function isPreference(preference: Preference, { id }: LocationConstraint): boolean {
+function isPreference(preference: NodePreference, { id }: LocationConstraint): boolean {
   if (!isInfinite(preference.score, '+')) return false;
   return id.startsWith('cli-') || isForPromoted(preference);
 }
 
-function isForPromoted({ role }: Preference): boolean {
+function isForPromoted({ role }: NodePreference): boolean {
   return role === 'Promoted' || role === 'Master';
 }
 
@@ -242,7 +242,7 @@ function isInfinite(score: string, sign: '+' | '-'): boolean {
   return /INFINITY$/i.test(score) || Math.abs(Number(score)) >= 1_000_000;
 }
 
-function asRole({ role }: Preference): string {
+function asRole({ role }: NodePreference): string {
   return role === undefined ? '' : `(role ${role}) `;
 }
 

@@ -13,7 +13,7 @@ import type { LocalView } from '../../member/observe/local-view.js';
 import { becomePrimary } from '../../member/act/promotion.js';
 import { answerOf, OCF, type Report } from './answers.js';
 import { decideUnderPacemaker, isDown, repairsOf } from './decisions.js';
-import { serveAgent, type Answer, type Order } from './agent-socket.js';
+import { serveAgent, type AgentAnswer, type AgentOrder } from './agent-socket.js';
 import { primaryScore, rate, type Scores } from './scores.js';
 
 /** After PostgreSQL starts, a standby may need this long to replay the WAL that it already has. */
@@ -35,13 +35,13 @@ const STREAM_GRACE_PERIOD: Milliseconds = 10_000;
 /** How often pgcm tries to create the first entitlement record (the list of members that may be promoted). */
 const RECORD_RETRY_INTERVAL: Milliseconds = 1_000;
 
-export interface OrdersOptions {
+export interface AgentOrdersOptions {
   readonly member: string;
   readonly scores: Pick<Scores, 'resource' | 'follow' | 'set' | 'forget'>;
   /** Accepts connections from the resource agent until the signal is aborted. */
   readonly listen: (onConnection: (socket: Socket) => void, signal: AbortSignal) => Promise<void>;
   /** Describes a conflict between the resource parameters and pgcm's configuration, if there is one. */
-  readonly parameterConflicts: (parameters: Order['parameters']) => string | undefined;
+  readonly parameterConflicts: (parameters: AgentOrder['parameters']) => string | undefined;
   /** Creates the entitlement record of a new cluster. See `createFirstRecord`. */
   readonly createRecord: (instances: number, signal: AbortSignal) => Promise<string | undefined>;
   readonly log: Log;
@@ -52,8 +52,8 @@ export interface OrdersOptions {
  * Pacemaker decides when PostgreSQL runs on this node, and which member is promoted. Between two orders, pgcm's control
  * loop (member/control/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
  */
-export class Orders implements Director {
-  readonly #options: OrdersOptions;
+export class AgentOrders implements Director {
+  readonly #options: AgentOrdersOptions;
   /**
    * Whether the control loop may start PostgreSQL. A start or demote order sets this flag. The flag is cleared once
    * PostgreSQL is up and needs no repair. So after a later crash, the control loop does not restart PostgreSQL until
@@ -79,9 +79,9 @@ export class Orders implements Director {
   #streamedAt: Milliseconds = -STREAM_GRACE_PERIOD;
   #instances: number | undefined;
   /** The parameters of the Pacemaker resource. After pgcm starts, they are undefined until the agent sends them. */
-  #parameters: Order['parameters'] | undefined;
+  #parameters: AgentOrder['parameters'] | undefined;
 
-  constructor(options: OrdersOptions) {
+  constructor(options: AgentOrdersOptions) {
     this.#options = options;
   }
 
@@ -195,7 +195,7 @@ export class Orders implements Director {
   }
 
   /** Carries out an order. Never throws. */
-  async take(order: Order, signal: AbortSignal): Promise<Answer> {
+  async take(order: AgentOrder, signal: AbortSignal): Promise<AgentAnswer> {
     const { member, scores, parameterConflicts } = this.#options;
     const { action, node, parameters } = order;
     if (action !== 'validate-all') {
@@ -224,7 +224,7 @@ export class Orders implements Director {
     }
   }
 
-  async #carryOut(order: Order, signal: AbortSignal): Promise<Answer> {
+  async #carryOut(order: AgentOrder, signal: AbortSignal): Promise<AgentAnswer> {
     switch (order.action) {
       case 'validate-all':
         break;
@@ -286,7 +286,7 @@ export class Orders implements Director {
     }
   }
 
-  #stop(mayStart: boolean, { parameters }: Order, signal: AbortSignal): Promise<void> {
+  #stop(mayStart: boolean, { parameters }: AgentOrder, signal: AbortSignal): Promise<void> {
     return this.#runExclusively(async () => {
       const { server, readers } = this.#parts ?? {};
       this.#mayStart = mayStart;
@@ -368,7 +368,7 @@ export class Orders implements Director {
     }
   }
 
-  async #monitor({ parameters }: Order, signal: AbortSignal): Promise<Answer> {
+  async #monitor({ parameters }: AgentOrder, signal: AbortSignal): Promise<AgentAnswer> {
     const limit = Number(parameters['probe_timeout'] ?? 5);
     for (;;) {
       const report = await this.#awaitReport(signal);

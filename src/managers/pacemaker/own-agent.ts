@@ -3,14 +3,14 @@ import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { StandbyData, Upstream } from '../../domain/server.js';
 import { createFirstRecord } from './first-record.js';
-import { Orders } from './orders.js';
-import { parameterConflicts, type Settings } from './parameters.js';
+import { AgentOrders } from './orders.js';
+import { parameterConflicts, type AgentSettings } from './parameters.js';
 import { Scores } from './scores.js';
 import type { Director } from '../../member/director.js';
 import type { MemberOptions } from '../../member/options.js';
 import { untilAborted } from '../../util/time/deadline.js';
 
-export interface OwnAgentConfig extends Settings {
+export interface OwnAgentConfig extends AgentSettings {
   readonly 'agent-socket': string;
 }
 
@@ -41,7 +41,7 @@ export function agentDirector(config: OwnAgentConfig, parts: OwnAgentParts): Dir
   }
   const ask = (name: string, signal: AbortSignal): Promise<StandbyData> =>
     parts.askStandby({ name, address: parseAddress(addresses.get(name) ?? ''), port: self.port }, signal);
-  return new Orders({
+  return new AgentOrders({
     ...{ member, log, scores: new Scores(log) },
     listen: async (onConnection, signal) => {
       const listening = await parts.listen(`unix:${config['agent-socket']}`, onConnection, signal);

@@ -5,7 +5,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Addresses } from '../addresses.js';
 import { Agent } from './agent.js';
-import { ClusterPoller } from './cluster-poller.js';
+import { PacemakerPoller } from './cluster-poller.js';
 import { readCrmMon, topologyOf, type CrmMon } from './crm-mon.js';
 import { Moves, movesAmong } from './moves.js';
 import { obstaclesOf } from './obstacles.js';
@@ -54,7 +54,7 @@ export class Pacemaker implements ClusterManager {
   readonly #moves: Moves;
   readonly #agent: Agent;
   readonly #addresses = new Addresses((member, signal) => this.#readAddress(member, signal));
-  readonly #poller: ClusterPoller;
+  readonly #poller: PacemakerPoller;
   /** Maps node names to Corosync node ids. Updated by each call of `look`. */
   #nodeIds: ReadonlyMap<string, string> = new Map();
 
@@ -72,7 +72,7 @@ export class Pacemaker implements ClusterManager {
     this.#tools = new PacemakerTools({ getTimeout, changeTimeout: CHANGE_TIMEOUT });
     this.#moves = new Moves(this.#tools, resource);
     this.#agent = new Agent(this.#tools, resource);
-    this.#poller = new ClusterPoller({
+    this.#poller = new PacemakerPoller({
       look: (signal) => this.look(signal),
       whenCalm: (signal) => this.#addresses.refresh([...this.#nodeIds.keys()], signal),
       pollInterval,

@@ -1,5 +1,5 @@
 /** The pgcm options that used to be parameters of the Pacemaker resource. */
-export interface Settings {
+export interface AgentSettings {
   readonly 'cluster-members': readonly string[];
   readonly 'etcd-endpoints': readonly string[];
   readonly 'etcd-namespace': string;
@@ -23,7 +23,7 @@ export interface Settings {
  * Maps parameters of the Pacemaker resource to the pgcm options that have replaced them. An old Pacemaker configuration
  * may still set these parameters, but each value must match the corresponding option.
  */
-const options: Readonly<Record<string, keyof Settings>> = {
+const options: Readonly<Record<string, keyof AgentSettings>> = {
   pgdata: 'postgres-data-dir',
   node_list: 'cluster-members',
   etcd_endpoints: 'etcd-endpoints',
@@ -43,7 +43,7 @@ const options: Readonly<Record<string, keyof Settings>> = {
 };
 
 /** The name of the resource parameter that must match an option. */
-export function parameterOf(option: keyof Settings): string {
+export function parameterOf(option: keyof AgentSettings): string {
   return Object.keys(options).find((name) => options[name] === option) ?? option;
 }
 
@@ -52,7 +52,7 @@ export function parameterOf(option: keyof Settings): string {
  * none.
  */
 export function parameterConflicts(
-  settings: Settings,
+  settings: AgentSettings,
   parameters: Readonly<Record<string, string>>,
 ): string | undefined {
   const found = Object.entries(parameters).flatMap(([name, value]) => {

@@ -11,7 +11,7 @@ import type { LocalView } from '../../member/observe/local-view.js';
 /** Pacemaker promotes the member with the highest score, and never a member with the score -INFINITY. */
 export type Score = number | '-INFINITY';
 
-export interface Situation {
+export interface ScoreSituation {
   readonly member: string;
   /** The record in etcd that lists who may be promoted. Undefined if the record is missing or cannot be trusted. */
   readonly record: Entitlement | undefined;
@@ -35,7 +35,7 @@ export interface Rating {
 }
 
 /** @returns what to send to Pacemaker, or undefined if nothing should be sent now */
-export function rate({ member, record, local, comesBack, hasSuccessor }: Situation): Rating | undefined {
+export function rate({ member, record, local, comesBack, hasSuccessor }: ScoreSituation): Rating | undefined {
   const isEntitled = record?.entitled.has(member) === true;
   switch (local.state) {
     case 'primary': {

@@ -15,7 +15,7 @@ const CHECK_INTERVAL: Milliseconds = 100;
 const NO_SUCH = 105;
 const EXISTS = 108;
 
-export interface ToolOptions {
+export interface PacemakerToolOptions {
   /** The timeout for a read-only command such as crm_mon (the option pacemaker-get-timeout). */
   readonly getTimeout: Milliseconds;
   /** How long Pacemaker may take to accept a change. */
@@ -24,9 +24,9 @@ export interface ToolOptions {
 
 /** Runs Pacemaker's command line tools, each with a deadline. */
 export class PacemakerTools {
-  readonly #options: ToolOptions;
+  readonly #options: PacemakerToolOptions;
 
-  constructor(options: ToolOptions) {
+  constructor(options: PacemakerToolOptions) {
     this.#options = options;
   }
 

@@ -44,7 +44,7 @@ const memberStatus = z.object({
   replication_state: text.optional(),
 });
 
-export type MemberStatus = z.output<typeof memberStatus>;
+export type PatroniStatus = z.output<typeof memberStatus>;
 
 /** GET /cluster */
 const cluster = z.object({
@@ -80,7 +80,7 @@ const settings = z.object({
   synchronous_mode_strict: z.union([z.boolean(), text]).optional(),
 });
 
-export type Settings = z.output<typeof settings>;
+export type PatroniSettings = z.output<typeof settings>;
 
 export const parseMemberStatus = parser('the status of a member', memberStatus);
 export const parseCluster = parser('the list of members', cluster);

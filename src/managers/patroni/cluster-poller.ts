@@ -2,10 +2,10 @@ import type { ClusterHint, ViewAttempt } from '../../domain/cluster/cluster.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
-import type { Members } from './members.js';
+import type { PatroniMembers } from './members.js';
 
-export interface ClusterPollerOptions {
-  readonly members: Members;
+export interface PatroniPollerOptions {
+  readonly members: PatroniMembers;
   /** The normal time between two polls of a member (the option `patroni-poll-interval`). */
   readonly interval: Milliseconds;
 }
@@ -38,8 +38,8 @@ const LOST: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
  * Polls each member to find out whether it is the primary. An unresponsive member does not delay the polling of the
  * others.
  */
-export class ClusterPoller {
-  readonly #options: ClusterPollerOptions;
+export class PatroniPoller {
+  readonly #options: PatroniPollerOptions;
   readonly #askNow = new Latest(0);
   readonly #listNow = new Latest(0);
   #movingUntil: Milliseconds = 0;
@@ -48,7 +48,7 @@ export class ClusterPoller {
   #hadPrimary = false;
   #lostAt: Milliseconds | undefined;
 
-  constructor(options: ClusterPollerOptions) {
+  constructor(options: PatroniPollerOptions) {
     this.#options = options;
   }
 

@@ -9,7 +9,13 @@ import { abortError, runWithDeadline, sleep, untilAborted, withEither } from '..
 import { growsWith } from '../../util/time/limits.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import { Addresses } from '../addresses.js';
-import { parseCluster, parseMemberStatus, parseSettings, type Cluster, type Settings } from './answers.js';
+import {
+  parseCluster,
+  parseMemberStatus,
+  parseSettings,
+  type Cluster,
+  type PatroniSettings,
+} from './answers.js';
 import type { Rest } from './rest.js';
 import { isPrimary, statusOf, topologyOf, whyLeaderIsSilent, type MemberAnswer } from './view.js';
 
@@ -34,7 +40,7 @@ interface WalPosition {
 type Listed = Cluster['members'][number];
 
 /** Queries the REST API of each Patroni member, and caches the answers. */
-export class Members {
+export class PatroniMembers {
   readonly #rest: Rest;
   /**
    * The option patroni-urls. pgcm uses these URLs to discover the members, and as a fallback if no known member
@@ -48,7 +54,7 @@ export class Members {
   readonly #questions = new SharedQuestions();
   readonly #answers = new Map<string, MemberAnswer>();
   readonly #hosts = new Addresses(resolve);
-  #known: { readonly cluster: Cluster; readonly settings: Settings } | undefined;
+  #known: { readonly cluster: Cluster; readonly settings: PatroniSettings } | undefined;
   #addresses: ClusterView['addresses'] = new Map();
   /** Recent samples of the primary's WAL position, oldest first. */
   #positions: readonly WalPosition[] = [];
@@ -62,7 +68,7 @@ export class Members {
     return this.#known?.cluster.members.map(({ name }) => name) ?? [];
   }
 
-  get settings(): Settings {
+  get settings(): PatroniSettings {
     return this.#known?.settings ?? {};
   }
 

@@ -1,23 +1,23 @@
 import type { Obstacle } from '../../domain/checks/inspection.js';
-import type { Cluster, Settings } from './answers.js';
-import type { Answer } from './rest.js';
+import type { Cluster, PatroniSettings } from './answers.js';
+import type { RestAnswer } from './rest.js';
 import { isOn, isSynchronous } from './view.js';
 
 /** The state of Patroni at one moment. */
-export interface Situation {
+export interface PatroniSituation {
   readonly cluster: Cluster;
-  readonly settings: Settings;
+  readonly settings: PatroniSettings;
   /**
    * The result of the access check, which tests whether Patroni allows this host to request a switchover. pgcm sent an
    * empty POST /switchover to `member`, and got `answer`.
    */
-  readonly access: { readonly member: string; readonly answer: Answer } | undefined;
+  readonly access: { readonly member: string; readonly answer: RestAnswer } | undefined;
   /** The host on which this `pgcm supervise` runs. */
   readonly host: string;
 }
 
 /** Lists the problems in Patroni that affect a switchover. Does not check whether the members are healthy. */
-export function obstaclesOf({ cluster, settings, access, host }: Situation): readonly Obstacle[] {
+export function obstaclesOf({ cluster, settings, access, host }: PatroniSituation): readonly Obstacle[] {
   return [
     ...(access === undefined ? [] : refusalOf(access.answer, access.member, host)),
     ...paused(cluster),
@@ -32,7 +32,7 @@ export function obstaclesOf({ cluster, settings, access, host }: Situation): rea
  * is invalid on purpose. Patroni checks access first, and only then looks at the request body. So status 400 (Bad
  * Request) or 411 (Length Required) means that access was granted.
  */
-function* refusalOf({ status, body }: Answer, member: string, host: string): Generator<Obstacle> {
+function* refusalOf({ status, body }: RestAnswer, member: string, host: string): Generator<Obstacle> {
   const found = (why: string, wayOut: string): Obstacle => ({
     kind: 'no-access',
     text: `Patroni on ${member} refuses switchover requests from ${host}: ${why} (status ${status}: ${body.trim().slice(0, 100)})`,
@@ -96,7 +96,7 @@ function* pendingRestarts({ members }: Cluster): Generator<Obstacle> {
 
 function* synchronousMode(
   { members }: Cluster,
-  { synchronous_mode_strict: strict }: Settings,
+  { synchronous_mode_strict: strict }: PatroniSettings,
 ): Generator<Obstacle> {
   if (isOn(strict)) {
     const text =

@@ -16,9 +16,9 @@ import { Certificates } from '../../util/crypto/certificates.js';
 import { remembered } from '../../util/tasks/remembered.js';
 import { runServices } from '../../util/tasks/service-group.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import type { MemberStatus } from './answers.js';
-import { ClusterPoller } from './cluster-poller.js';
-import { Members } from './members.js';
+import type { PatroniStatus } from './answers.js';
+import { PatroniPoller } from './cluster-poller.js';
+import { PatroniMembers } from './members.js';
 import { obstaclesOf } from './obstacles.js';
 import { isHttps, Rest } from './rest.js';
 import { Switchovers } from './switchovers.js';
@@ -43,8 +43,8 @@ export interface PatroniConfig {
 interface Shared {
   readonly config: PatroniConfig;
   readonly tls: (signal: AbortSignal) => Promise<Certificates | undefined>;
-  readonly members: Members;
-  readonly poller: ClusterPoller;
+  readonly members: PatroniMembers;
+  readonly poller: PatroniPoller;
   readonly switchovers: Switchovers;
   readonly questions: SharedQuestions;
 }
@@ -68,8 +68,8 @@ export class Patroni implements ClusterManager {
     const isEncrypted = urls.every(isHttps);
     const login = user === '' ? undefined : { user, password };
     const rest = new Rest({ login, isEncrypted, tls, timeout });
-    const members = new Members(rest, urls);
-    const poller = new ClusterPoller({ members, interval: config['patroni-poll-interval'] });
+    const members = new PatroniMembers(rest, urls);
+    const poller = new PatroniPoller({ members, interval: config['patroni-poll-interval'] });
     const switchovers = new Switchovers({ rest, members, onMove: (names) => poller.expectMove(names) });
     return new Patroni({ config, tls, members, poller, switchovers, questions: new SharedQuestions() }, '');
   }
@@ -205,7 +205,7 @@ export class Patroni implements ClusterManager {
    * Whether the member is a streaming standby. Patroni 3.0.2 does not report `replication_state`. If this field is
    * missing, pgcm checks whether any member has a walsender that streams to this standby.
    */
-  #isReceiving(member: string, { role, replication_state: state }: MemberStatus): boolean {
+  #isReceiving(member: string, { role, replication_state: state }: PatroniStatus): boolean {
     if (!isStandby(role)) return false;
     if (state !== undefined) return state === 'streaming';
     const { members } = this.#shared;
@@ -213,7 +213,7 @@ export class Patroni implements ClusterManager {
     return senders.some((sender) => sender.application_name === member && sender.state === 'streaming');
   }
 
-  #senderOf(sender: Sender, primary: MemberStatus): WalSender {
+  #senderOf(sender: Sender, primary: PatroniStatus): WalSender {
     const { members } = this.#shared;
     const { application_name: name = '', client_addr: address, state = '', sync_state: syncState } = sender;
     const isMember = members.names.includes(name);
@@ -231,10 +231,10 @@ export class Patroni implements ClusterManager {
   }
 }
 
-type Sender = NonNullable<MemberStatus['replication']>[number];
+type Sender = NonNullable<PatroniStatus['replication']>[number];
 
 /** Returns the member's status. Throws if Patroni did not answer, or if PostgreSQL is not running there. */
-function requireRunning(member: string, news: MemberAnswer): MemberStatus {
+function requireRunning(member: string, news: MemberAnswer): PatroniStatus {
   if (news.kind === 'silent') throw news.error;
   const { status } = news;
   if (status.xlog !== undefined) return status;

@@ -19,7 +19,7 @@ export interface RestOptions {
   readonly timeout: Milliseconds;
 }
 
-export interface Answer {
+export interface RestAnswer {
   readonly status: number;
   readonly body: string;
   /**
@@ -48,7 +48,7 @@ export class Rest {
   }
 
   /** @throws PgcmError with the code `unavailable`, `timed-out`, `invalid-answer` or `aborted` */
-  get(url: string, signal: AbortSignal): Promise<Answer> {
+  get(url: string, signal: AbortSignal): Promise<RestAnswer> {
     return this.#send(url, { method: 'GET' }, undefined, this.#options.timeout, signal);
   }
 
@@ -63,7 +63,7 @@ export class Rest {
     body: object | undefined,
     timeout: Milliseconds,
     signal: AbortSignal,
-  ): Promise<Answer> {
+  ): Promise<RestAnswer> {
     const { login, isEncrypted } = this.#options;
     if (login !== undefined && isEncrypted && !isHttps(url)) {
       const why =
@@ -86,7 +86,7 @@ export class Rest {
     body: string | undefined,
     timeout: Milliseconds,
     signal: AbortSignal,
-  ): Promise<Answer> {
+  ): Promise<RestAnswer> {
     const what = `${options.method ?? ''} ${url}`;
     return await runWithDeadline(what, setBy(timeout, 'patroni-timeout'), signal, async (on) => {
       const tls = await this.#options.tls(on);
@@ -109,7 +109,7 @@ export function isHttps(url: string): boolean {
   return /^https:/i.test(url);
 }
 
-function exchange(url: string, options: RequestOptions, body: string | undefined): Promise<Answer> {
+function exchange(url: string, options: RequestOptions, body: string | undefined): Promise<RestAnswer> {
   const request = isHttps(url) ? requestOverHttps : http.request;
   return new Promise((resolve, reject) => {
     const sent = request(url, { ...options, agent: false }, (response) => {

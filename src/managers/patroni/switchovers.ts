@@ -5,13 +5,13 @@ import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../util/text/durations.js';
 import { parseCluster, type Cluster } from './answers.js';
-import type { Members } from './members.js';
-import type { Answer, Rest } from './rest.js';
+import type { PatroniMembers } from './members.js';
+import type { RestAnswer, Rest } from './rest.js';
 import { isPrimary, statusOf } from './view.js';
 
 export interface SwitchoverParts {
   readonly rest: Rest;
-  readonly members: Members;
+  readonly members: PatroniMembers;
   /** Called just before the primary moves. `members` names the old and the new primary. */
   readonly onMove: (members: readonly string[]) => void;
 }
@@ -222,11 +222,11 @@ export class Switchovers {
    * Sends an empty POST /switchover, which changes nothing. The answer shows whether Patroni allows this host to
    * request a switchover.
    */
-  tryAccess(leader: string, signal: AbortSignal): Promise<Answer> {
+  tryAccess(leader: string, signal: AbortSignal): Promise<RestAnswer> {
     return this.#change('POST', leader, {}, signal);
   }
 
-  #change(method: 'POST', leader: string, body: object, signal: AbortSignal): Promise<Answer> {
+  #change(method: 'POST', leader: string, body: object, signal: AbortSignal): Promise<RestAnswer> {
     const { rest, members } = this.#parts;
     return rest.change(method, `${members.urlOf(leader)}/switchover`, body, REQUEST_TIMEOUT, signal);
   }

@@ -1,7 +1,7 @@
-import type { Member, PrimaryFinding, Role, Topology } from '../../domain/cluster/topology.js';
+import type { TopologyMember, PrimaryFinding, Role, Topology } from '../../domain/cluster/topology.js';
 import { describeError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import type { Cluster, MemberStatus, Settings } from './answers.js';
+import type { Cluster, PatroniStatus, PatroniSettings } from './answers.js';
 
 /**
  * The latest answer from a member's Patroni REST API, or the reason why there was none. `began` is the start time of
@@ -12,7 +12,7 @@ export type MemberAnswer = { readonly began: Milliseconds } & (
       readonly kind: 'answered';
       /** Whether the member holds Patroni's leader lock, which allows it to be the primary. */
       readonly leads: boolean;
-      readonly status: MemberStatus;
+      readonly status: PatroniStatus;
     }
   | { readonly kind: 'silent'; readonly error: unknown }
 );
@@ -20,7 +20,7 @@ export type MemberAnswer = { readonly began: Milliseconds } & (
 /** Everything that Patroni has said about the cluster. */
 export interface PatroniState {
   readonly cluster: Cluster;
-  readonly settings: Settings;
+  readonly settings: PatroniSettings;
   readonly news: ReadonlyMap<string, MemberAnswer>;
 }
 
@@ -30,7 +30,7 @@ const DEFAULT_TTL: Milliseconds = 30_000;
 /** An upper estimate of the time that a standby needs to notice the expired leader lock and become the primary. */
 const PROMOTION_TIME: Milliseconds = 15_000;
 
-export function isSynchronous({ synchronous_mode: mode }: Settings): boolean {
+export function isSynchronous({ synchronous_mode: mode }: PatroniSettings): boolean {
   return mode !== undefined && mode !== false && !/^(false|off|no|0)$/i.test(String(mode));
 }
 
@@ -60,7 +60,7 @@ export function isPrimary(news: MemberAnswer | undefined): boolean {
   return (role === 'primary' || role === 'master') && state === 'running';
 }
 
-export function statusOf(news: MemberAnswer | undefined): MemberStatus | undefined {
+export function statusOf(news: MemberAnswer | undefined): PatroniStatus | undefined {
   return news?.kind === 'answered' ? news.status : undefined;
 }
 
@@ -108,9 +108,9 @@ function describeNews(name: string, news: MemberAnswer | undefined): string {
 function memberOf(
   { name, role: listedRole, tags }: Cluster['members'][number],
   primary: PrimaryFinding,
-  ofPrimary: MemberStatus | undefined,
+  ofPrimary: PatroniStatus | undefined,
   news: MemberAnswer | undefined,
-): Member {
+): TopologyMember {
   const status = statusOf(news);
   const isThePrimary = primary.kind === 'one' && primary.name === name;
   const isSync = listedRole === 'sync_standby' || listedRole === 'quorum_standby';
@@ -125,7 +125,7 @@ function memberOf(
   };
 }
 
-function roleOf(status: MemberStatus | undefined): Role {
+function roleOf(status: PatroniStatus | undefined): Role {
   if (status === undefined) return 'unknown';
   const { role, state } = status;
   if (state === 'running') return role === 'replica' ? 'standby' : 'unknown';
@@ -137,8 +137,8 @@ function roleOf(status: MemberStatus | undefined): Role {
  * approximate.
  */
 export function lagOf(
-  standby: MemberStatus | undefined,
-  primary: MemberStatus | undefined,
+  standby: PatroniStatus | undefined,
+  primary: PatroniStatus | undefined,
 ): number | undefined {
   const received = standby?.xlog?.received_location;
   const written = primary?.xlog?.location;

@@ -1,4 +1,4 @@
-import type { MoveRequest } from '../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../domain/cluster/move-request.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';

@@ -1,4 +1,5 @@
-import type { CoordinationStore, MoveRequest } from '../../domain/cluster/coordination.js';
+import type { CoordinationStore } from '../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../domain/cluster/move-request.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';

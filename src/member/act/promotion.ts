@@ -1,4 +1,4 @@
-import type { MoveRequest } from '../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../domain/cluster/move-request.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import {
   requireRecord,

@@ -2,7 +2,7 @@ import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { running, type Operation, type UpgradeTaskKind } from '../../domain/operations/operation.js';
-import type { UpgradeFindings } from '../../domain/operations/upgrade.js';
+import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';

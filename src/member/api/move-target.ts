@@ -1,5 +1,5 @@
 import type { Address } from '../../domain/address.js';
-import type { Member, Topology } from '../../domain/cluster/topology.js';
+import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
 import { switchoverTarget } from '../../domain/cluster/cluster.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { WalSender } from '../../domain/checks/inspection.js';
@@ -21,7 +21,7 @@ export function requireOperable({ quorum, primary }: Topology): void {
  * only the member with this name.
  * @throws PgcmError with the code `no-sync-standby` if there is no such standby. The message lists each member's state.
  */
-export function moveTarget(topology: Topology, wanted: string | undefined): Member {
+export function moveTarget(topology: Topology, wanted: string | undefined): TopologyMember {
   requireOperable(topology);
   const target = findTarget(topology, wanted);
   if (target !== undefined) return target;
@@ -36,13 +36,13 @@ export function moveTarget(topology: Topology, wanted: string | undefined): Memb
 }
 
 /** Like moveTarget, but returns undefined if there is no target. */
-export function findTarget(topology: Topology, wanted: string | undefined): Member | undefined {
+export function findTarget(topology: Topology, wanted: string | undefined): TopologyMember | undefined {
   if (!topology.quorum) return undefined;
   const candidates = topology.members.filter((member) => wanted === undefined || member.name === wanted);
   return switchoverTarget({ ...topology, members: candidates });
 }
 
-function describeMember({ name, role, syncState, online, unclean, barred }: Member): string {
+function describeMember({ name, role, syncState, online, unclean, barred }: TopologyMember): string {
   const state = `${name} ${role}/${syncState}${online ? '' : '/offline'}${unclean ? '/unclean' : ''}`;
   return barred === undefined ? state : `${state} (${barred})`;
 }

@@ -1,4 +1,4 @@
-import type { Member, Topology } from '../../domain/cluster/topology.js';
+import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
 import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../../domain/checks/health.js';
 import type { RouteReading } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -142,7 +142,7 @@ export class NodeAnswers {
       : undefined;
   }
 
-  #member(): Member | undefined {
+  #member(): TopologyMember | undefined {
     return this.#recentTopology()?.members.find(({ name }) => name === this.#known.publisher.localName);
   }
 

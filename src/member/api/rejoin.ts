@@ -1,6 +1,6 @@
 import {
   whyRejoinIsUnsafe,
-  type Evidence,
+  type DivergenceEvidence,
   type UnsafeRejoin,
 } from '../../adapters/postgres/data/divergence.js';
 import type { ClusterManager } from '../../domain/cluster/cluster.js';
@@ -21,7 +21,11 @@ export interface RejoinParts {
   /** @throws PgcmError if the data directory cannot be determined */
   readonly dataDirectory: (signal: AbortSignal) => Promise<string>;
   /** Reads the control file on this node, and the timeline history of the primary. @throws PgcmError if that fails */
-  readonly evidence: (dataDirectory: string, primary: Located, signal: AbortSignal) => Promise<Evidence>;
+  readonly evidence: (
+    dataDirectory: string,
+    primary: Located,
+    signal: AbortSignal,
+  ) => Promise<DivergenceEvidence>;
   readonly log: Log;
   /** How often to poll the state of PostgreSQL. The default is 250 ms. */
   readonly interval?: Milliseconds;

@@ -32,7 +32,7 @@ export interface CheckupWatchOptions {
 }
 
 /** Each value is undefined if it could not be read. */
-export interface Checked {
+export interface CheckupResult {
   readonly alarms?: readonly string[] | undefined;
   readonly voters?: readonly Voter[] | undefined;
   readonly checkup?: Checkup | undefined;
@@ -49,13 +49,13 @@ export class CheckupWatch implements Service {
   readonly name = 'checkup-watch';
   readonly #options: CheckupWatchOptions;
   readonly #scrapedAt = new Latest<Milliseconds>(-Infinity);
-  #checked: Checked = {};
+  #checked: CheckupResult = {};
 
   constructor(options: CheckupWatchOptions) {
     this.#options = options;
   }
 
-  get checked(): Checked {
+  get checked(): CheckupResult {
     return this.#checked;
   }
 
@@ -80,14 +80,14 @@ export class CheckupWatch implements Service {
     }
   }
 
-  async #hosts(signal: AbortSignal): Promise<Checked['hosts']> {
+  async #hosts(signal: AbortSignal): Promise<CheckupResult['hosts']> {
     const { hosts, etcdTimeout } = this.#options;
     return (
       hosts && runWithDeadline('etcd', etcdTimeout, signal, (on) => hosts.list(on)).catch(() => undefined)
     );
   }
 
-  async #check(signal: AbortSignal): Promise<Checked> {
+  async #check(signal: AbortSignal): Promise<CheckupResult> {
     const { alarms: source, etcdTimeout, local } = this.#options;
     // pgcm_source_age_seconds shows that etcd does not answer.
     const read = <T>(work: (on: AbortSignal) => Promise<T>): Promise<T | undefined> =>

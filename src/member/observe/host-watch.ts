@@ -4,7 +4,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
-export interface Watched {
+export interface WatchedHost {
   readonly host: string;
   readonly port: number;
 }
@@ -46,7 +46,7 @@ export class HostWatch {
   readonly #onChange: () => void;
   readonly #onFrozen: (span: Milliseconds) => void;
   readonly #open = new Set<Socket>();
-  #target: Watched | undefined;
+  #target: WatchedHost | undefined;
   #state: HostState = 'unknown';
   #isQuiet = false;
   /** The start time of the latest connection attempt that got an answer. */
@@ -83,7 +83,7 @@ export class HostWatch {
   }
 
   /** @param target the host to watch, or undefined to stop watching */
-  watch(target: Watched | undefined): void {
+  watch(target: WatchedHost | undefined): void {
     if (target?.host === this.#target?.host && target?.port === this.#target?.port) return;
     this.#target = target;
     this.#forgetAll();
@@ -117,7 +117,7 @@ export class HostWatch {
     this.#change('unknown');
   }
 
-  #connect(target: Watched, began: Milliseconds): void {
+  #connect(target: WatchedHost, began: Milliseconds): void {
     const socket = new Socket();
     this.#open.add(socket);
     const heard = (state: HostState): void => {

@@ -18,7 +18,7 @@ import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import type { SharedState } from '../shared.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 
-export interface RehearsalOptions {
+export interface MemberRehearserOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'coordination' | 'trusted' | 'report'>;
   readonly trials: MemberTrials;
@@ -39,9 +39,9 @@ const proxiesInterval = (proxies: number): Milliseconds => Math.max(10_000, prox
 const NOTHING: MemberRehearsal = { failures: [], untried: 0 };
 
 /** The member's share of the rehearsal. It also counts what all hosts have found about this member. */
-export class Rehearsal implements Service {
+export class MemberRehearser implements Service {
   readonly name = 'rehearsing a failover';
-  readonly #options: RehearsalOptions;
+  readonly #options: MemberRehearserOptions;
   readonly #questions = new SharedQuestions();
   readonly #evidence = new Evidence();
   #result = NOTHING;
@@ -50,7 +50,7 @@ export class Rehearsal implements Service {
   #ofProxies = 0;
   #standing: RehearsalStanding | undefined;
 
-  constructor(options: RehearsalOptions) {
+  constructor(options: MemberRehearserOptions) {
     this.#options = options;
   }
 

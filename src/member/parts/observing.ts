@@ -7,7 +7,7 @@ import { LoginCheck } from '../observe/login-check.js';
 import { Observer } from '../observe/observer.js';
 import { OwnPromotion } from '../observe/own-promotion.js';
 import { Peers } from '../observe/peers.js';
-import { Rehearsal } from '../observe/rehearsal.js';
+import { MemberRehearser } from '../observe/rehearsal.js';
 import { SecondOpinion } from '../observe/second-opinion.js';
 import { ServingCheck } from '../observe/serving-check.js';
 import { SilentHosts } from '../observe/silent-hosts.js';
@@ -29,7 +29,7 @@ export interface Observing {
   readonly standbyHosts: SilentHosts;
   readonly logins: LoginCheck;
   readonly disk: DiskCheck;
-  readonly rehearsal: Rehearsal;
+  readonly rehearsal: MemberRehearser;
   readonly sorting: SortOrderWatch | undefined;
   readonly admission: AdmissionCheck | undefined;
   readonly serving: ServingCheck | undefined;
@@ -72,7 +72,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     isPrimary: () => (shared.report(member)?.primaryOf ?? 0) !== 0,
     isMoving: () => (shared.coordination?.moves ?? []).length > 0,
   });
-  const rehearsal = new Rehearsal({
+  const rehearsal = new MemberRehearser({
     member,
     shared,
     log,

@@ -12,7 +12,7 @@ export type WantedRoute =
   | { readonly kind: 'keep'; readonly why: string };
 
 /** A view (the state of the cluster, as read from the cluster manager), and the route that follows from it. */
-export interface Decision {
+export interface RouteDecision {
   readonly topology: Topology;
   readonly wanted: WantedRoute;
 }

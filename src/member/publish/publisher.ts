@@ -13,7 +13,7 @@ import {
 } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
-import { PRIMARY_HEAD_START, wantedPrimary, type Decision, type WatchedPromotion } from './decision.js';
+import { PRIMARY_HEAD_START, wantedPrimary, type RouteDecision, type WatchedPromotion } from './decision.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
@@ -28,9 +28,9 @@ import { setBy } from '../../util/time/limits.js';
  * A view is the state of all members, as read from the cluster manager.
  */
 export interface RouteWriter {
-  write(change: RouteChange, decision: Decision, signal: AbortSignal): Promise<TopologyOutcome>;
+  write(change: RouteChange, decision: RouteDecision, signal: AbortSignal): Promise<TopologyOutcome>;
   /** Called when the route does not have to be written. The view of the cluster may still have changed. */
-  observe(decision: Decision): void;
+  observe(decision: RouteDecision): void;
 }
 
 export interface PublisherOptions {
@@ -205,7 +205,7 @@ export class Publisher implements Service {
   async #decideAndPublish(look: Look, signal: AbortSignal): Promise<boolean> {
     const { writer, manager, retryInterval } = this.#options;
     const { value: changeCount } = this.#changeCount;
-    let decision: Decision;
+    let decision: RouteDecision;
     try {
       decision = await this.#decide(look, signal);
     } catch (error) {
@@ -240,7 +240,7 @@ export class Publisher implements Service {
     }
   }
 
-  async #decide(look: Look, signal: AbortSignal): Promise<Decision> {
+  async #decide(look: Look, signal: AbortSignal): Promise<RouteDecision> {
     if (look.kind === 'failed') throw look.error;
     this.#localName ??= await this.#options.manager.localName(signal);
     const { topology } = look.view;
@@ -251,7 +251,7 @@ export class Publisher implements Service {
   /** @returns whether the published route now points to the member `name` */
   async #publish(
     { name, early }: { readonly name: string; readonly early: boolean },
-    decision: Decision,
+    decision: RouteDecision,
     { before, began }: Look,
     signal: AbortSignal,
   ): Promise<boolean> {

@@ -13,7 +13,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
-import { PRIMARY_HEAD_START, type Decision, type WantedRoute } from './decision.js';
+import { PRIMARY_HEAD_START, type RouteDecision, type WantedRoute } from './decision.js';
 import type { RouteWriter } from './publisher.js';
 import { compareTopologies, viewOf } from './topology-view.js';
 
@@ -59,7 +59,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   readonly #wakeUp = new WakeUp();
   readonly #problems = new LogOnce();
   /** The newest cluster state from `observe` that still has to be published. */
-  #decision: Decision | undefined;
+  #decision: RouteDecision | undefined;
   /** True if the primary on this node has died, and the loss has not been published yet. */
   #isLost = false;
   #published: PublishedTopology | undefined;
@@ -77,7 +77,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     this.#options = options;
   }
 
-  observe(decision: Decision): void {
+  observe(decision: RouteDecision): void {
     this.#decision = decision;
     this.#wakeUp.now();
   }
@@ -85,7 +85,7 @@ export class TopologyPublisher implements Service, RouteWriter {
   /** Writes a new route. Also writes the view of the cluster, if the system identifier and the timeline are known. */
   async write(
     change: RouteChange,
-    { topology, wanted }: Decision,
+    { topology, wanted }: RouteDecision,
     signal: AbortSignal,
   ): Promise<TopologyOutcome> {
     const { topologies, routes, log } = this.#options;
@@ -140,7 +140,7 @@ export class TopologyPublisher implements Service, RouteWriter {
     }
   }
 
-  async #publishView({ topology, wanted }: Decision, signal: AbortSignal): Promise<string | undefined> {
+  async #publishView({ topology, wanted }: RouteDecision, signal: AbortSignal): Promise<string | undefined> {
     const { localName, isRemote = false, postgres, log } = this.#options;
     if (!this.#isPublishedKnown || !topology.quorum) return undefined;
     const local = await localName(signal);

@@ -7,7 +7,12 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/replication/entitlement.js';
-import { namesFor, planFor, standbysOf, type Plan } from '../../domain/replication/entitlement-plan.js';
+import {
+  namesFor,
+  planFor,
+  standbysOf,
+  type EntitlementPlan,
+} from '../../domain/replication/entitlement-plan.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { StandbyHostCheck } from '../../domain/cluster/host-probe.js';
 import {
@@ -141,7 +146,7 @@ export class EntitlementUpdater {
   /** Without an entitled standby, the primary cannot give its role away. So the last one is not removed in vain. */
   async #mayChange(
     serving: ServingWatch,
-    { standbys, removed }: Plan,
+    { standbys, removed }: EntitlementPlan,
     { names }: ReplicationSnapshot,
     signal: AbortSignal,
   ): Promise<boolean> {
@@ -165,7 +170,7 @@ export class EntitlementUpdater {
 
   async #carryOut(
     read: ReadRecord,
-    plan: Plan,
+    plan: EntitlementPlan,
     look: ReplicationSnapshot,
     signal: AbortSignal,
   ): Promise<void> {
@@ -189,7 +194,7 @@ export class EntitlementUpdater {
     log.changed(plan, self);
   }
 
-  #plan({ record }: ReadRecord, look: ReplicationSnapshot): Plan {
+  #plan({ record }: ReadRecord, look: ReplicationSnapshot): EntitlementPlan {
     const { self, standbys, couldTakeOver = () => true } = this.#options;
     const { wanted = this.#options.wanted, rank } = this.#options.policy?.() ?? {};
     const now = monotonic();
@@ -219,7 +224,7 @@ export class EntitlementUpdater {
    * postmaster is alive. An existing session can outlive the postmaster. That session would then see no walsenders, so
    * every standby would seem to be gone.
    */
-  async #areGone(read: ReadRecord, { removed }: Plan, signal: AbortSignal): Promise<boolean> {
+  async #areGone(read: ReadRecord, { removed }: EntitlementPlan, signal: AbortSignal): Promise<boolean> {
     const plan = this.#plan(read, await this.#options.replication.lookAnew(signal));
     return removed.every((name) => plan.removed.includes(name));
   }
@@ -279,7 +284,7 @@ export class EntitlementUpdater {
    * If etcd accepts no write (for example, because it is full), the list that last matched this record may still be
    * restored, provided that no write is in doubt since then. Otherwise a barrier would block commits indefinitely.
    */
-  async #shrink(read: ReadRecord, { kind, standbys }: Plan, signal: AbortSignal): Promise<void> {
+  async #shrink(read: ReadRecord, { kind, standbys }: EntitlementPlan, signal: AbortSignal): Promise<void> {
     await this.#write(read, this.#kept(read, standbys), signal).catch((error: unknown) => {
       const canRestore =
         kind === 'settle' &&
@@ -306,7 +311,7 @@ export class EntitlementUpdater {
    * Adds standbys in four steps: sets the barrier, proves that the standbys have every acknowledged commit, writes the
    * record, and sets the new list of names.
    */
-  async #grow(read: ReadRecord, { standbys, added }: Plan, signal: AbortSignal): Promise<void> {
+  async #grow(read: ReadRecord, { standbys, added }: EntitlementPlan, signal: AbortSignal): Promise<void> {
     const isMember = (walsender: Walsender): boolean => this.#options.standbys.isMember(walsender);
     const rows = await this.#testRows(signal);
     try {

@@ -1,4 +1,4 @@
-import type { Plan } from '../../domain/replication/entitlement-plan.js';
+import type { EntitlementPlan } from '../../domain/replication/entitlement-plan.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -38,7 +38,7 @@ export class ReplicationLog {
     this.#lastHeld = ms;
   }
 
-  changed({ kind, standbys, added, removed }: Plan, self: string): void {
+  changed({ kind, standbys, added, removed }: EntitlementPlan, self: string): void {
     const held = kind === 'grow' ? Math.round(this.#lastHeld) : undefined;
     const entitled = [self, ...standbys];
     const fields = { plan: kind, entitled, added, removed, commits_waited_ms: held };

@@ -1,6 +1,6 @@
 import type { ClusterView } from '../../domain/cluster/cluster.js';
 import type { Coordination, ListedMember, MemberReport } from '../../domain/cluster/coordination.js';
-import type { Member, PrimaryFinding, Role, SyncState } from '../../domain/cluster/topology.js';
+import type { TopologyMember, PrimaryFinding, Role, SyncState } from '../../domain/cluster/topology.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 
 export interface NativeState {
@@ -66,7 +66,7 @@ function memberOf(
   { name }: ListedMember,
   record: Entitlement | undefined,
   report: MemberReport | undefined,
-): Member {
+): TopologyMember {
   const role = roleOf(name, record, report);
   const isEntitled = record?.entitled.has(name) === true;
   return {

@@ -3,7 +3,7 @@ import { beginOf, timelineOf } from '../../adapters/postgres/wal/wal-segment.js'
 import { until } from '../../util/time/until.js';
 import { FOLDER, STORED_SEGMENT } from '../../adapters/pgbackrest/archive-index.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import type { Route } from '../restore/route.js';
+import type { RestoreRoute } from '../restore/route.js';
 
 /** A replay without a target takes a missing segment for the end. This file says how far it must get. */
 
@@ -12,7 +12,7 @@ const UNSETTLED = 32n;
 /** The wait for them ends when none has arrived for this long. */
 const PATIENCE: Milliseconds = 15_000;
 
-type Line = Pick<Route, 'archives' | 'timeline' | 'switches'>;
+type Line = Pick<RestoreRoute, 'archives' | 'timeline' | 'switches'>;
 
 const larger = (a: bigint, b: bigint): bigint => (a > b ? a : b);
 

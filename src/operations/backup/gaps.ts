@@ -3,9 +3,9 @@ import {
   missingOn,
   reachOf,
   segmentOn,
-  type Line,
+  type TimelineSpan,
   type Reach,
-  type Replay,
+  type ReplayPath,
   type Segment,
 } from '../../domain/backup/backup-ranges.js';
 import { describeError } from '../../domain/errors.js';
@@ -63,8 +63,8 @@ export class GapWatch {
   readonly #wal: OwnWal;
   readonly #now: () => Milliseconds;
   readonly #index: ArchiveIndex;
-  readonly #line: Line;
-  readonly #leftLines = new Map<number, Line>();
+  readonly #line: TimelineSpan;
+  readonly #leftLines = new Map<number, TimelineSpan>();
   readonly #commits = new Map<string, number | undefined>();
   #awaited: { readonly number: number; readonly since: Milliseconds } | undefined;
 
@@ -128,7 +128,7 @@ export class GapWatch {
   }
 
   /** Only a fresh listing proves that a segment is missing. */
-  async #reach(line: Line, { backups }: Found, signal: AbortSignal): Promise<Reach> {
+  async #reach(line: TimelineSpan, { backups }: Found, signal: AbortSignal): Promise<Reach> {
     const index = this.#index;
     const segmentSize = BigInt(this.#wal.segmentSize);
     const beginnings = new Map([...index.histories].map(([timeline, { storedAt }]) => [timeline, storedAt]));
@@ -141,13 +141,13 @@ export class GapWatch {
 
   /** The ranges of a line, after those of the lines that restores have left. */
   async #ranges(
-    line: Line,
+    line: TimelineSpan,
     found: Found,
     frontier: number,
     signal: AbortSignal,
   ): Promise<readonly TimeRange[]> {
     const { left = 0, replays } = await this.#reach(line, found, signal);
-    let before: Line | undefined;
+    let before: TimelineSpan | undefined;
     for (let timeline = left; timeline > 0 && before === undefined; timeline -= 1)
       before = await this.#leftLine(timeline, signal);
     const ranges = before === undefined ? [] : [...(await this.#ranges(before, found, Infinity, signal))];
@@ -162,7 +162,11 @@ export class GapWatch {
   }
 
   /** The segment before a gap was often stored long after it was written. And a restore needs a commit after its time. */
-  async #endOf(line: Line, { from, to, first, last }: Replay, signal: AbortSignal): Promise<number> {
+  async #endOf(
+    line: TimelineSpan,
+    { from, to, first, last }: ReplayPath,
+    signal: AbortSignal,
+  ): Promise<number> {
     for (let number = last; number > last - SEARCHED_SEGMENTS; number -= 1) {
       if (number < first) return from;
       const name = this.#nameOf(segmentOn(line, BigInt(this.#wal.segmentSize), number));
@@ -179,7 +183,7 @@ export class GapWatch {
   }
 
   /** @returns undefined if no restore can follow this timeline, because the archive lacks its history */
-  async #leftLine(timeline: number, signal: AbortSignal): Promise<Line | undefined> {
+  async #leftLine(timeline: number, signal: AbortSignal): Promise<TimelineSpan | undefined> {
     if (timeline === 1) return lineOf(1, '');
     const archive = this.#index.histories.get(timeline)?.archive;
     if (archive === undefined) return undefined;
@@ -234,7 +238,7 @@ export class GapWatch {
   }
 }
 
-function lineOf(timeline: number, history: string): Line {
+function lineOf(timeline: number, history: string): TimelineSpan {
   const promoted = [...history.matchAll(/^\s*(\d+)\s.*no recovery target specified$/gm)].map(([, one]) =>
     Number(one),
   );

@@ -14,7 +14,7 @@ interface ProbeParts {
 }
 
 /** A member's part in `pgcm backup setup`: it proves that it can use the proposed repository and options. */
-export class Probe {
+export class RepositoryProbe {
   readonly #options: ServerOptions;
   readonly #parts: ProbeParts;
 

@@ -3,7 +3,7 @@ import type { EntitlementStore } from '../../domain/replication/entitlement.js';
 import type { Operation, TaskKind } from '../../domain/operations/operation.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { MemberData } from '../restore/member-data.js';
-import { Probe } from './probe.js';
+import { RepositoryProbe } from './probe.js';
 import type { OnProgress } from '../restore/recover.js';
 import { RestoreTasks } from '../restore/restore-tasks.js';
 
@@ -15,12 +15,12 @@ export interface TaskParts {
 /** A member's part in `pgcm backup setup` and `pgcm restore`. Each task can be repeated after a crash. */
 export class Tasks {
   readonly #data: MemberData;
-  readonly #probe: Probe;
+  readonly #probe: RepositoryProbe;
   readonly #restore: RestoreTasks;
 
   constructor(options: ServerOptions, data: MemberData, parts: TaskParts) {
     this.#data = data;
-    this.#probe = new Probe(options, parts);
+    this.#probe = new RepositoryProbe(options, parts);
     this.#restore = new RestoreTasks(options, data, parts.record);
   }
 

@@ -16,7 +16,7 @@ import { requireApart } from '../restore/copies.js';
 import { folderGround, memberGround } from '../restore/ground.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { recover, type OnProgress } from '../restore/recover.js';
-import { findRoute, type Route } from '../restore/route.js';
+import { findRoute, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
 
 export interface Verification {
@@ -89,9 +89,12 @@ async function positionOf({ local }: ServerOptions, signal: AbortSignal): Promis
   return parsePosition(textOf(row?.['position']));
 }
 
-async function ownRoute({ tool, record, policy, newest }: Verification, signal: AbortSignal): Promise<Route> {
+async function ownRoute(
+  { tool, record, policy, newest }: Verification,
+  signal: AbortSignal,
+): Promise<RestoreRoute> {
   const own = requireRecord(await record.read(signal)).record;
-  let route!: Route;
+  let route!: RestoreRoute;
   const isOwn = async (): Promise<boolean> => {
     route = await findRoute(tool, { kind: 'end' }, signal, { ...own, newest });
     return !policy.isOn || route.timeline === own.timeline;

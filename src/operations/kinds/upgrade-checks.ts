@@ -1,7 +1,7 @@
 import { NEWEST_FORMAT } from '../../domain/formats.js';
 import { isPromotable, memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
-import type { UpgradePlan } from '../../domain/operations/upgrade.js';
+import type { UpgradePlan } from '../../domain/operations/upgrade-state.js';
 import {
   answerOf,
   answers,

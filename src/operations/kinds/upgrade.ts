@@ -1,5 +1,6 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { withSystem, type Upgraded } from '../../domain/operations/upgrade.js';
+import { withSystem } from '../../domain/operations/upgrade.js';
+import type { Upgraded } from '../../domain/operations/upgrade-state.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';

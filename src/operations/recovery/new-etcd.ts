@@ -1,7 +1,7 @@
 import type { Log } from '../../domain/log.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import type { Operation } from '../../adapters/etcd/client/kv.js';
+import type { KeyOperation } from '../../adapters/etcd/client/kv.js';
 import { keys } from '../../adapters/etcd/stores/keys.js';
 import { editConfig } from '../../setup/programs/config-edit.js';
 import { clientUrl, etcdSettings, peerUrl, withEndpoints } from '../../setup/programs/configuration.js';
@@ -33,7 +33,7 @@ interface Given {
 
 type NewEtcd = NonNullable<RecoveryPlan['newEtcd']>;
 
-export const changesOf = ({ puts, deletions }: RecoveryPlan): readonly Operation[] => [
+export const changesOf = ({ puts, deletions }: RecoveryPlan): readonly KeyOperation[] => [
   ...puts.map(([put, value]) => ({ put, value })),
   ...deletions.map((key) => ({ delete: key })),
 ];
@@ -78,9 +78,9 @@ export async function fillEtcd(
   content: NewEtcd,
 ): Promise<void> {
   const { etcd, signal } = given;
-  const write = (then: readonly Operation[]): Promise<unknown> =>
+  const write = (then: readonly KeyOperation[]): Promise<unknown> =>
     etcd.repeatableTxn({ compare: [], then }, signal);
-  const putsOf = (some: StoredKeys): readonly Operation[] => some.map(([put, value]) => ({ put, value }));
+  const putsOf = (some: StoredKeys): readonly KeyOperation[] => some.map(([put, value]) => ({ put, value }));
   const isSmall = ([key]: StoredKeys[number]): boolean => key.startsWith(keys.proxiesSeen);
   // One by one, because the history is ordered by revision.
   for (const one of content.keys.filter((kv) => !isSmall(kv))) await write(putsOf([one]));

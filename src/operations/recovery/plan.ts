@@ -84,7 +84,7 @@ const TIMELINES_AHEAD = 16;
 const MOST_LOST = 16;
 const MOST_TIMELINES = 8;
 
-export interface Decision {
+export interface RecoveryDecision {
   readonly self: ListedMember;
   readonly all: StoredKeys;
   readonly lost: readonly Sighting[];
@@ -98,7 +98,7 @@ export interface Decision {
   readonly now: Date;
 }
 
-export function planFor(decision: Decision): Omit<RecoveryPlan, 'isStrict'> {
+export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStrict'> {
   const { self, all, lost, replaced, now } = decision;
   const known = readKeys(all, self.name);
   const notice = signNotice(noticeFor(decision, known.notice), decision.authorityKey);
@@ -133,7 +133,7 @@ export function planFor(decision: Decision): Omit<RecoveryPlan, 'isStrict'> {
   return { ...plan, newEtcd: { token, keys: all, apps: replaced.apps } };
 }
 
-function recordFor({ self, seen, data }: Decision, old: Entitlement): Entitlement {
+function recordFor({ self, seen, data }: RecoveryDecision, old: Entitlement): Entitlement {
   const { timeline = 1, position = 0n } = data.lineage.at(-1) ?? {};
   const ours = seen.filter(({ system }) => system === old.system);
   return {
@@ -145,7 +145,7 @@ function recordFor({ self, seen, data }: Decision, old: Entitlement): Entitlemen
 }
 
 function noticeFor(
-  { self, lost, data, replaced, now }: Decision,
+  { self, lost, data, replaced, now }: RecoveryDecision,
   earlier: RecoveryNotice | undefined,
 ): RecoveryNotice {
   const kept = data.lineage.slice(-MOST_TIMELINES);

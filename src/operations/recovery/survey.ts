@@ -27,7 +27,7 @@ export interface Askers {
   readonly apiOf: (endpoint: string) => NodeApi;
 }
 
-export interface Survey {
+export interface RecoverySurvey {
   readonly others: readonly Sighting[];
   readonly seen: readonly SeenRecord[];
   /** The notices that the other members know. */
@@ -99,7 +99,7 @@ export async function survey(
     readonly reporting: readonly string[];
   },
   signal: AbortSignal,
-): Promise<Survey> {
+): Promise<RecoverySurvey> {
   const { options, etcd } = askers;
   const standings = etcd.standings(
     inEtcd.flatMap(({ clientUrls }) => clientUrls),

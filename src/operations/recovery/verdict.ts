@@ -28,7 +28,7 @@ export interface Sighting {
   readonly postgres: PostgresSighting;
 }
 
-export interface Situation {
+export interface RecoverySituation {
   readonly self: string;
   readonly own: WalEnd & { readonly isPrimary: boolean; readonly votes: boolean };
   readonly others: readonly Sighting[];
@@ -43,18 +43,19 @@ export interface Situation {
 const isAlive = ({ member, hasEtcd, hasPgcm, postgres }: Sighting): boolean =>
   member === undefined ? hasEtcd : hasPgcm || postgres.kind !== 'down';
 
-export const lostIn = ({ others }: Situation): readonly Sighting[] => others.filter((one) => !isAlive(one));
+export const lostIn = ({ others }: RecoverySituation): readonly Sighting[] =>
+  others.filter((one) => !isAlive(one));
 
 const namesOf = (hosts: readonly Sighting[]): string => hosts.map(({ name }) => name).join(', ');
 
 const giveUp = (name: string): string =>
   `To go on without ${name}, run there: systemctl stop pgcm-supervise, and stop PostgreSQL. Then name it as lost. It keeps its data`;
 
-export function whyRefused(situation: Situation): string | undefined {
+export function whyRefused(situation: RecoverySituation): string | undefined {
   return whyOtherPrimary(situation) ?? whyItHeals(situation) ?? whyAnotherSurvivor(situation);
 }
 
-function whyOtherPrimary({ own, others }: Situation): string | undefined {
+function whyOtherPrimary({ own, others }: RecoverySituation): string | undefined {
   const primary = others.find(({ postgres }) => postgres.kind === 'primary');
   if (primary !== undefined)
     return `${primary.name} runs as a primary. If the cluster needs a recovery, run pgcm recover there`;
@@ -63,7 +64,14 @@ function whyOtherPrimary({ own, others }: Situation): string | undefined {
   return `${standby.name} still receives WAL, so a primary runs that this host does not reach. Run on ${standby.name}: pgcm status`;
 }
 
-function whyItHeals({ self, own, others, hasMajority, record, isForced }: Situation): string | undefined {
+function whyItHeals({
+  self,
+  own,
+  others,
+  hasMajority,
+  record,
+  isForced,
+}: RecoverySituation): string | undefined {
   if (hasMajority) {
     if (record.entitled.has(self))
       return `the cluster needs no recovery: etcd has a majority, and ${self} has every acknowledged commit. See: pgcm status`;
@@ -90,7 +98,7 @@ const describe = ({ timeline, position }: WalEnd): string =>
   `${formatPosition(position)} on timeline ${timeline}`;
 
 /** Another survivor would be rewound, and so lose what only it has. */
-function whyAnotherSurvivor({ self, own, others }: Situation): string | undefined {
+function whyAnotherSurvivor({ self, own, others }: RecoverySituation): string | undefined {
   const [best] = others
     .flatMap(({ name, postgres }) => (postgres.kind === 'standby' ? [{ ...postgres, name }] : []))
     .sort((a, b) => compare(b, a));
@@ -104,7 +112,7 @@ function whyAnotherSurvivor({ self, own, others }: Situation): string | undefine
 }
 
 /** Promises nothing that rests on a copy of the record: the lost hosts may have changed the real one. */
-export function describeRisk(situation: Situation): string {
+export function describeRisk(situation: RecoverySituation): string {
   const { self, record, hasMajority, isOutdated } = situation;
   const lost = namesOf(lostIn(situation)) || 'the other hosts';
   const entitled = [...record.entitled.keys()].join(', ');

@@ -14,7 +14,7 @@ import { closedDatabases } from './databases.js';
 import { folderGround } from './ground.js';
 import type { PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
 import { recover, type OnProgress } from './recover.js';
-import type { Route } from './route.js';
+import type { RestoreRoute } from './route.js';
 import { SeparateServer } from './separate-server.js';
 
 /** Restores into a folder of their own, which leave the cluster and the archive alone. */
@@ -23,7 +23,7 @@ export interface Copy {
   readonly options: ServerOptions;
   readonly tool: PgBackRest;
   readonly folder: string;
-  readonly route: Route;
+  readonly route: RestoreRoute;
   readonly onProgress: OnProgress;
 }
 

@@ -27,7 +27,7 @@ import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
 
-export interface Source {
+export interface BackupSource {
   readonly repository: Repository;
   readonly policy: BackupPolicy;
   readonly target: Target;
@@ -42,7 +42,7 @@ export interface Source {
 export async function restoreFirstMember(
   options: ServerOptions,
   state: ServerState,
-  source: Source,
+  source: BackupSource,
   signal: AbortSignal,
 ): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
   const { dataDirectory, stateDirectory, binDir, local } = options;
@@ -93,7 +93,7 @@ export async function restoreFirstMember(
 /** A record that cannot be read must not keep anybody from their data. But the backup's rules may be looser than its. */
 async function readSite(
   tool: PgBackRest,
-  { hadOuterFiles = false }: Source,
+  { hadOuterFiles = false }: BackupSource,
   signal: AbortSignal,
 ): Promise<{ readonly site: Site | undefined; readonly rules: OldRules }> {
   const text = await tool.readText(SITE_RECORD, signal).catch(() => '');

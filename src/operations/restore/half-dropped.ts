@@ -7,7 +7,7 @@ import { exec } from '../../util/exec.js';
 import { removeFile, removeTree } from '../../util/files/folders.js';
 import { timelineOfSegment } from '../backup/archive-end.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import type { Route } from './route.js';
+import type { RestoreRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 
 /**
@@ -27,7 +27,7 @@ const DUMP_LIMIT: Milliseconds = 10 * 60_000;
 
 export interface Replayed {
   readonly tool: PgBackRest;
-  readonly route: Route;
+  readonly route: RestoreRoute;
   readonly server: SeparateServer;
   readonly segmentSize: bigint;
   /** The first position at which the replay could have stopped, and where it did. */

@@ -27,8 +27,8 @@ import { closedDatabases } from './databases.js';
 import { memberGround, needsOf } from './ground.js';
 import { disableSubscriptions } from './logical.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { recover, SAVED_SETTINGS, type OnProgress, type Recovery } from './recover.js';
-import { findRoute, type Route } from './route.js';
+import { recover, SAVED_SETTINGS, type OnProgress, type RestoreRecovery } from './recover.js';
+import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
 
@@ -46,7 +46,7 @@ export interface ClusterRestore {
   readonly isForced: boolean;
 }
 
-interface Build extends Pick<Recovery, 'route' | 'as' | 'onProgress'> {
+interface Build extends Pick<RestoreRecovery, 'route' | 'as' | 'onProgress'> {
   readonly reserve: Reserve;
   /** Gets the running server. */
   readonly use?: (server: SeparateServer, signal: AbortSignal) => Promise<void>;
@@ -88,7 +88,7 @@ export class MemberData {
    * @param finish gets the running server, and then the stopped data
    */
   async create(
-    route: Route,
+    route: RestoreRoute,
     finish: {
       readonly server: (server: SeparateServer) => Promise<void>;
       readonly data: (folder: string, warnings: readonly string[]) => Promise<void>;
@@ -111,7 +111,7 @@ export class MemberData {
   }
 
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
-  async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<Route> {
+  async examine({ target, record }: ClusterRestore, signal: AbortSignal): Promise<RestoreRoute> {
     const options = this.#options;
     await requireMovable(options);
     await requireSandbox(options, signal);

@@ -20,15 +20,15 @@ import { needsOf, type Ground } from './ground.js';
 import { beforeDrop } from './half-dropped.js';
 import type { PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
 import { replay } from './replay.js';
-import type { Route } from './route.js';
+import type { RestoreRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 
 export type OnProgress = (step: string, percent: number) => void;
 
-export interface Recovery {
+export interface RestoreRecovery {
   readonly options: ServerOptions;
   readonly tool: PgBackRest;
-  readonly route: Route;
+  readonly route: RestoreRoute;
   readonly server: SeparateServer;
   readonly ground: Ground;
   /** The caller watches it. */
@@ -52,7 +52,7 @@ export const SAVED_SETTINGS = 'postgresql.auto.conf.backup';
  * Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted.
  * @returns the backup that was used
  */
-export async function recover(recovery: Recovery, signal: AbortSignal): Promise<Stored> {
+export async function recover(recovery: RestoreRecovery, signal: AbortSignal): Promise<Stored> {
   const { options, route, ground } = recovery;
   await requireSandbox(options, signal);
   try {
@@ -76,7 +76,7 @@ export async function recover(recovery: Recovery, signal: AbortSignal): Promise<
  * @returns false if the WAL has ended before the target
  */
 async function recoverFrom(
-  recovery: Recovery,
+  recovery: RestoreRecovery,
   backup: Stored,
   signal: AbortSignal,
   before?: bigint,
@@ -134,7 +134,7 @@ async function recoverFrom(
 
 /** @returns the folders that the data has besides its directory */
 async function copyFiles(
-  { tool, ground, room, onProgress }: Recovery,
+  { tool, ground, room, onProgress }: RestoreRecovery,
   backup: Stored,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
@@ -178,7 +178,7 @@ function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint):
 }
 
 /** PostgreSQL takes the first number that has no history file. */
-async function steerTimeline(data: string, { timeline, history }: Route, next: number): Promise<void> {
+async function steerTimeline(data: string, { timeline, history }: RestoreRoute, next: number): Promise<void> {
   for (let one = 2; one <= timeline; one += 1) {
     const text = one === timeline ? history : ancestorHistory(history, one);
     if (text !== undefined) await writeFile(join(data, 'pg_wal', historyName(one)), text);

@@ -7,7 +7,7 @@ import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import type { Contents, Inventory, PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
 
 /** The way from a backup to the target of a restore. */
-export interface Route {
+export interface RestoreRoute {
   readonly target: Target;
   /** The backups that may lead there. The best comes first. */
   readonly backups: readonly [Stored, ...Stored[]];
@@ -43,7 +43,7 @@ export async function findRoute(
   target: Target,
   signal: AbortSignal,
   own?: Own,
-): Promise<Route> {
+): Promise<RestoreRoute> {
   const { database, backups, archive, archives } = await source.inventory(signal);
   const [oldest] = backups;
   if (oldest === undefined || archive === undefined) {
@@ -115,7 +115,7 @@ async function chooseTimeline(
   target: Target,
   latest: number,
   signal: AbortSignal,
-): Promise<Pick<Route, 'timeline' | 'history' | 'highest'>> {
+): Promise<Pick<RestoreRoute, 'timeline' | 'history' | 'highest'>> {
   const files = new Map<string, { readonly folder: string; readonly storedAt: Date }>();
   // The first copy of a history file says when its timeline began.
   for (const folder of archives.toReversed())

@@ -88,7 +88,7 @@ export interface Pausing {
   readonly until: Milliseconds | undefined;
 }
 
-export interface Plan {
+export interface PlannedMove {
   /** The name of the old primary. */
   readonly primary: string;
   /** The timeline of the old primary before the move. */
@@ -112,7 +112,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   /** The steps `check` and `lock` fill in `facts`, `findings` and `plan`. */
   facts: Facts | undefined;
   findings: readonly Finding[];
-  plan: Plan | undefined;
+  plan: PlannedMove | undefined;
   /** What the step `check` has found out about unlogged tables. The search is not repeated. */
   unlogged: readonly Finding[] | undefined;
   /** Set by the step `lock`. */
@@ -176,7 +176,7 @@ export function handsOver({ facts }: Pick<SwitchoverContext, 'facts'>): boolean 
   return (primary && valueOf(primary.inspection))?.manager?.topology.handsOver === true;
 }
 
-export function planOf({ plan }: SwitchoverContext): Plan {
+export function planOf({ plan }: SwitchoverContext): PlannedMove {
   if (plan === undefined) throw new PgcmError('internal', 'the step `check` has not made a plan yet');
   return plan;
 }

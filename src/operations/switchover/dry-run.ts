@@ -6,12 +6,12 @@ import { formatDuration } from '../../util/text/durations.js';
 import type { SwitchoverContext } from './context.js';
 import { examine } from './examine.js';
 import { exitStatus } from './outcome.js';
-import type { Step } from './pipeline.js';
+import type { SwitchoverStep } from './pipeline.js';
 
 /** Runs the checks for a switchover, and describes the steps that it would take. Changes nothing. */
 export async function dryRun(
   context: SwitchoverContext,
-  steps: readonly Step<SwitchoverContext>[],
+  steps: readonly SwitchoverStep<SwitchoverContext>[],
   signal: AbortSignal,
 ): Promise<SwitchoverPlan> {
   const refusals = await examine(context, signal, 0);

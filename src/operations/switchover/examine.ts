@@ -12,7 +12,7 @@ import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../util/text/durations.js';
-import type { Plan, SwitchoverContext, SwitchoverOptions } from './context.js';
+import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
 import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 
 /**
@@ -71,7 +71,7 @@ export async function examine(
  */
 const exempting: ReadonlySet<string> = new Set(['stale-proxy', 'bouncer-silent', 'clients-held']);
 
-function planFrom({ facts, options, findings }: SwitchoverContext): Plan | undefined {
+function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove | undefined {
   const primary = facts && primaryNode(facts);
   const target = facts && chooseTarget(facts, options);
   const postgres = primary && valueOf(primary.inspection)?.postgres;

@@ -12,7 +12,7 @@ export const exitStatus = {
   'cleanup-left': 6,
 } as const;
 
-export interface Outcome {
+export interface SwitchoverOutcome {
   readonly name: keyof typeof exitStatus | 'interrupted';
   readonly status: number;
   /** Tells the user how the switchover ended, and what state the cluster is in now. */
@@ -32,7 +32,7 @@ export function outcomeOf(
   { failure, cleanupFailures }: PipelineResult,
   context: State,
   interrupt: Interrupt | undefined,
-): Outcome {
+): SwitchoverOutcome {
   const { move, plan, writable } = context;
   const left = cleanupFailures.map(({ name, error }) => `${name}: ${describeError(error)}`).join('; ');
   const target =
@@ -82,6 +82,6 @@ function undone({ pausing }: State): string {
   return pausing === undefined ? 'no client was paused' : 'the failover was rolled back';
 }
 
-function outcome(name: keyof typeof exitStatus, message: string): Outcome {
+function outcome(name: keyof typeof exitStatus, message: string): SwitchoverOutcome {
   return { name, status: exitStatus[name], message };
 }

@@ -21,7 +21,7 @@ export interface Undo<C> {
   run(context: C, signal: AbortSignal): Promise<void>;
 }
 
-export interface Step<C> {
+export interface SwitchoverStep<C> {
   readonly name: string;
   /** What --dry-run prints about this step. */
   readonly describe: (context: C) => string;
@@ -69,7 +69,9 @@ export interface PipelineResult {
 }
 
 /** Wraps a step so that it fails when its timeout expires, even if it ignores the abort signal. */
-export function withStepTimeout<C>(step: Step<C> & Required<Pick<Step<C>, 'timeout'>>): Step<C> {
+export function withStepTimeout<C>(
+  step: SwitchoverStep<C> & Required<Pick<SwitchoverStep<C>, 'timeout'>>,
+): SwitchoverStep<C> {
   return {
     ...step,
     run: (context, signal) =>
@@ -83,7 +85,7 @@ export function withStepTimeout<C>(step: Step<C> & Required<Pick<Step<C>, 'timeo
  * Turns the undo of a step into a regular step. Use this for work that is also needed after a successful switchover,
  * such as resuming the clients.
  */
-export function undoing<C>({ name, undo }: Step<C>): Step<C> {
+export function undoing<C>({ name, undo }: SwitchoverStep<C>): SwitchoverStep<C> {
   if (undo === undefined) throw new PgcmError('internal', `the step ${name} has no undo`);
   return withStepTimeout({
     name: undo.name,
@@ -105,11 +107,11 @@ export function undoing<C>({ name, undo }: Step<C>): Step<C> {
  * @param onStep is called each time a step begins. It receives that step and all later steps.
  */
 export async function runPipeline<C>(
-  steps: readonly Step<C>[],
+  steps: readonly SwitchoverStep<C>[],
   context: C,
   log: Log,
   signal: AbortSignal,
-  onStep: (unfinished: readonly Step<C>[]) => void = () => undefined,
+  onStep: (unfinished: readonly SwitchoverStep<C>[]) => void = () => undefined,
 ): Promise<PipelineResult> {
   const reports: StepReport[] = [];
   const cleanupFailures: { name: string; error: unknown }[] = [];
@@ -143,7 +145,7 @@ export async function runPipeline<C>(
   return { failure, cleanupFailures, steps: reports };
 }
 
-async function runStep<C>(step: Step<C>, context: C, signal: AbortSignal): Promise<void> {
+async function runStep<C>(step: SwitchoverStep<C>, context: C, signal: AbortSignal): Promise<void> {
   if (step.cleanup !== true && signal.aborted) throw abortError(signal, step.name);
   await step.run(context, step.cleanup === true ? new AbortController().signal : signal);
 }

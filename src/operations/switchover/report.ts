@@ -4,13 +4,13 @@ import { formatDuration } from '../../util/text/durations.js';
 import { describeFinding, describeWeighed } from '../../checks/findings/finding.js';
 import { addressOf } from '../../checks/observe.js';
 import type { SwitchoverContext } from './context.js';
-import type { Outcome } from './outcome.js';
+import type { SwitchoverOutcome } from './outcome.js';
 import type { PipelineResult } from './pipeline.js';
 
 export function reportOf(
   context: SwitchoverContext,
   { steps }: Pick<PipelineResult, 'steps'>,
-  outcome: Outcome,
+  outcome: SwitchoverOutcome,
   elapsed: Milliseconds,
   longestWait: Milliseconds | undefined,
 ): SwitchoverReport {

@@ -8,7 +8,7 @@ import { formatDuration } from '../../util/text/durations.js';
 import type { SwitchoverContext } from './context.js';
 import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
 import { longestWait } from './pausing/waits.js';
-import { runPipeline, undoing, type Step } from './pipeline.js';
+import { runPipeline, undoing, type SwitchoverStep } from './pipeline.js';
 import { reportOf } from './report.js';
 import { catchUp } from './steps/catch-up.js';
 import { check } from './steps/check.js';
@@ -30,7 +30,7 @@ import { verify } from './steps/verify.js';
  *
  * A successful switchover needs the same clean-up. So the list includes these actions as regular steps: `undoing(...)`.
  */
-export const switchoverSteps: readonly Step<SwitchoverContext>[] = [
+export const switchoverSteps: readonly SwitchoverStep<SwitchoverContext>[] = [
   check,
   lock,
   checkpoint,
@@ -56,7 +56,7 @@ export interface Interruption {
 export async function runSwitchover(
   context: SwitchoverContext,
   interruption: Interruption,
-  steps: readonly Step<SwitchoverContext>[] = switchoverSteps,
+  steps: readonly SwitchoverStep<SwitchoverContext>[] = switchoverSteps,
 ): Promise<SwitchoverReport> {
   const startedAt = monotonic();
   const { signal: interrupt } = interruption;
@@ -91,7 +91,7 @@ export async function runSwitchover(
 function warnIfSwitchoverContinues(
   context: SwitchoverContext,
   reason: unknown,
-  unfinished: readonly Step<SwitchoverContext>[],
+  unfinished: readonly SwitchoverStep<SwitchoverContext>[],
 ): void {
   const { move, log, options } = context;
   if (move.kind === 'not-begun') return;

@@ -10,7 +10,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import { until } from '../../util/time/until.js';
 import type { SwitchoverContext } from './context.js';
 import { examineUntilSettled } from './examine.js';
-import { runPipeline, undoing, type Step } from './pipeline.js';
+import { runPipeline, undoing, type SwitchoverStep } from './pipeline.js';
 import { catchUp } from './steps/catch-up.js';
 import { check } from './steps/check.js';
 import { checkpoint } from './steps/checkpoint.js';
@@ -57,7 +57,7 @@ export async function holdPause(
     known.set(found);
     if (isOver()) stop.abort(new PgcmError('aborted', 'the upgrade has ended'));
   }, ended.signal);
-  const wait: Step<SwitchoverContext> = {
+  const wait: SwitchoverStep<SwitchoverContext> = {
     name: 'upgrade',
     describe: () => 'wait for the upgrade',
     async run() {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { newContext, type SwitchoverContext } from './context.js';
-import type { Step } from './pipeline.js';
+import type { SwitchoverStep } from './pipeline.js';
 import { runSwitchover, type Interruption } from './switchover.js';
 
 /**
@@ -12,7 +12,7 @@ import { runSwitchover, type Interruption } from './switchover.js';
 export async function switchOverOrBack(
   context: SwitchoverContext,
   interruption: Interruption,
-  steps: readonly Step<SwitchoverContext>[],
+  steps: readonly SwitchoverStep<SwitchoverContext>[],
 ): Promise<SwitchoverReport> {
   const report = await runSwitchover(context, interruption, steps);
   const { unusable, options, holder, plan } = context;

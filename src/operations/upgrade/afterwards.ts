@@ -1,5 +1,5 @@
 import { PgcmError } from '../../domain/errors.js';
-import type { UpgradeFindings } from '../../domain/operations/upgrade.js';
+import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf } from '../../adapters/postgres/client/connection.js';
 import { prepareRunning } from '../../adapters/postgres/data/create.js';
 import { namesEverywhere, some } from './survey.js';

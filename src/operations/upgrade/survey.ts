@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
 import { describeError } from '../../domain/errors.js';
-import type { UpgradeFindings } from '../../domain/operations/upgrade.js';
+import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf } from '../../adapters/postgres/client/connection.js';
 import { allLimits } from '../../adapters/postgres/disk/limits.js';
 import { SANDBOX_SETTINGS } from '../../adapters/postgres/disk/sandbox.js';
@@ -20,13 +20,13 @@ export const some = (names: readonly string[]): string =>
   names.slice(0, MOST_NAMES).join(', ') +
   (names.length > MOST_NAMES ? ` and ${names.length - MOST_NAMES} more` : '');
 
-export interface Survey {
+export interface UpgradeSurvey {
   readonly version: number;
   readonly isPrimary: boolean;
   readonly hasBackups: boolean;
 }
 
-export async function survey(tools: Tools, wanted: Survey): Promise<UpgradeFindings> {
+export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<UpgradeFindings> {
   const { data, rehearsal } = tools.folders;
   const version = await versionIn(data);
   if (version >= wanted.version)

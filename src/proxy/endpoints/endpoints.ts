@@ -12,7 +12,7 @@ export interface EndpointParts {
   readonly readOnly?: Endpoint | undefined;
 }
 
-export interface Surroundings
+export interface EndpointSurroundings
   extends Omit<EndpointApplierOptions, 'endpoint'>, Pick<SessionEndpointOptions, 'pausing' | 'ready'> {
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly outage?: Latest<boolean>;
@@ -27,7 +27,7 @@ export interface Endpoints {
 }
 
 /** Creates the parts of `pgcm proxy` that serve the session endpoint and the read-only endpoint. */
-export function endpoints(parts: EndpointParts, around: Surroundings): Endpoints {
+export function endpoints(parts: EndpointParts, around: EndpointSurroundings): Endpoints {
   const states: Latest<EndpointState>[] = [];
   const applierOf = (endpoint: Endpoint): EndpointApplier => {
     const applier = new EndpointApplier({ ...around, endpoint });

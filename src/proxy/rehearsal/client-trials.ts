@@ -3,7 +3,7 @@ import type { ClientWay, Failure, ProxyTrials, Trial } from '../../domain/checks
 import { monotonic } from '../../util/time/clock.js';
 import { Evidence } from '../../util/net/evidence.js';
 
-export interface Target {
+export interface TrialTarget {
   readonly name: string;
   readonly address: Address;
   readonly isPrimary: boolean;
@@ -30,7 +30,7 @@ export class ClientTrials {
 
   /** @param most how many of the ways to try */
   async run(
-    targets: readonly Target[],
+    targets: readonly TrialTarget[],
     ways: readonly ClientWay[],
     most: number,
     signal: AbortSignal,
@@ -62,7 +62,7 @@ export class ClientTrials {
   }
 
   async #tryMember(
-    { name: member, address }: Target,
+    { name: member, address }: TrialTarget,
     ways: readonly ClientWay[],
     signal: AbortSignal,
   ): Promise<{ readonly knocks: readonly Trial[]; readonly failure?: Failure }> {
@@ -88,7 +88,7 @@ export class ClientTrials {
   }
 
   /** @param knocks one for each target */
-  #judge(way: ClientWay, targets: readonly Target[], knocks: readonly (Trial | undefined)[]): void {
+  #judge(way: ClientWay, targets: readonly TrialTarget[], knocks: readonly (Trial | undefined)[]): void {
     const key = keyOf(way);
     const before = this.#known.get(key);
     const atPrimary = knocks[targets.findIndex(({ isPrimary }) => isPrimary)];

@@ -17,9 +17,9 @@ import { logRehearsal } from '../../util/rehearsal-log.js';
 import { backoffDelay } from '../../util/time/retry.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { VerifiedRoute } from '../routing/route-applier.js';
-import { ClientTrials, type Target } from './client-trials.js';
+import { ClientTrials, type TrialTarget } from './client-trials.js';
 
-export interface RehearsalOptions {
+export interface ProxyRehearserOptions {
   readonly trials: ProxyTrials;
   readonly verified: Latest<VerifiedRoute | undefined>;
   readonly topology: Latest<PublishedTopology | undefined>;
@@ -39,14 +39,14 @@ const SOON: Milliseconds = 2_000;
 const SOME_CLIENTS = 2;
 
 /** The proxy's share of the rehearsal: regularly, and when a switchover asks, it tries every member that is up. */
-export class Rehearsal implements Service {
+export class ProxyRehearser implements Service {
   readonly name = 'rehearsing a failover';
   readonly state = new Latest<ProxyRehearsal>({ failures: [] });
-  readonly #options: RehearsalOptions;
+  readonly #options: ProxyRehearserOptions;
   readonly #clients: ClientTrials;
   #pace = proxyPace(1);
 
-  constructor(options: RehearsalOptions) {
+  constructor(options: ProxyRehearserOptions) {
     this.#options = options;
     this.#clients = new ClientTrials(options.trials);
   }
@@ -54,7 +54,7 @@ export class Rehearsal implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { verified, topology, asked, isPaused, random = Math.random } = this.#options;
     let [dueAt, failedRounds] = [Number.POSITIVE_INFINITY, 0];
-    let known: readonly Target[] | undefined;
+    let known: readonly TrialTarget[] | undefined;
     await this.#count(signal);
     while (!signal.aborted) {
       const [targets, request] = [this.#targets(), asked.value];
@@ -79,7 +79,7 @@ export class Rehearsal implements Service {
     }
   }
 
-  #targets(): readonly Target[] {
+  #targets(): readonly TrialTarget[] {
     const { verified, topology, viewOf } = this.#options;
     const primary = verified.value?.route.address;
     if (primary === undefined) return [];

@@ -1,6 +1,6 @@
 import { slotOf } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Admission, HostRecords } from '../../domain/cluster/hosts.js';
+import type { HostAdmission, HostRecords } from '../../domain/cluster/hosts.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
@@ -16,7 +16,7 @@ import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } fro
  */
 export async function admitHost(
   access: EtcdAccess,
-  host: Admission,
+  host: HostAdmission,
   hasUsedToken: boolean,
   signal: AbortSignal,
 ): Promise<void> {
@@ -33,7 +33,7 @@ export async function admitHost(
 /** Makes the checks of `admitHost`, and changes nothing. */
 export async function requireAdmissible(
   access: EtcdAccess,
-  host: Admission,
+  host: HostAdmission,
   signal: AbortSignal,
 ): Promise<void> {
   await requireWelcome(access, await hostStore(access).read(signal), host, false, signal);
@@ -42,7 +42,7 @@ export async function requireAdmissible(
 async function requireWelcome(
   access: EtcdAccess,
   records: HostRecords,
-  host: Admission,
+  host: HostAdmission,
   hasUsedToken: boolean,
   signal: AbortSignal,
 ): Promise<void> {
@@ -54,7 +54,7 @@ async function requireWelcome(
     );
   }
   const roster = await readRoster(access, records, signal);
-  const isSame = (one: Admission): boolean => one.kind === kind && one.name === name && one.key === key;
+  const isSame = (one: HostAdmission): boolean => one.kind === kind && one.name === name && one.key === key;
   if (records.admitted.some(isSame) || (kind === 'app' && roster.apps.includes(identity))) return;
   if (hasUsedToken) {
     throw refused(
@@ -80,10 +80,10 @@ async function requireWelcome(
  * The name of a host that is in the way. No two names may differ only in case. Two database hosts also need different
  * replication slots.
  */
-function rivalOf(host: Admission, { admitted }: HostRecords, roster: Roster): string | undefined {
+function rivalOf(host: HostAdmission, { admitted }: HostRecords, roster: Roster): string | undefined {
   const lower = host.name.toLowerCase();
   // A machine may replace its own admission. Version 0.1.0 leaves it behind in `pgcm leave` and `pgcm remove`.
-  const isOwn = ({ name, address }: Admission): boolean => name === host.name && address === host.address;
+  const isOwn = ({ name, address }: HostAdmission): boolean => name === host.name && address === host.address;
   const joining = admitted.filter(
     (one) => one.kind === 'database' && !(host.kind === 'database' && isOwn(one)),
   );

@@ -26,10 +26,10 @@ export interface Token {
   readonly fingerprint: Buffer;
 }
 
-export type Kind = 'database' | 'app';
+export type TokenKind = 'database' | 'app';
 
 export interface Applicant {
-  readonly kind: Kind;
+  readonly kind: TokenKind;
   /** Used to recognise a host that retries `pgcm join`. */
   readonly publicKey: string;
 }

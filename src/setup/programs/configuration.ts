@@ -6,23 +6,23 @@ import { configText } from './config-text.js';
 import { endpointSettings } from './endpoints.js';
 import type { Host } from '../host.js';
 import { places, ports } from '../places.js';
-import type { Settings } from '../option-values.js';
+import type { OptionValues } from '../option-values.js';
 
 /** The options for connecting to an etcd cluster that `pgcm init` created. */
-export const etcdAccess = (endpoints: readonly string[]): Settings => ({
+export const etcdAccess = (endpoints: readonly string[]): OptionValues => ({
   'etcd-endpoints': endpoints,
   'etcd-tls-ca': places.ca,
   'etcd-tls-cert': places.cert,
   'etcd-tls-key': places.key,
 });
 
-const api: Settings = {
+const api: OptionValues = {
   'api-tls-ca': places.ca,
   'api-tls-cert': places.cert,
   'api-tls-key': places.key,
 };
 
-const proxy = (port: number): Settings => ({
+const proxy = (port: number): OptionValues => ({
   'probe-port': port,
   'pgbouncer-password-file': places.bouncerPassword,
   'pgbouncer-users-file': `${places.bouncer}/userlist.txt`,
@@ -33,12 +33,12 @@ const proxy = (port: number): Settings => ({
   'postgres-tls-ca': places.ca,
 });
 
-const section = (title: string, settings: Settings): string => toToml(settings, `# ${title}\n`);
+const section = (title: string, settings: OptionValues): string => toToml(settings, `# ${title}\n`);
 
 export function databaseHostConfig(
   { name, address }: Host,
   { dataDirectory, configFile, port }: Place,
-  etcd: Settings,
+  etcd: OptionValues,
 ): string {
   return configText('supervise', [
     section('This member and its PostgreSQL', {
@@ -59,7 +59,7 @@ export function databaseHostConfig(
 }
 
 /** @param port the port of PostgreSQL on the database hosts */
-export function appHostConfig({ name }: Host, port: number, etcd: Settings): string {
+export function appHostConfig({ name }: Host, port: number, etcd: OptionValues): string {
   return configText('proxy', [
     section('This host', { 'cluster-manager': 'native', 'proxy-id': name }),
     section('etcd', etcd),
@@ -68,7 +68,7 @@ export function appHostConfig({ name }: Host, port: number, etcd: Settings): str
   ]);
 }
 
-export function witnessConfig({ name, address }: Host, etcd: Settings): string {
+export function witnessConfig({ name, address }: Host, etcd: OptionValues): string {
   return [
     '# Written by pgcm. This host is a witness: it runs only etcd.\n',
     section('This host', { 'cluster-manager': 'native', 'member-name': name, 'member-address': address }),
@@ -82,7 +82,7 @@ export function withEndpoints(config: string, endpoints: readonly string[]): str
   return withList(config, 'etcd-endpoints', endpoints);
 }
 
-export function toToml(settings: Settings, header = ''): string {
+export function toToml(settings: OptionValues, header = ''): string {
   const lines = Object.entries(settings).map(([name, value]) => {
     const { kind } = declaration(name as OptionName);
     const reading = kind.readToml(value);

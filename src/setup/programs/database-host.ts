@@ -1,6 +1,6 @@
 import { bouncerPassword } from './bouncer.js';
 import { standbyUserOf, writeSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
-import type { Settings } from '../option-values.js';
+import type { OptionValues } from '../option-values.js';
 import { databaseHostConfig, postgresSettings } from './configuration.js';
 import type { Host } from '../host.js';
 import { places, ports } from '../places.js';
@@ -15,7 +15,7 @@ export async function configureDatabaseHost(
   system: System,
   host: Host,
   secrets: ClusterSecrets,
-  etcd: Settings,
+  etcd: OptionValues,
   settings: string = postgresSettings,
 ): Promise<void> {
   const { standby, proxy } = secrets.passwords;
@@ -36,7 +36,7 @@ export async function configureDatabaseHost(
 }
 
 /** The options that a cluster needs if it began with an existing server. */
-function takeoverOptions({ place: { socketDir }, takeover }: ClusterSecrets): Settings {
+function takeoverOptions({ place: { socketDir }, takeover }: ClusterSecrets): OptionValues {
   return {
     ...(socketDir === undefined ? {} : { 'postgres-socket-dir': socketDir }),
     ...(takeover && { 'standby-user': takeover.standbyUser, 'pgbouncer-hba-file': places.bouncerRules }),

@@ -1,5 +1,5 @@
 import { readTomlFile } from '../../config/files.js';
-import type { Settings } from '../option-values.js';
+import type { OptionValues } from '../option-values.js';
 import { places, ports } from '../places.js';
 
 /** One of the PgBouncer processes of this host. */
@@ -27,7 +27,7 @@ export const extraEndpoints = (
 ).map((one) => ({ ...one, unit: `pgcm-pgbouncer@${one.name}`, ini: `${places.bouncer}/${one.name}.ini` }));
 
 /** The options that turn all endpoints on. */
-export const endpointSettings: Settings = Object.fromEntries(
+export const endpointSettings: OptionValues = Object.fromEntries(
   extraEndpoints.map(({ option, port }) => [option, port]),
 );
 

@@ -1,13 +1,13 @@
 import { options, type Config, type OptionName } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import type { Settings } from '../option-values.js';
+import type { OptionValues } from '../option-values.js';
 import { places } from '../places.js';
 
 /** An etcd cluster that the administrator has set up. pgcm does not change its etcd members or etcd users. */
 export interface ExternalEtcd {
   /** The options with which pgcm reaches this etcd. */
-  readonly settings: Settings;
+  readonly settings: OptionValues;
   /** The option `etcd-namespace`. */
   readonly namespace: string;
   readonly open: () => Promise<Etcd>;
@@ -27,7 +27,7 @@ const names = [
 type EtcdConfig = Pick<Config, (typeof names)[number] | 'etcd-password'>;
 
 /** Returns the connection options for the external etcd, or undefined if pgcm sets up its own etcd. */
-export function externalEtcdSettings(config: EtcdConfig): Settings | undefined {
+export function externalEtcdSettings(config: EtcdConfig): OptionValues | undefined {
   const isOurs = config['etcd-tls-cert'] === places.cert;
   if (isOurs || String(config['etcd-endpoints']) === String(options['etcd-endpoints'].default))
     return undefined;

@@ -31,7 +31,7 @@ export interface FileUpdate extends Merged {
 }
 
 /** What `pgcm update-setup` will make of the files of this host. */
-export interface Plan {
+export interface UpdatePlan {
   readonly host: 'database' | 'app';
   /** The options of `pgcm proxy` before the update. */
   readonly options: Config;
@@ -45,7 +45,7 @@ export interface Plan {
 const SPARE_FILES = 2_000;
 
 /** Changes nothing. @throws PgcmError if the files of this host cannot be updated */
-export async function planUpdate(system: System, signal: AbortSignal): Promise<Plan> {
+export async function planUpdate(system: System, signal: AbortSignal): Promise<UpdatePlan> {
   for (const path of [places.config, places.bouncerPassword]) {
     if ((await system.read(path)) !== undefined) continue;
     const why = `${path} is missing, so neither pgcm init nor pgcm join has set up ${hostname()}`;
@@ -64,7 +64,7 @@ async function proxyOptions(file: string, signal: AbortSignal): Promise<Config> 
 
 async function planTemplate(
   system: System,
-  host: Plan['host'],
+  host: UpdatePlan['host'],
   options: Config,
   signal: AbortSignal,
 ): Promise<FileUpdate> {
@@ -123,7 +123,7 @@ async function planConfig(
   system: System,
   options: Config,
   signal: AbortSignal,
-): Promise<Pick<Plan, 'config' | 'endpoints'>> {
+): Promise<Pick<UpdatePlan, 'config' | 'endpoints'>> {
   // Only root can put a link into this folder, so it is safe to follow.
   const file = await readSiteFile(await realpath(places.config));
   const { table } = await readTomlFile(places.config, signal);

@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { describeError, hasCode } from '../../domain/errors.js';
-import { ConsoleClient, type Row } from '../../adapters/pgbouncer/console-connection.js';
+import { ConsoleClient, type ConsoleRow } from '../../adapters/pgbouncer/console-connection.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { installDropIn, startEndpoint } from '../programs/bouncer.js';
 import { guardStep } from '../debian/update.js';
@@ -10,13 +10,13 @@ import { signLocalCertificate } from '../certificates/identity.js';
 import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
-import type { FileUpdate, Plan } from './plan.js';
+import type { FileUpdate, UpdatePlan } from './plan.js';
 import { clearUserTimeout, mainPid, pooledConsole, raiseFileLimit } from './running-bouncer.js';
 import { replaceSiteFile } from './site-file.js';
 import { parseTemplate } from './template-entries.js';
 
 export interface Update {
-  readonly plan: Plan;
+  readonly plan: UpdatePlan;
   readonly system: System;
   /** Receives what the administrator should read after the last step. */
   readonly note: (text: string) => void;
@@ -85,9 +85,9 @@ async function settle({ plan: { options, template }, system, note, signal }: Upd
   }
   const admin = new ConsoleClient(pooledConsole(options));
   const [before, after] = [numbersIn(template.file.text), numbersIn(template.text)];
-  const isPending = ({ key, value, default: fallback }: Row): boolean =>
+  const isPending = ({ key, value, default: fallback }: ConsoleRow): boolean =>
     before.get(key) !== after.get(key) && Number(value) !== (after.get(key) ?? Number(fallback));
-  let rows: readonly Row[] = [];
+  let rows: readonly ConsoleRow[] = [];
   const hasReloaded = async (): Promise<boolean> => {
     rows = await admin.ask('SHOW CONFIG', signal);
     return !rows.some((row) => isPending(row) && row['changeable'] === 'yes');

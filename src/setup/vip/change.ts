@@ -11,7 +11,7 @@ import { assignments, ownerOf, placeFor, refusal } from './network.js';
 import { observeVip, type VipSources } from './state.js';
 import { renewNow } from '../certificates/renew-now.js';
 
-export interface Candidate {
+export interface VipCandidate {
   readonly vip: string;
   /** The virtual address that the cluster has already, if any. */
   readonly current: string | undefined;
@@ -21,7 +21,7 @@ export interface Candidate {
 
 /** Changes nothing. @throws PgcmError `refused` if the cluster cannot get this virtual address */
 export async function requireUsable(
-  { vip, current, host, members }: Candidate,
+  { vip, current, host, members }: VipCandidate,
   system: Pick<System, 'run' | 'succeeds'>,
   signal: AbortSignal,
 ): Promise<void> {

@@ -6,7 +6,7 @@ import type { Host } from '../host.js';
 import { places } from '../places.js';
 import { worldReadable, type System } from '../system.js';
 import { giveUpVip, VIP_UNIT, vipPlaces } from '../programs/virtual-address.js';
-import { checkScript, KEEPALIVED, keepalivedConfig, unitSettings, type Plan } from './keepalived.js';
+import { checkScript, KEEPALIVED, keepalivedConfig, unitSettings, type VipPlan } from './keepalived.js';
 import { assignments, placeFor } from './network.js';
 
 export interface Follower {
@@ -16,7 +16,7 @@ export interface Follower {
   readonly store: Pick<EtcdVipStore, 'read' | 'report'>;
   /** Called only on a database host. */
   readonly host: () => Promise<Host>;
-  readonly ports: () => Promise<Pick<Plan, 'pooledPort' | 'otherPorts'>>;
+  readonly ports: () => Promise<Pick<VipPlan, 'pooledPort' | 'otherPorts'>>;
   /** Adds the address in `vipPlaces.settings` to the certificate of this host, and makes PgBouncer load it. */
   readonly renewCertificate: () => Promise<void>;
   readonly say: (text: string) => void;

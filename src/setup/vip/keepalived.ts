@@ -3,7 +3,7 @@ import { numberOf, type Assignment } from './network.js';
 
 export const KEEPALIVED = '/usr/sbin/keepalived';
 
-export interface Plan {
+export interface VipPlan {
   readonly vip: string;
   /** The host's own address in the subnet of `vip`. */
   readonly place: Pick<Assignment, 'device' | 'address'>;
@@ -28,7 +28,7 @@ export function channelOf(vip: string): { readonly group: string; readonly route
 
 const HEADER = '# Written by pgcm, which overwrites your changes. See docs/vip.md.';
 
-export function unitSettings({ vip, place }: Plan): string {
+export function unitSettings({ vip, place }: VipPlan): string {
   return `${HEADER}\nADDRESS=${vip}\nDEVICE=${place.device}\n`;
 }
 
@@ -44,7 +44,7 @@ function script(name: string, args: string, settings: readonly string[]): string
  *   does not take the address away from the clients of the others.
  * - A split network has a holder on each side. When the split ends, the holder with clients wins.
  */
-export function keepalivedConfig({ vip, place, pooledPort, otherPorts }: Plan): string {
+export function keepalivedConfig({ vip, place, pooledPort, otherPorts }: VipPlan): string {
   const { group, routerId } = channelOf(vip);
   const answers = (port: number, ...settings: readonly string[]): string =>
     script(`port_${port}`, `answers ${place.address} ${port}`, ['fall 3', ...settings]);

@@ -5,7 +5,7 @@ import { connect } from 'node:tls';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 
-export interface Answer {
+export interface VipAnswer {
   /** The certificate tells which host has answered. Undefined if that PgBouncer offers no TLS. */
   readonly certificate: X509Certificate | undefined;
 }
@@ -18,9 +18,9 @@ export async function askBouncer(
   port: number,
   within: Milliseconds,
   signal: AbortSignal,
-): Promise<Answer | undefined> {
+): Promise<VipAnswer | undefined> {
   const socket = new Socket().on('error', () => undefined);
-  const ask = async (limited: AbortSignal): Promise<Answer | undefined> => {
+  const ask = async (limited: AbortSignal): Promise<VipAnswer | undefined> => {
     socket.connect({ host, port }).write(SSL_REQUEST);
     const [reply] = (await once(socket, 'data', { signal: limited })) as readonly Buffer[];
     if (String(reply) !== 'S') return String(reply) === 'N' ? { certificate: undefined } : undefined;

@@ -9,13 +9,13 @@ import type { Host } from '../host.js';
 import { ports } from '../places.js';
 import { VIP_UNIT } from '../programs/virtual-address.js';
 import { localPorts } from './ports.js';
-import { askBouncer, type Answer } from './probe.js';
+import { askBouncer, type VipAnswer } from './probe.js';
 
 export interface VipState {
   /** Empty if the cluster has no virtual address. */
   readonly vip: string;
   readonly port: number;
-  readonly answer: Answer | undefined;
+  readonly answer: VipAnswer | undefined;
   readonly members: readonly Host[];
   readonly reports: readonly VipReport[];
   /** The members whose pooled PgBouncer does not answer. Undefined if nobody has asked them. */

@@ -1,9 +1,9 @@
 import type { VNode } from 'preact';
 import { counted, formatAge } from '../format.js';
-import type { View } from '../view.js';
+import type { PageView } from '../view.js';
 import { Mark, Section, Time } from './parts.js';
 
-export function Backups({ view: { backups, now } }: { readonly view: View }): VNode | null {
+export function Backups({ view: { backups, now } }: { readonly view: PageView }): VNode | null {
   if (backups === undefined) return null;
   const { location, count, ranges, primaryTime, jobs } = backups;
   const present = primaryTime === undefined ? now : Date.parse(primaryTime);

@@ -1,8 +1,8 @@
 import type { VNode } from 'preact';
-import type { EventView, View } from '../view.js';
+import type { EventView, PageView } from '../view.js';
 import { Folded, Mark, Section, Time } from './parts.js';
 
-export function Events({ view: { events } }: { readonly view: View }): VNode {
+export function Events({ view: { events } }: { readonly view: PageView }): VNode {
   return (
     <Section title="Events">
       {events.length === 0 ? (

@@ -1,9 +1,9 @@
 import type { VNode } from 'preact';
 import { counted } from '../format.js';
-import type { Level, Some, View } from '../view.js';
+import type { Level, Some, PageView } from '../view.js';
 import { Folded, Mark, Section } from './parts.js';
 
-export function Findings({ view }: { readonly view: View }): VNode | null {
+export function Findings({ view }: { readonly view: PageView }): VNode | null {
   const { wrong, unknown } = view.findings;
   const count = wrong.total + unknown.total;
   const lists = (
@@ -25,7 +25,7 @@ export function Findings({ view }: { readonly view: View }): VNode | null {
   return <Section title="What is wrong">{lists}</Section>;
 }
 
-export function Notes({ view }: { readonly view: View }): VNode | null {
+export function Notes({ view }: { readonly view: PageView }): VNode | null {
   const { notes } = view.findings;
   if (notes.total === 0) return null;
   return (

@@ -1,7 +1,7 @@
 import { render, type VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { formatAge } from '../format.js';
-import type { View } from '../view.js';
+import type { PageView } from '../view.js';
 import { Backups } from './backups.js';
 import { Events } from './events.js';
 import { Findings, Notes } from './findings.js';
@@ -13,8 +13,8 @@ import { Proxies } from './proxies.js';
 import { Switchover } from './switchover.js';
 import { Verdict } from './verdict.js';
 
-/** To add a section, give `View` a field, fill it in collecting/compose.ts, and add a line here. */
-function Sections({ view }: { readonly view: View }): VNode {
+/** To add a section, give `PageView` a field, fill it in collecting/compose.ts, and add a line here. */
+function Sections({ view }: { readonly view: PageView }): VNode {
   return (
     <>
       <Findings view={view} />

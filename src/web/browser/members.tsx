@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import { counted } from '../format.js';
-import type { MemberView, ProxiesView, View } from '../view.js';
+import type { MemberView, ProxiesView, PageView } from '../view.js';
 import { Mark, Section } from './parts.js';
 
 const linkTexts = {
@@ -11,7 +11,7 @@ const linkTexts = {
 } as const;
 
 /** The way of a write: from the proxies to the primary, and on to the standbys. */
-export function Members({ view: { members, proxies } }: { readonly view: View }): VNode {
+export function Members({ view: { members, proxies } }: { readonly view: PageView }): VNode {
   const primaries = members.filter(({ role }) => role === 'primary');
   const others = members.filter(({ role }) => role !== 'primary');
   const [line, text] = clientLink(proxies, primaries.length > 0);

@@ -1,8 +1,8 @@
 import type { VNode } from 'preact';
-import type { View } from '../view.js';
+import type { PageView } from '../view.js';
 import { Mark, Section, Time } from './parts.js';
 
-export function Operations({ view: { operations } }: { readonly view: View }): VNode | null {
+export function Operations({ view: { operations } }: { readonly view: PageView }): VNode | null {
   if (operations.length === 0) return null;
   return (
     <Section title="Operations">

@@ -1,6 +1,6 @@
 import { useEffect, useState } from 'preact/hooks';
 import type { Milliseconds } from '../../domain/time.js';
-import type { Answer, View } from '../view.js';
+import type { PageAnswer, PageView } from '../view.js';
 
 const INTERVAL: Milliseconds = 1_000;
 const WHILE_BUSY: Milliseconds = 250;
@@ -10,7 +10,7 @@ const TIMEOUT: Milliseconds = 4_000;
 const STALE_AFTER: Milliseconds = 15_000;
 
 export interface Polled {
-  readonly view: View | undefined;
+  readonly view: PageView | undefined;
   /** The time since the checks behind `view`. */
   readonly age: Milliseconds;
   /** Why `view` may no longer be true, or ''. */
@@ -18,7 +18,7 @@ export interface Polled {
 }
 
 interface Received {
-  readonly view: View | undefined;
+  readonly view: PageView | undefined;
   /** By the wall clock, because the monotonic clock stands still while a laptop sleeps. */
   readonly checkedAt: number;
   readonly failure: string;
@@ -62,8 +62,8 @@ async function pollForever(update: (change: (before: Received) => Received) => v
 
 class Refusal extends Error {}
 
-async function ask(): Promise<Answer> {
+async function ask(): Promise<PageAnswer> {
   const response = await fetch('page/state', { signal: AbortSignal.timeout(TIMEOUT) });
   if (!response.ok) throw new Refusal(`${location.host} answers with HTTP status ${response.status}`);
-  return (await response.json()) as Answer;
+  return (await response.json()) as PageAnswer;
 }

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact';
 import { counted } from '../format.js';
-import { proxyStates, type Level, type ProxyStateName, type ProxyView, type View } from '../view.js';
+import { proxyStates, type Level, type ProxyStateName, type ProxyView, type PageView } from '../view.js';
 import { Folded, Mark, Section } from './parts.js';
 import { WaitChart } from './wait-chart.js';
 
@@ -16,7 +16,7 @@ const states: Readonly<Record<ProxyStateName, readonly [Level, string]>> = {
 
 const CHART_SPAN = 120_000;
 
-export function Proxies({ view: { proxies, waits, now, switchover } }: { readonly view: View }): VNode {
+export function Proxies({ view: { proxies, waits, now, switchover } }: { readonly view: PageView }): VNode {
   if (proxies === undefined || proxies.total === 0) {
     return (
       <Section title="Proxies">

@@ -1,10 +1,10 @@
 import type { VNode } from 'preact';
 import { formatSpan } from '../format.js';
-import type { View } from '../view.js';
+import type { PageView } from '../view.js';
 import { Mark, Section, Time } from './parts.js';
 import { WaitChart } from './wait-chart.js';
 
-export function Switchover({ view: { switchover, waits } }: { readonly view: View }): VNode | null {
+export function Switchover({ view: { switchover, waits } }: { readonly view: PageView }): VNode | null {
   if (switchover === undefined) return null;
   const { level, state, from, to, startedAt, steps, summary, message } = switchover;
   const lengthOf = (count: number): number => steps.slice(0, count).reduce((sum, { ms }) => sum + ms, 0);

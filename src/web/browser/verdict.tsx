@@ -1,10 +1,10 @@
 import type { VNode } from 'preact';
 import { counted, formatAge } from '../format.js';
-import type { MemberView, View } from '../view.js';
+import type { MemberView, PageView } from '../view.js';
 import { Mark } from './parts.js';
 
 /** The first questions of somebody who was paged: who is the primary, can it fail over, and do clients wait? */
-export function Verdict({ view, isStale }: { readonly view: View; readonly isStale: boolean }): VNode {
+export function Verdict({ view, isStale }: { readonly view: PageView; readonly isStale: boolean }): VNode {
   const { verdict, members, knowsEntitled, primarySince, now } = view;
   const names = (fits: (member: MemberView) => boolean): string =>
     members
@@ -44,7 +44,7 @@ export function Verdict({ view, isStale }: { readonly view: View; readonly isSta
   );
 }
 
-function clientsText({ proxies }: View): string {
+function clientsText({ proxies }: PageView): string {
   if (proxies === undefined || proxies.total === 0) return 'not known';
   const { counts, waiting } = proxies;
   if (counts.errors > 0) return `errors at ${counted(counts.errors, 'proxy', 'proxies')}`;

@@ -19,8 +19,8 @@ import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import type { View } from '../view.js';
-import { composeView, type Checked } from './compose.js';
+import type { PageView } from '../view.js';
+import { composeView, type CheckedStatus } from './compose.js';
 import { MOST_EVENTS } from './events.js';
 import { makesClientsWait, type Live } from './live.js';
 import { SwitchoverTrack } from './switchover-track.js';
@@ -40,7 +40,7 @@ export interface CollectorSources extends Pick<Sources, 'entitlements' | 'alarms
   readonly journal: Pick<Journal, 'entries'>;
 }
 
-export interface Pace {
+export interface CollectorPace {
   /** The shortest and the longest time between two rounds of checks. A change in etcd brings the next round forward. */
   readonly gap: Milliseconds;
   readonly interval: Milliseconds;
@@ -50,26 +50,26 @@ export interface Pace {
   readonly frame: Milliseconds;
 }
 
-const PACE: Pace = { gap: 1_000, interval: 3_000, patience: 3_000, frame: 200 };
+const PACE: CollectorPace = { gap: 1_000, interval: 3_000, patience: 3_000, frame: 200 };
 
 export interface CollectorOptions {
   readonly sources: CollectorSources;
   readonly timeouts: Timeouts;
   readonly host: string;
-  readonly onView: (view: View) => void;
-  readonly pace?: Pace;
+  readonly onView: (view: PageView) => void;
+  readonly pace?: CollectorPace;
 }
 
 /** Makes the views of the web page: from watches on etcd, and from the checks of `pgcm status`. */
 export class Collector {
   readonly #options: CollectorOptions;
-  readonly #pace: Pace;
+  readonly #pace: CollectorPace;
   readonly #switchover = new SwitchoverTrack();
   readonly #waits = new WaitTrack();
   readonly #checkNow = new WakeUp();
   readonly #drawNow = new WakeUp();
   #live: Live = {};
-  #checked: (Checked & { readonly at: Milliseconds }) | undefined;
+  #checked: (CheckedStatus & { readonly at: Milliseconds }) | undefined;
   #history: { readonly listing: HistoryListing; readonly revision: bigint } | undefined;
 
   constructor(options: CollectorOptions) {
@@ -128,7 +128,7 @@ export class Collector {
     );
   }
 
-  async #check(signal: AbortSignal): Promise<Checked> {
+  async #check(signal: AbortSignal): Promise<CheckedStatus> {
     const { sources, timeouts } = this.#options;
     const all: Sources = {
       ...sources,

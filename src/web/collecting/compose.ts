@@ -2,14 +2,14 @@ import type { ClusterStatus } from '../../checks/status.js';
 import { titleOf, unfinished, type JournalEntry, type Operation } from '../../domain/operations/operation.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { counted } from '../format.js';
-import type { OperationView, Some, View } from '../view.js';
+import type { OperationView, Some, PageView } from '../view.js';
 import { eventsView } from './events.js';
 import type { Live } from './live.js';
 import { membersView } from './members.js';
 import { proxiesView } from './proxies.js';
 
 /** The result of one round of checks. */
-export interface Checked {
+export interface CheckedStatus {
   readonly status: ClusterStatus;
   readonly reports: readonly SwitchoverReport[];
   readonly entries: readonly JournalEntry[];
@@ -20,10 +20,10 @@ const MOST_OPERATIONS = 10;
 const MOST_STEPS = 20;
 
 export function composeView(
-  { status, reports, entries }: Checked,
+  { status, reports, entries }: CheckedStatus,
   live: Live,
-  rest: Pick<View, 'host' | 'now' | 'checkAge' | 'waits' | 'switchover'>,
-): View {
+  rest: Pick<PageView, 'host' | 'now' | 'checkAge' | 'waits' | 'switchover'>,
+): PageView {
   const some = (all: readonly string[]): Some<string> => ({
     items: all.slice(0, MOST_FINDINGS),
     total: all.length,
@@ -54,9 +54,9 @@ function operationView(operation: Operation): OperationView {
   return { id, summary: titleOf(operation), by, dueAt, steps: steps.slice(-MOST_STEPS), waitsFor };
 }
 
-function verdictOf(view: Omit<View, 'verdict'>, status: ClusterStatus): View['verdict'] {
+function verdictOf(view: Omit<PageView, 'verdict'>, status: ClusterStatus): PageView['verdict'] {
   const { proxies, switchover, members, findings, operations } = view;
-  const problem = (text: string): View['verdict'] => ({ level: 'problem', text });
+  const problem = (text: string): PageView['verdict'] => ({ level: 'problem', text });
   if (status.lock === undefined) return problem('This host cannot read from etcd');
   const { errors = 0, held = 0, failing = 0 } = proxies?.counts ?? {};
   if (errors > 0) return problem('Clients get errors: they find no primary');

@@ -10,8 +10,8 @@ import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
 import { answers, moveLeader, requireLeader, standingOf, type Standing, type LeaderWish } from './leader.js';
-import { Member, type Limits } from './member.js';
-import { hostOf, Members } from './members.js';
+import { EtcdConnection, type Limits } from './member.js';
+import { hostOf, EtcdConnections } from './members.js';
 import { ReadTogether } from './read-together.js';
 import { ClusterGate, type Replacements } from './replaced.js';
 import { SHORTEST_KEEP_ALIVE, type ServiceName } from './rpc.js';
@@ -75,14 +75,14 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
     );
   }
   const gate = options.replacements && new ClusterGate(options.replacements);
-  const open = (urls: readonly string[]): readonly Member[] =>
-    parseEndpoints(urls, options.tls).map((endpoint) => new Member(endpoint, { ...options, gate }));
+  const open = (urls: readonly string[]): readonly EtcdConnection[] =>
+    parseEndpoints(urls, options.tls).map((endpoint) => new EtcdConnection(endpoint, { ...options, gate }));
   const all = open(options.endpoints);
   // Try the local etcd member first, because it stays reachable during a network failure.
-  const isLocal = (member: Member): boolean => isOwnAddress(hostOf(member));
+  const isLocal = (member: EtcdConnection): boolean => isOwnAddress(hostOf(member));
   const members = [...all.filter(isLocal), ...all.filter((member) => !isLocal(member))];
   return new Etcd(
-    new Members(members, options.timeout, log, open),
+    new EtcdConnections(members, options.timeout, log, open),
     new Keyspace(options.namespace),
     options.timeout,
   );
@@ -96,11 +96,11 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
  */
 export class Etcd {
   readonly timeout: Milliseconds;
-  readonly #members: Members;
+  readonly #members: EtcdConnections;
   readonly #keyspace: Keyspace;
   readonly #together = new ReadTogether<ReadResult>((ranges) => this.#readAll(ranges));
 
-  constructor(members: Members, keyspace: Keyspace, timeout: Milliseconds) {
+  constructor(members: EtcdConnections, keyspace: Keyspace, timeout: Milliseconds) {
     this.timeout = timeout;
     this.#members = members;
     this.#keyspace = keyspace;
@@ -316,7 +316,7 @@ export class Etcd {
    * retry.
    */
   call<T>({ service, method, request, what, byLeader, timeout }: EtcdCall, signal: AbortSignal): Promise<T> {
-    const send = async (member: Member, limits: Limits): Promise<T> => {
+    const send = async (member: EtcdConnection, limits: Limits): Promise<T> => {
       if (byLeader === true) await requireLeader(member, limits);
       return member.within(limits).exec<T>(service, method, request);
     };
@@ -372,7 +372,11 @@ export class Etcd {
   }
 
   /** Reads several ranges in one transaction, which is linearizable like a normal read. */
-  async #ranges(member: Member, ranges: readonly Range[], limits: Limits): Promise<readonly ReadResult[]> {
+  async #ranges(
+    member: EtcdConnection,
+    ranges: readonly Range[],
+    limits: Limits,
+  ): Promise<readonly ReadResult[]> {
     const success = ranges.map((range) => ({ request_range: this.#rangeRequest(range) }));
     const { header, responses } = await new KVClient(member.within(limits)).txn({ compare: [], success });
     const revision = BigInt(header.revision);
@@ -387,18 +391,22 @@ export class Etcd {
     return { ...this.#keyspace.range(range), keys_only: keysOnly };
   }
 
-  async #range(member: Member, range: Range, limits: Limits): Promise<ReadResult> {
+  async #range(member: EtcdConnection, range: Range, limits: Limits): Promise<ReadResult> {
     const { kvs, header } = await new KVClient(member.within(limits)).range(this.#rangeRequest(range));
     return { kvs: kvs.map((kv) => this.#keyspace.parse(kv)), revision: BigInt(header.revision) };
   }
 
-  async #txn(member: Member, txn: Txn, limits: Limits): Promise<{ succeeded: boolean; revision: Revision }> {
+  async #txn(
+    member: EtcdConnection,
+    txn: Txn,
+    limits: Limits,
+  ): Promise<{ succeeded: boolean; revision: Revision }> {
     const { succeeded, header } = await new KVClient(member.within(limits)).txn(this.#keyspace.txn(txn));
     return { succeeded, revision: BigInt(header.revision) };
   }
 }
 
-async function keepAlive(member: Member, id: LeaseId, limits: Limits): Promise<number> {
+async function keepAlive(member: EtcdConnection, id: LeaseId, limits: Limits): Promise<number> {
   const stream = await new LeaseClient(member.within(limits)).leaseKeepAlive();
   return member.exchange<number>(limits, (resolve, reject) => {
     stream.on('data', ({ TTL }) => {

@@ -14,7 +14,7 @@ export interface EtcdTls {
 }
 
 /** The address of an etcd member. */
-export interface Endpoint {
+export interface EtcdEndpoint {
   /** For messages: `http://10.77.0.11:2379`. */
   readonly url: string;
   /** For gRPC: `dns:10.77.0.11:2379`. */
@@ -29,7 +29,7 @@ export interface Endpoint {
  * @throws PgcmError with the code `usage` if an endpoint or a certificate is invalid. The message names every invalid
  * endpoint.
  */
-export function parseEndpoints(texts: readonly string[], tls: EtcdTls | undefined): readonly Endpoint[] {
+export function parseEndpoints(texts: readonly string[], tls: EtcdTls | undefined): readonly EtcdEndpoint[] {
   if (texts.length === 0)
     throw new PgcmError('usage', 'etcd-endpoints is empty: set it to the addresses of your etcd members');
   const bad = texts.filter((text) => parseUrl(text) === undefined).map((text) => quote(text));
@@ -45,7 +45,7 @@ export function parseEndpoints(texts: readonly string[], tls: EtcdTls | undefine
   });
 }
 
-function endpointOf(text: string, url: URL, tls: EtcdTls | undefined): Endpoint {
+function endpointOf(text: string, url: URL, tls: EtcdTls | undefined): EtcdEndpoint {
   const hostPort = `${url.hostname}:${portOf(text, url)}`;
   const secure = url.protocol === 'https:';
   const address = url.hostname.replace(/^\[|\]$/g, '');

@@ -1,6 +1,6 @@
 import type { Revision } from '../../../domain/routing/route.js';
 import type { Etcd, LeaseId } from './client.js';
-import type { Compare, KeyValue, Operation } from './kv.js';
+import type { Compare, KeyValue, KeyOperation } from './kv.js';
 
 export interface GuardedWrite {
   readonly value: string;
@@ -8,7 +8,7 @@ export interface GuardedWrite {
   /** More conditions for the write. */
   readonly guard?: readonly Compare[];
   /** Other keys to write in the same transaction. */
-  readonly also?: readonly Operation[];
+  readonly also?: readonly KeyOperation[];
 }
 
 /** Throws if the current value of a key must not be overwritten or deleted. */
@@ -80,7 +80,7 @@ export class GuardedKey {
   }
 
   async #change(
-    then: readonly Operation[],
+    then: readonly KeyOperation[],
     guard: readonly Compare[],
     isDone: (kv: KeyValue | undefined) => boolean,
     signal: AbortSignal,

@@ -25,13 +25,13 @@ export type Compare =
   /** True if no key with the prefix `key` was written after this revision. Deleted keys do not count. */
   | { readonly key: string; readonly noneWrittenAfter: Revision };
 
-export type Operation =
+export type KeyOperation =
   | { readonly put: string; readonly value: string | Buffer; readonly lease?: bigint }
   | { readonly delete: string };
 
 export interface Txn {
   readonly compare: readonly Compare[];
-  readonly then: readonly Operation[];
+  readonly then: readonly KeyOperation[];
 }
 
 /** Adds the namespace to every key in a request, and removes it from keys in responses. */
@@ -75,7 +75,7 @@ export class Keyspace {
       : { key, target: 'Create', result: 'Equal', create_revision: compare.createRevision.toString() };
   }
 
-  #operation(operation: Operation): IRequestOp {
+  #operation(operation: KeyOperation): IRequestOp {
     if ('delete' in operation) return { request_delete_range: { key: this.#key(operation.delete) } };
     const { put, value, lease } = operation;
     return {

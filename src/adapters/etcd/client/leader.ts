@@ -1,13 +1,13 @@
 import { isIP } from 'node:net';
 import { ClusterClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
 import { isDenied, MemberFailure } from './failure.js';
-import type { Limits, Member } from './member.js';
+import type { Limits, EtcdConnection } from './member.js';
 
 /**
  * Checks that this etcd member answers. This works even if etcd has no leader.
  * @throws MemberFailure if the member does not answer
  */
-export async function answers(member: Member, limits: Limits): Promise<void> {
+export async function answers(member: EtcdConnection, limits: Limits): Promise<void> {
   await new MaintenanceClient(member.within(limits)).status();
 }
 
@@ -15,7 +15,7 @@ export async function answers(member: Member, limits: Limits): Promise<void> {
  * Checks that `member` is the etcd leader. If not, throws a MemberFailure of the kind `not-sent`, which tells the
  * caller that it can safely retry on another etcd member.
  */
-export async function requireLeader(member: Member, limits: Limits): Promise<void> {
+export async function requireLeader(member: EtcdConnection, limits: Limits): Promise<void> {
   const { id, leader } = await standingOf(member, limits);
   if (leader !== id) {
     throw new MemberFailure('not-sent', member.url, 'this member is not the leader');
@@ -23,7 +23,7 @@ export async function requireLeader(member: Member, limits: Limits): Promise<voi
 }
 
 /** The ID of this member, and of the member that it takes for the leader. */
-export async function standingOf(member: Member, limits: Limits): Promise<Standing> {
+export async function standingOf(member: EtcdConnection, limits: Limits): Promise<Standing> {
   const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
   return { id: header.member_id, leader };
 }
@@ -54,7 +54,7 @@ export interface LeaderWish {
  * @throws MemberFailure also if the etcd user may not move the leader
  */
 export async function moveLeader(
-  member: Member,
+  member: EtcdConnection,
   limits: Limits,
   { avoid, onlyIfBetter }: LeaderWish,
   others: OtherMembers,

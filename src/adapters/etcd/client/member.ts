@@ -3,12 +3,12 @@ import * as grpc from '@grpc/grpc-js';
 import { AuthClient, type ICallable, type IRangeResponse, type IResponseHeader } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { describeLimit, setBy, type Limit } from '../../../util/time/limits.js';
-import type { Endpoint } from './endpoint.js';
+import type { EtcdEndpoint } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { ClusterGate } from './replaced.js';
 import { channelOptions, serviceClient, type KeepAlive, type ServiceName } from './rpc.js';
 
-export interface MemberOptions extends KeepAlive {
+export interface EtcdConnectionOptions extends KeepAlive {
   /** The time limit for connecting, including TLS. */
   readonly dialTimeout: Milliseconds;
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
@@ -25,7 +25,7 @@ export interface Limits {
  * The object that sends calls to etcd. Pass it to a client class of the etcd3 library. Example:
  * `new KVClient(member.within(limits)).range(...)`.
  */
-export type Caller = ICallable<Member>;
+export type EtcdCaller = ICallable<EtcdConnection>;
 
 type UnaryMethod = (
   payload: unknown,
@@ -41,17 +41,17 @@ type UnaryMethod = (
  *
  * If a call gets no answer, the next call uses a new connection.
  */
-export class Member {
+export class EtcdConnection {
   readonly url: string;
-  readonly #endpoint: Endpoint;
-  readonly #options: MemberOptions;
+  readonly #endpoint: EtcdEndpoint;
+  readonly #options: EtcdConnectionOptions;
   readonly #closed = new AbortController();
   #channel: grpc.Channel | undefined;
   #token: Promise<string> | undefined;
   /** The ID of the cluster that has last answered at this address. */
   #cluster: string | undefined;
 
-  constructor(endpoint: Endpoint, options: MemberOptions) {
+  constructor(endpoint: EtcdEndpoint, options: EtcdConnectionOptions) {
     this.url = endpoint.url;
     this.#endpoint = endpoint;
     this.#options = options;
@@ -60,7 +60,7 @@ export class Member {
   }
 
   /** Returns a Caller that applies `limits` to every call. A failed call rejects with a MemberFailure. */
-  within(limits: Limits): Caller {
+  within(limits: Limits): EtcdCaller {
     return {
       callOptionsFactory: undefined,
       exec: <T>(service: ServiceName, method: string, payload: unknown) =>
@@ -222,7 +222,7 @@ export class Member {
     timeout: Milliseconds,
   ): Promise<string> {
     const limits = { signal: this.#closed.signal, timeout };
-    const caller: Caller = {
+    const caller: EtcdCaller = {
       ...this.within(limits),
       exec: <T>(service: ServiceName, method: string, payload: unknown) =>
         this.#unary<T>(service, method, payload, new grpc.Metadata(), limits),

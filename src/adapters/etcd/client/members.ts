@@ -7,9 +7,9 @@ import { abortError, sleep } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure } from './failure.js';
-import type { Limits, Member } from './member.js';
+import type { Limits, EtcdConnection } from './member.js';
 
-export type MemberCall<T> = (member: Member, limits: Limits) => Promise<T>;
+export type MemberCall<T> = (member: EtcdConnection, limits: Limits) => Promise<T>;
 
 /**
  * The retry delay when etcd is reachable but cannot serve requests, for example during a leader election.
@@ -27,13 +27,13 @@ const LIST_INTERVAL: Milliseconds = 60_000;
  * keeps answering. If this member is slow, the next member is asked as well. The member that answers first is used from
  * then on.
  */
-export class Members {
-  #members: readonly Member[];
-  readonly #open: (urls: readonly string[]) => readonly Member[];
+export class EtcdConnections {
+  #members: readonly EtcdConnection[];
+  readonly #open: (urls: readonly string[]) => readonly EtcdConnection[];
   #listedAt: Milliseconds = -Infinity;
   readonly #timeout: Milliseconds;
   readonly #log: Log;
-  #current: Member | undefined;
+  #current: EtcdConnection | undefined;
   /** A host with a lower rank is tried first. */
   #rank: (host: string) => number = () => 0;
   #answeredAt: Milliseconds = -Infinity;
@@ -41,12 +41,12 @@ export class Members {
   readonly #closed = new AbortController();
   readonly #onMove = new Set<(url: string) => void>();
 
-  /** @param open creates a `Member` for each URL */
+  /** @param open creates a `EtcdConnection` for each URL */
   constructor(
-    members: readonly Member[],
+    members: readonly EtcdConnection[],
     timeout: Milliseconds,
     log: Log,
-    open: (urls: readonly string[]) => readonly Member[],
+    open: (urls: readonly string[]) => readonly EtcdConnection[],
   ) {
     this.#members = members;
     this.#timeout = timeout;
@@ -89,7 +89,7 @@ export class Members {
   }
 
   /** Asks whoever listens at this URL. It does not become a member. */
-  async askOne<T>(url: string, ask: (member: Member) => Promise<T>): Promise<T> {
+  async askOne<T>(url: string, ask: (member: EtcdConnection) => Promise<T>): Promise<T> {
     const known = this.#members.find((member) => member.url === url);
     const [member] = known === undefined ? this.#open([url]) : [known];
     if (member === undefined) throw new PgcmError('internal', `etcd: ${url} cannot be opened`);
@@ -137,7 +137,7 @@ export class Members {
   }
 
   /** Calls `probe` for each member. @returns the URLs of the members for which `probe` fails */
-  async silent(probe: (member: Member) => Promise<unknown>): Promise<readonly string[]> {
+  async silent(probe: (member: EtcdConnection) => Promise<unknown>): Promise<readonly string[]> {
     const answers = await Promise.all(
       this.#members.map((member) =>
         probe(member).then(
@@ -153,7 +153,10 @@ export class Members {
    * Asks each member, and whoever listens at the `further` URLs.
    * @returns the answers of those that have answered
    */
-  async askAll<T>(further: readonly string[], ask: (member: Member) => Promise<T>): Promise<readonly T[]> {
+  async askAll<T>(
+    further: readonly string[],
+    ask: (member: EtcdConnection) => Promise<T>,
+  ): Promise<readonly T[]> {
     // A password that is meant for TLS must not go to a URL without it.
     const scheme = `${new URL(this.current.url).protocol}//`;
     const urls = further.filter(
@@ -171,7 +174,7 @@ export class Members {
   }
 
   /** The member that answered most recently. */
-  get current(): Member {
+  get current(): EtcdConnection {
     const member = this.#current ?? this.#members[0];
     if (member === undefined) throw new PgcmError('internal', 'etcd: no member is known');
     return member;
@@ -242,7 +245,7 @@ export class Members {
     signal: AbortSignal,
     end: Milliseconds,
     probe: MemberCall<unknown>,
-  ): Promise<Member> {
+  ): Promise<EtcdConnection> {
     if (this.#current === undefined || monotonic() - this.#answeredAt > ASSUME_ALIVE_FOR) {
       await this.#rounds(what, signal, end, probe);
     }
@@ -317,17 +320,17 @@ export class Members {
     });
   }
 
-  #order(): readonly Member[] {
+  #order(): readonly EtcdConnection[] {
     const at = this.#current === undefined ? 0 : this.#members.indexOf(this.#current);
     const [first, ...others] = [...this.#members.slice(at), ...this.#members.slice(0, at)];
     return first === undefined ? [] : [first, ...this.#bestFirst(others)];
   }
 
-  #bestFirst(members: readonly Member[]): readonly Member[] {
+  #bestFirst(members: readonly EtcdConnection[]): readonly EtcdConnection[] {
     return members.toSorted((one, other) => this.#rank(hostOf(one)) - this.#rank(hostOf(other)));
   }
 
-  #answered(member: Member, failures: readonly MemberFailure[] = []): void {
+  #answered(member: EtcdConnection, failures: readonly MemberFailure[] = []): void {
     this.#answeredAt = this.#heardAt = monotonic();
     if (this.#current === member) return;
     const previous = this.#current;
@@ -382,12 +385,12 @@ export class Members {
   }
 }
 
-export function hostOf({ url }: Member): string {
+export function hostOf({ url }: EtcdConnection): string {
   return new URL(url).hostname.replace(/^\[|\]$/g, '');
 }
 
 type Outcome<T> =
-  | { readonly member: Member; readonly value: T; readonly failures: readonly MemberFailure[] }
+  | { readonly member: EtcdConnection; readonly value: T; readonly failures: readonly MemberFailure[] }
   | { readonly failures: readonly MemberFailure[] };
 
 function asError(error: unknown): Error {

@@ -13,7 +13,7 @@ import { backoffDelay, retryForever, type Backoff } from '../../../util/time/ret
 import { WakeUp } from '../../../util/tasks/wake-up.js';
 import type { Etcd } from './client.js';
 import { GuardedKey, type Check } from './guarded-key.js';
-import type { KeyValue, Operation } from './kv.js';
+import type { KeyValue, KeyOperation } from './kv.js';
 import { Lease } from './lease.js';
 import { follow } from './watch.js';
 
@@ -21,7 +21,7 @@ export interface RegistrationOptions<T> {
   readonly key: string;
   readonly serialise: (state: T) => string;
   /** Other keys to write. They are written only once per lease, together with the first write of `key`. */
-  readonly also?: (signal: AbortSignal) => Promise<readonly Operation[]>;
+  readonly also?: (signal: AbortSignal) => Promise<readonly KeyOperation[]>;
   readonly check?: Check;
   /**
    * How long the key stays after this process has died. Must be a multiple of 1000 ms, because etcd counts in seconds.

@@ -4,7 +4,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { formatDuration } from '../../../util/text/durations.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure, memberFailure } from './failure.js';
-import type { Caller, Limits, Member } from './member.js';
+import type { EtcdCaller, Limits, EtcdConnection } from './member.js';
 
 export interface WatchRequest {
   readonly key: Buffer;
@@ -33,7 +33,7 @@ type GrpcStream = Awaited<ReturnType<WatchClient['watch']>>;
  * confirmation to its watch. The confirmation contains the watch ID that later events carry.
  */
 export class SharedStream {
-  readonly #member: Member;
+  readonly #member: EtcdConnection;
   readonly #stream: GrpcStream;
   readonly #heartbeat: Heartbeat;
   /** Watches that were requested but not confirmed yet. An entry is undefined if its watch has since been removed. */
@@ -44,12 +44,12 @@ export class SharedStream {
   readonly #onClosed = (): void =>
     this.end(new MemberFailure('aborted', this.#member.url, 'the etcd client was closed'));
 
-  static async open(member: Member, limits: Limits): Promise<SharedStream> {
+  static async open(member: EtcdConnection, limits: Limits): Promise<SharedStream> {
     const client = new WatchClient(requiringLeader(member.within(limits)));
     return new SharedStream(member, await client.watch());
   }
 
-  private constructor(member: Member, stream: GrpcStream) {
+  private constructor(member: EtcdConnection, stream: GrpcStream) {
     this.#member = member;
     this.#stream = stream;
     this.#heartbeat = new Heartbeat(
@@ -149,15 +149,15 @@ export class SharedStream {
   }
 }
 
-const supportByMember = new WeakMap<Member, ProgressSupport>();
+const supportByMember = new WeakMap<EtcdConnection, ProgressSupport>();
 
-function progressSupportOf(member: Member): ProgressSupport {
+function progressSupportOf(member: EtcdConnection): ProgressSupport {
   const support = supportByMember.get(member) ?? { answers: 'not-known' };
   supportByMember.set(member, support);
   return support;
 }
 
-function requiringLeader(caller: Caller): Caller {
+function requiringLeader(caller: EtcdCaller): EtcdCaller {
   return {
     ...caller,
     withConnection: (service, work) =>
@@ -168,7 +168,10 @@ function requiringLeader(caller: Caller): Caller {
   };
 }
 
-function canceled(member: Member, { compact_revision, cancel_reason }: IWatchResponse): MemberFailure {
+function canceled(
+  member: EtcdConnection,
+  { compact_revision, cancel_reason }: IWatchResponse,
+): MemberFailure {
   if (compact_revision !== '0') {
     return new MemberFailure(
       'no-answer',

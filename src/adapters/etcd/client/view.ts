@@ -6,7 +6,7 @@ import type { Change } from './watch-stream.js';
  * A local copy of some etcd keys. It is updated by reads and watches, whose results can arrive in any order. The result
  * with the highest revision wins, unless etcd was restored from a backup.
  */
-export class View {
+export class KeyView {
   #asOf: Revision = -1n;
   #keys = new Map<string, KeyValue>();
 

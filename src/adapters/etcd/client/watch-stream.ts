@@ -2,7 +2,7 @@ import type { IWatchResponse } from 'etcd3/lib/rpc.js';
 import type { Revision } from '../../../domain/routing/route.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { KeyValue, Keyspace, Range } from './kv.js';
-import type { Limits, Member } from './member.js';
+import type { Limits, EtcdConnection } from './member.js';
 import { SharedStream, type Watcher, type WatchRequest } from './shared-stream.js';
 
 export type Change =
@@ -33,7 +33,7 @@ export interface WatchStream {
  * @throws MemberFailure
  */
 export async function openWatch(
-  member: Member,
+  member: EtcdConnection,
   keyspace: Keyspace,
   request: { readonly range: Range; readonly from: Revision },
   onChanges: (changes: readonly Change[]) => void,
@@ -95,10 +95,10 @@ function whyBehind(revision: Revision, from: Revision): string {
   );
 }
 
-const streams = new WeakMap<Member, Promise<SharedStream>>();
+const streams = new WeakMap<EtcdConnection, Promise<SharedStream>>();
 
 /** Returns the gRPC stream that all watches on this etcd member share. Opens a new one if necessary. */
-async function streamOf(member: Member, timeout: number): Promise<SharedStream> {
+async function streamOf(member: EtcdConnection, timeout: number): Promise<SharedStream> {
   for (;;) {
     const known = streams.get(member);
     // Other callers will share this stream, so this caller's abort signal must not close it.

@@ -10,7 +10,7 @@ import { backoffDelay, type Backoff } from '../../../util/time/retry.js';
 import type { Etcd } from './client.js';
 import type { MemberFailure } from './failure.js';
 import type { KeyValue, Range } from './kv.js';
-import { View } from './view.js';
+import { KeyView } from './view.js';
 import type { Change, WatchStream } from './watch-stream.js';
 
 export interface ReadOptions {
@@ -74,7 +74,7 @@ class Follower {
   readonly #etcd: Etcd;
   readonly #options: FollowOptions;
   readonly #onState: (state: Followed) => void;
-  readonly #view = new View();
+  readonly #view = new KeyView();
   readonly #logged = new Map<EventName, { readonly text: string; readonly at: Milliseconds }>();
   /** Whether the view has changes from the watch that `onState` has not seen. A poll may report them first. */
   #isDue = false;

@@ -1,12 +1,12 @@
 import { FORMAT } from '../../../domain/formats.js';
 import type { Etcd } from '../client/client.js';
-import type { Compare, Operation } from '../client/kv.js';
+import type { Compare, KeyOperation } from '../client/kv.js';
 import { fieldsOf, refuseNewer } from './stored-record.js';
 
 export interface ChangeMarker {
   /** True as long as no other change has written the marker. */
   readonly unchanged: Compare;
-  readonly write: Operation;
+  readonly write: KeyOperation;
   /** The switchover whose request was withdrawn last, if the marker names one. */
   readonly withdrawn: unknown;
 }

@@ -4,9 +4,9 @@ import { PgcmError } from '../../../domain/errors.js';
 
 /** Changes to the text of a pgbouncer.ini. The format is described in https://www.pgbouncer.org/config.html. */
 
-export type Settings = Readonly<Record<string, string | number>>;
+export type BouncerSettings = Readonly<Record<string, string | number>>;
 
-export interface Line {
+export interface DerivedLine {
   /** In lower case. Empty before the first heading. */
   readonly section: string;
   readonly text: string;
@@ -14,7 +14,7 @@ export interface Line {
   readonly entry: { readonly key: string; readonly value: string } | undefined;
 }
 
-export function linesOf(ini: string): readonly Line[] {
+export function linesOf(ini: string): readonly DerivedLine[] {
   let section = '';
   return ini.split(/\r?\n/).map((text) => {
     section = /^\s*\[([^\]]*)\]/.exec(text)?.[1]?.trim().toLowerCase() ?? section;
@@ -37,7 +37,7 @@ export function settingsOf(ini: string): Readonly<Record<string, string>> {
  * A second heading would not do: PgBouncer resets all settings when it reads the heading.
  * @throws PgcmError `bad-template`
  */
-export function withSettings(ini: string, settings: Settings): string {
+export function withSettings(ini: string, settings: BouncerSettings): string {
   const lines = linesOf(ini).filter(
     ({ section, entry }) => section !== 'pgbouncer' || entry === undefined || !(entry.key in settings),
   );
@@ -77,7 +77,7 @@ export function withEntries(
 }
 
 /** The settings that two PgBouncers on one host cannot share. `pgbouncer.log` becomes `pgbouncer-session.log`. */
-export function ownPlaces(ini: string, name: EndpointName, port: number): Settings {
+export function ownPlaces(ini: string, name: EndpointName, port: number): BouncerSettings {
   const settings = settingsOf(ini);
   const files = ['logfile', 'pidfile'].flatMap((key) => {
     const path = settings[key] ?? '';

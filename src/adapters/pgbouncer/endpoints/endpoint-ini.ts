@@ -15,7 +15,7 @@ import type { BouncerAbilities } from '../abilities.js';
 import { settingProblem } from '../dialect.js';
 import { leadsTo } from '../ini.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
-import { linesOf, ownPlaces, withSettings, type Settings } from './derive.js';
+import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
 
 export interface Derivation {
   /** The text of pgbouncer.ini. */
@@ -24,14 +24,14 @@ export interface Derivation {
   /** Whether PgBouncer is 1.21 or later. An older one does not start with a setting that it does not know. */
   readonly isRecent: boolean;
   /** The settings in NAME.local.ini. */
-  readonly local?: Settings;
+  readonly local?: BouncerSettings;
 }
 
 export interface Derived {
   readonly ini: string;
   /** The site can change these in the file NAME.local.ini. */
-  readonly defaults: Settings;
-  readonly fixed: Settings;
+  readonly defaults: BouncerSettings;
+  readonly fixed: BouncerSettings;
   /** The address by which pgcm recognises that PgBouncer has read the file. */
   readonly address: string;
 }
@@ -57,7 +57,7 @@ export class EndpointIni implements EndpointConfig {
   readonly #options: EndpointIniOptions;
   readonly #localFile: string;
   #text: string | undefined;
-  #local: Settings = {};
+  #local: BouncerSettings = {};
   #lookedAt: Milliseconds | undefined;
   /** The local settings, as JSON, that PgBouncer is known to accept. */
   #accepted = '{}';
@@ -117,7 +117,7 @@ export class EndpointIni implements EndpointConfig {
   }
 }
 
-async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<Settings> {
+async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<BouncerSettings> {
   const bytes = await ifExists(readUserBytes(path, { limit: LARGE_FILE, timeout, signal }));
   const entries = linesOf(bytes === undefined ? '' : templateText(bytes, path)).flatMap(
     ({ section, text: line, entry }, at) => {

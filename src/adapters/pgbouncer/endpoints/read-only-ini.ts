@@ -1,5 +1,5 @@
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../../domain/routing/bouncer.js';
-import { settingsOf, withEntries, type Parameter, type Settings } from './derive.js';
+import { settingsOf, withEntries, type Parameter, type BouncerSettings } from './derive.js';
 import type { Derivation, Derived } from './endpoint-ini.js';
 import { oneOf } from './read-only-hosts.js';
 
@@ -20,7 +20,7 @@ const WAIT_WITHOUT_STANDBY = 2;
  * @param clusterCa the path of the CA certificate that `pgcm init` creates
  */
 export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: string): Derived {
-  const settings: Settings = { ...settingsOf(ini), ...local };
+  const settings: BouncerSettings = { ...settingsOf(ini), ...local };
   // verify-full does not work with a list of hosts. The cluster's own CA issues server certificates only to database
   // hosts, so its signature is proof enough. Any other CA may have signed for other servers, too.
   const isCaEnough = settings['server_tls_ca_file'] === clusterCa && !('server_tls_sslmode' in local);
@@ -59,7 +59,7 @@ export function readOnlyIni({ ini, view, local = {} }: Derivation, clusterCa: st
 }
 
 /** What the template runs after each transaction. DISCARD ALL cannot be combined with another statement. */
-function resetOf(settings: Settings): readonly string[] {
+function resetOf(settings: BouncerSettings): readonly string[] {
   if (String(settings['server_reset_query_always']) !== '1') return [];
   const query = String(settings['server_reset_query'] ?? 'DISCARD ALL');
   return query === '' ? [] : [query.replace(/DISCARD\s+ALL/i, 'DEALLOCATE ALL; RESET ALL')];

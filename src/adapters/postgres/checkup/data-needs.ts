@@ -1,7 +1,7 @@
 import type { Session } from '../client/connection.js';
 
 /** What the data holds that needs a setting. PostgreSQL notices a conflict only in the middle of its start. */
-export interface Holdings {
+export interface DataHoldings {
   readonly prepared: number;
   readonly slots: number;
   /** Without the copies of failover slots, for which pgcm raises wal_level by itself. */
@@ -13,7 +13,7 @@ const HOLDINGS = `
          (count(*) FILTER (WHERE slot_type = 'logical' AND to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true'))::int AS logical
   FROM pg_replication_slots s WHERE NOT temporary`;
 
-export async function holdingsOf(session: Session): Promise<Holdings> {
+export async function holdingsOf(session: Session): Promise<DataHoldings> {
   const [{ prepared, slots, logical } = {}] = await session.query(HOLDINGS);
   return { prepared: Number(prepared), slots: Number(slots), logicalSlots: Number(logical) };
 }
@@ -27,7 +27,7 @@ export const DATA_SETTINGS: readonly string[] = [
 
 /** @param valueOf returns the value at the next start, or undefined for a setting that is not in question */
 export function conflictsWithData(
-  { prepared, slots, logicalSlots }: Holdings,
+  { prepared, slots, logicalSlots }: DataHoldings,
   valueOf: (name: string) => string | undefined,
 ): readonly { readonly name: string; readonly message: string }[] {
   const tooLow = (name: string, held: number, what: string): ReturnType<typeof conflictsWithData> =>

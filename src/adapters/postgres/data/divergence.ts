@@ -1,7 +1,7 @@
 import type { ControlFile, TimelineSwitch } from '../../../domain/postgres.js';
 
 /** The facts that decide whether an old primary can become a standby of the new primary. */
-export interface Evidence {
+export interface DivergenceEvidence {
   readonly control: ControlFile;
   /** The timeline history of the old primary, or undefined if its history file is missing. */
   readonly ownHistory: readonly TimelineSwitch[] | undefined;
@@ -37,7 +37,11 @@ export interface UnsafeRejoin {
  * - the new primary's history contains the old primary's timeline, and both servers agree on all earlier timelines;
  * - the new primary forked off that timeline after the old primary's shutdown checkpoint.
  */
-export function whyRejoinIsUnsafe({ control, ownHistory, primary }: Evidence): UnsafeRejoin | undefined {
+export function whyRejoinIsUnsafe({
+  control,
+  ownHistory,
+  primary,
+}: DivergenceEvidence): UnsafeRejoin | undefined {
   const copy = (why: string): UnsafeRejoin => ({ why, remedy: 'copy', isTemporary: false });
   if (control.systemIdentifier !== primary.systemIdentifier) {
     return copy(

@@ -22,7 +22,7 @@ export const FOR_HOST: Reserve = { share: 0.02, most: 256 * 1_024 ** 2 };
 
 const INTERVAL: Milliseconds = 100;
 
-export interface Disk {
+export interface DiskRoom {
   /** The nearest folder that exists. */
   readonly folder: string;
   readonly device: number;
@@ -30,7 +30,7 @@ export interface Disk {
   readonly size: number;
 }
 
-export async function diskOf(folder: string): Promise<Disk> {
+export async function diskOf(folder: string): Promise<DiskRoom> {
   const found = await ifExists(Promise.all([stat(folder), statfs(folder)]));
   if (found === undefined) return diskOf(dirname(folder));
   const [{ dev }, { bavail, blocks, bsize }] = found;

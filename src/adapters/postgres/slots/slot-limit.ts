@@ -21,14 +21,14 @@ const INITIAL_LIMIT = 16_384;
 const OWN_VALUE = /^\+(\d+)MB$/;
 
 /** The sizes of the disk that holds pg_wal, in bytes. */
-export interface WalDisk {
+export interface WalDiskSize {
   readonly size: number;
   /** The free space plus the space that WAL uses. So this value does not shrink while a slot retains WAL. */
   readonly room: number;
 }
 
 /** How many megabytes of WAL the slots may retain. PostgreSQL applies the limit only at checkpoints, so leave a margin. */
-export function limitFor({ size, room }: WalDisk): number {
+export function limitFor({ size, room }: WalDiskSize): number {
   return Math.max(LOWEST_LIMIT, Math.floor(Math.min(size / 4, room / 2) / MEGABYTE));
 }
 
@@ -83,7 +83,7 @@ async function isInitial({ setting, sourcefile, sourceline }: Row): Promise<bool
   return /^# If the member comes back .* pgcm rebuilds/.test(lines[Number(sourceline) - 2] ?? '');
 }
 
-async function walDisk(connection: Connection, dataDirectory: string): Promise<WalDisk> {
+async function walDisk(connection: Connection, dataDirectory: string): Promise<WalDiskSize> {
   const [wal] = await connection.query('SELECT coalesce(sum(size), 0)::float8 AS used FROM pg_ls_waldir()');
   const { blocks, bavail, bsize } = await statfs(join(dataDirectory, 'pg_wal'));
   return { size: blocks * bsize, room: bavail * bsize + Number(wal?.['used']) };

@@ -8,7 +8,7 @@ import { growsWith } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../util/text/durations.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
-import type { Step } from '../pipeline.js';
+import type { SwitchoverStep } from '../pipeline.js';
 import { checkpoint } from './checkpoint.js';
 
 /** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
@@ -18,7 +18,7 @@ const CHECKPOINTS_LAST: Milliseconds = 2_000;
 const GRACE: Milliseconds = 3_000;
 
 /** Makes the target synchronous, and waits for its replay. The promotion would otherwise do so while clients wait. */
-export const catchUp: Step<SwitchoverContext> = {
+export const catchUp: SwitchoverStep<SwitchoverContext> = {
   name: 'catch-up',
   describe: (context) =>
     handsOver(context)

@@ -2,14 +2,14 @@ import { events } from '../../../domain/events.js';
 import { describeFinding, describeWeighed } from '../../../checks/findings/finding.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
-import { withStepTimeout, type Step } from '../pipeline.js';
+import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { rehearsalKinds } from '../../../checks/findings/rehearsal.js';
 
 /**
  * Refuses a switchover that could lose data. Without --force, it also refuses one that could cause long waits or errors
  * for clients.
  */
-export const check: Step<SwitchoverContext> = withStepTimeout({
+export const check: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: 'check',
   refuses: true,
   describe: () => 'check etcd and all nodes, PgBouncers and proxies, just as this dry run did',

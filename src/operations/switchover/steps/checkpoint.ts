@@ -8,7 +8,7 @@ import { formatDuration } from '../../../util/text/durations.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
-import type { Step } from '../pipeline.js';
+import type { SwitchoverStep } from '../pipeline.js';
 
 /**
  * The switchover step that runs two checkpoints on the old primary. In a later step, the old primary shuts down while
@@ -16,7 +16,7 @@ import type { Step } from '../pipeline.js';
  * pages to write. The first checkpoint can take a long time, so a second one flushes the pages that were dirtied in the
  * meantime. If a checkpoint fails, the switchover continues, because the only harm is a longer pause.
  */
-export const checkpoint: Step<SwitchoverContext> = {
+export const checkpoint: SwitchoverStep<SwitchoverContext> = {
   name: 'checkpoint',
   describe(context) {
     const { options, plan } = context;

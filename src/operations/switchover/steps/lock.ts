@@ -6,11 +6,11 @@ import { growsWith } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../util/text/durations.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
-import type { Step } from '../pipeline.js';
+import type { SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
 
 /** Takes the failover lock in etcd, so that only one switchover at a time runs in the cluster. */
-export const lock: Step<SwitchoverContext> = {
+export const lock: SwitchoverStep<SwitchoverContext> = {
   name: 'lock',
   refuses: true,
   describe: ({ options }) =>

@@ -9,7 +9,7 @@ import { growsWith, setBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../util/text/durations.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, apisFirst, mandateOf } from '../nodes.js';
-import type { Step } from '../pipeline.js';
+import type { SwitchoverStep } from '../pipeline.js';
 import { untilPrimary } from '../promotion.js';
 import { requireStillPaused } from './pause.js';
 import { unmigrate } from './unmigrate.js';
@@ -18,7 +18,7 @@ import { unmigrate } from './unmigrate.js';
  * Moves the primary to the target. Once the move is requested, this step ignores interrupts such as Ctrl-C, because
  * pgcm must know the outcome before it resumes the clients.
  */
-export const migrate: Step<SwitchoverContext> = {
+export const migrate: SwitchoverStep<SwitchoverContext> = {
   name: 'migrate',
   describe: ({ options, plan }) =>
     `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}; ` +

@@ -14,7 +14,7 @@ import { FIRST_ATTEMPT, pauseAll, pauseNode, prepare, requestPause } from '../pa
 import { nameBlockers, remainingTransactions } from '../pausing/blockers.js';
 import { QuietMoments } from '../pausing/quiet-moment.js';
 import { closeSessions } from '../pausing/sessions.js';
-import type { Step } from '../pipeline.js';
+import type { SwitchoverStep } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
@@ -37,7 +37,7 @@ const GRACE: Milliseconds = 2_000;
  *
  * Once all pooled clients are paused, the step has the sessions of the session endpoints closed.
  */
-export const pause: Step<SwitchoverContext> = {
+export const pause: SwitchoverStep<SwitchoverContext> = {
   name: 'pause',
   describe({ options, plan, facts }) {
     const { terminateBlockers: age, pauseExpiry: expiry } = options;

@@ -8,7 +8,7 @@ import { formatDuration } from '../../../util/text/durations.js';
 import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf } from '../nodes.js';
-import { withStepTimeout, type Step } from '../pipeline.js';
+import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 
 const POLL_INTERVAL: Milliseconds = 100;
 
@@ -16,7 +16,7 @@ const POLL_INTERVAL: Milliseconds = 100;
 const INSPECTION_INTERVAL: Milliseconds = 2_000;
 
 /** Waits until a standby may be promoted again. Until then, the cluster would not survive the loss of the primary. */
-export const protect: Step<SwitchoverContext> = withStepTimeout({
+export const protect: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: 'protect',
   cleanup: true,
   describe(context) {

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { formatDuration } from '../../../util/text/durations.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
-import { withStepTimeout, type Step } from '../pipeline.js';
+import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
@@ -18,7 +18,7 @@ const GRACE: Milliseconds = 3_000;
  * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
  * manager to start PostgreSQL. If the node's WAL has diverged from the new primary, pgcm makes no such request.
  */
-export const rejoin: Step<SwitchoverContext> = withStepTimeout({
+export const rejoin: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: reportedSteps.rejoin,
   cleanup: true,
   describe({ options: { rejoinTimeout: timeout }, plan }) {

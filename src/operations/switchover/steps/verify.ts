@@ -3,11 +3,11 @@ import { describeFailures, failuresIn, sharesFailure } from '../../../checks/fin
 import { ask, REHEARSAL_TIMEOUT, type Facts } from '../../../checks/observe.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { planOf, type SwitchoverContext } from '../context.js';
-import { withStepTimeout, type Step } from '../pipeline.js';
+import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
 
 /** Repeats the rehearsal after the move, because a primary that its clients cannot use is no success. */
-export const verify: Step<SwitchoverContext> = withStepTimeout({
+export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: 'verify',
   cleanup: true,
   describe: ({ plan, options }) =>

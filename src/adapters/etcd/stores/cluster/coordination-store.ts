@@ -3,8 +3,8 @@ import type {
   CoordinationStore,
   ListedMember,
   MemberReport,
-  MoveRequest,
 } from '../../../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../../../domain/cluster/move-request.js';
 import { quote } from '../../../../domain/address.js';
 import type { BackupNews } from '../../../../domain/backup/backup.js';
 import { slotOf } from '../../../../domain/replication/entitlement.js';
@@ -16,7 +16,7 @@ import type { Milliseconds } from '../../../../domain/time.js';
 import { LogOnce } from '../../../../util/tasks/log-once.js';
 import type { Etcd } from '../../client/client.js';
 import { isFull } from '../../client/failure.js';
-import type { Compare, KeyValue, Operation } from '../../client/kv.js';
+import type { Compare, KeyValue, KeyOperation } from '../../client/kv.js';
 import { LeasedRegistration } from '../../client/registration.js';
 import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
 import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
@@ -199,11 +199,11 @@ export class EtcdCoordinationStore implements CoordinationStore {
    */
   async #delete(
     condition: Compare,
-    deletions: readonly Operation[],
-    marker: Operation,
+    deletions: readonly KeyOperation[],
+    marker: KeyOperation,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const apply = async (then: readonly Operation[]): Promise<boolean> =>
+    const apply = async (then: readonly KeyOperation[]): Promise<boolean> =>
       (await this.#etcd.repeatableTxn({ compare: [condition], then }, signal)).succeeded;
     try {
       return await apply([...deletions, marker]);

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { MoveRequest } from '../../../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../../../domain/cluster/move-request.js';
 import {
   MEMBER_NAME,
   type Entitlement,
@@ -14,7 +14,7 @@ import type { Log } from '../../../../domain/log.js';
 import type { Revision } from '../../../../domain/routing/route.js';
 import { formatPosition, parsePosition } from '../../../../domain/replication/wal-position.js';
 import type { Etcd } from '../../client/client.js';
-import type { Compare, KeyValue, Operation } from '../../client/kv.js';
+import type { Compare, KeyValue, KeyOperation } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
 import { count, decimal } from '../json-record.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
@@ -147,7 +147,7 @@ export class EtcdEntitlementStore implements EntitlementStore {
   async #replace(
     record: Entitlement,
     expected: Revision,
-    { onlyIf, also }: { readonly onlyIf: readonly Compare[]; readonly also: readonly Operation[] },
+    { onlyIf, also }: { readonly onlyIf: readonly Compare[]; readonly also: readonly KeyOperation[] },
     signal: AbortSignal,
   ): Promise<EntitlementOutcome> {
     let before = expected === 0n ? undefined : this.#known;

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { parseAddress } from '../../../../domain/address.js';
-import type { ListedMember, MemberReport, MoveRequest } from '../../../../domain/cluster/coordination.js';
+import type { ListedMember, MemberReport } from '../../../../domain/cluster/coordination.js';
+import type { MoveRequest } from '../../../../domain/cluster/move-request.js';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import { layoutUses, MOST_LIMITS } from '../../../../domain/checks/layout.js';
 import { readerStates } from '../../../../domain/routing/readers.js';

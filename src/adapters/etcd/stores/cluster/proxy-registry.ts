@@ -207,12 +207,15 @@ export const proxyState = new StoredRecord(
 export const seenProxy = new StoredRecord(
   'record of a registered proxy',
   4_096,
-  object({
-    id: id('The proxy-id.'),
-    host: text(256, 'The name of the host.'),
-    since: date('The time at which the proxy last registered.'),
-    member: text(64, 'The member on the same host, if there is one.').optional(),
-  }),
+  sparse(
+    object({
+      id: id('The proxy-id.'),
+      host: text(256, 'The name of the host.'),
+      since: date('The time at which the proxy last registered.'),
+      member: text(64, 'The member on the same host, if there is one.').optional(),
+    }),
+    'member',
+  ),
 );
 
 /** Lists the proxies that are registered in etcd now, and those that were registered in the past. */

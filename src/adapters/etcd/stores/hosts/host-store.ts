@@ -2,7 +2,7 @@ import { z } from 'zod';
 import type { ListedMember } from '../../../../domain/cluster/coordination.js';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import { events } from '../../../../domain/events.js';
-import type { Admission, HostRecords, HostStore, Removal } from '../../../../domain/cluster/hosts.js';
+import type { HostAdmission, HostRecords, HostStore, Removal } from '../../../../domain/cluster/hosts.js';
 import type { Log } from '../../../../domain/log.js';
 import { LogOnce } from '../../../../util/tasks/log-once.js';
 import type { Etcd } from '../../client/client.js';
@@ -18,7 +18,7 @@ const host = {
   name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
 };
 
-export const admission = new StoredRecord<Admission>(
+export const admission = new StoredRecord<HostAdmission>(
   'admission',
   4_096,
   object({
@@ -45,10 +45,10 @@ const PREFIX = `${keys.coordination}hosts/`;
 const ADMITTED = `${PREFIX}admitted/`;
 const REMOVED = `${PREFIX}removed/`;
 
-const admissionId = ({ kind, name }: Pick<Admission, 'kind' | 'name'>): string => `${kind}/${name}`;
+const admissionId = ({ kind, name }: Pick<HostAdmission, 'kind' | 'name'>): string => `${kind}/${name}`;
 const removalId = ({ kind, name, identity }: Removal): string => `${kind}/${name}/${identity}`;
 
-export const admissionKey = (admitted: Pick<Admission, 'kind' | 'name'>): string =>
+export const admissionKey = (admitted: Pick<HostAdmission, 'kind' | 'name'>): string =>
   ADMITTED + admissionId(admitted);
 export const removalKey = (removed: Removal): string => REMOVED + removalId(removed);
 
@@ -81,7 +81,7 @@ export class EtcdHostStore implements HostStore {
    * again, and sees that admission.
    */
   async admit(
-    admitted: Admission,
+    admitted: HostAdmission,
     check: (records: HostRecords) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
@@ -100,7 +100,7 @@ export class EtcdHostStore implements HostStore {
   }
 
   /** Deletes an admission, so that another host can take the name. */
-  async release(admitted: Pick<Admission, 'kind' | 'name'>, signal: AbortSignal): Promise<void> {
+  async release(admitted: Pick<HostAdmission, 'kind' | 'name'>, signal: AbortSignal): Promise<void> {
     const { kv } = await this.#etcd.get(admissionKey(admitted), signal);
     refuseNewer(kv);
     await this.#delete(kv, signal);

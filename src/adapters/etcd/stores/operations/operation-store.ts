@@ -8,7 +8,7 @@ import type {
 import type { Revision } from '../../../../domain/routing/route.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
-import type { Compare, Operation as Write } from '../../client/kv.js';
+import type { Compare, KeyOperation as Write } from '../../client/kv.js';
 import { Lease } from '../../client/lease.js';
 import { entitlement } from '../cluster/entitlement-store.js';
 import { keys, operationKeys } from '../keys.js';

@@ -1,0 +1,100 @@
+import { randomUUID } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { join } from 'node:path';
+import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
+import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
+import type { ConfigOf } from '../../config/options.js';
+import { replicationOptions } from '../local-postgres.js';
+import { parseAddress, type Address } from '../../domain/address.js';
+import type { ListedMember } from '../../domain/cluster/coordination.js';
+import { PgcmError } from '../../domain/errors.js';
+import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
+import { ownAddresses } from '../../setup/host.js';
+import { ifExists } from '../../util/files/if-exists.js';
+
+/** @throws PgcmError `usage` if an option is missing */
+export function serverOptions(
+  config: Omit<
+    ConfigOf<'create'>,
+    'standby-password' | 'standby-password-file' | 'force' | 'from-backup' | 'to'
+  > & {
+    readonly 'standby-password'?: string;
+  },
+): ServerOptions {
+  const dataDirectory = config['postgres-data-dir'];
+  if (dataDirectory === '') {
+    throw new PgcmError(
+      'usage',
+      'postgres-data-dir is missing: pgcm runs PostgreSQL on this host, and needs its data directory',
+    );
+  }
+  return {
+    member: memberName(config),
+    dataDirectory,
+    binDir: config['postgres-bin-dir'],
+    configFile: config['postgres-config-file'],
+    logFile: config['postgres-log-file'] || DEFAULT_LOG_FILE,
+    stateDirectory: config['agent-state-dir'],
+    local: replicationOptions(config, undefined),
+    standbyUser: config['standby-user'],
+    standbyPassword: config['standby-password'] || undefined,
+    standbyConninfo: config['standby-conninfo'],
+  };
+}
+
+/**
+ * Returns the `member-name` option, or the host name if that option is empty. The domain is stripped from the host name
+ * unless `cluster-members` lists the fully qualified name.
+ */
+export function memberName(
+  config: { readonly 'member-name': string; readonly 'cluster-members'?: readonly string[] },
+  host = hostname(),
+): string {
+  const isListed = config['cluster-members']?.some((entry) => entry.startsWith(`${host}=`)) === true;
+  const name = config['member-name'] || (isListed ? host : host.replace(/\..*/, ''));
+  if (MEMBER_NAME.test(name)) return name;
+  throw new PgcmError(
+    'usage',
+    `member-name: ${JSON.stringify(name)} is not a valid name. Use at most 63 characters: letters, digits, dots, underscores and hyphens. Begin with a letter or digit`,
+  );
+}
+
+export async function thisMember(config: ConfigOf<'supervise'>): Promise<ListedMember> {
+  const name = memberName(config);
+  const listed = config['cluster-members'].find((entry) => entry.startsWith(`${name}=`));
+  const address = memberAddress(config['member-address'] || (listed?.slice(name.length + 1) ?? ''));
+  const [, port = ''] = /:(\d+)$/.exec(config['bind-address']) ?? [];
+  const host = address.includes(':') ? `[${address}]` : address;
+  return {
+    name,
+    host: await hostId(config['agent-state-dir']),
+    address,
+    port: config['postgres-port'],
+    api: `${host}:${port}`,
+  };
+}
+
+/** @throws PgcmError `usage` if member-address is empty, and this host does not have exactly one IPv4 address */
+function memberAddress(given: string): Address {
+  if (given !== '') return parseAddress(given);
+  const found = ownAddresses();
+  const [only, ...others] = found;
+  if (only !== undefined && others.length === 0) return parseAddress(only);
+  throw new PgcmError(
+    'usage',
+    `this host has ${found.length === 0 ? 'no IPv4 address' : `several addresses (${found.join(', ')})`}: ` +
+      'set member-address to the address at which clients and other members reach this host',
+  );
+}
+
+/** Returns an id of this host that survives restarts. pgcm uses it to detect two hosts with the same member name. */
+async function hostId(stateDirectory: string): Promise<string> {
+  const file = join(stateDirectory, 'host');
+  const known = (await ifExists(readFile(file, 'utf8')))?.trim();
+  if (known !== undefined && known !== '') return known;
+  const id = randomUUID();
+  await makeFolder(stateDirectory);
+  await replaceDurably(file, `${id}\n`);
+  return id;
+}

@@ -43,7 +43,9 @@ export function expiryProblems(
   return all
     .filter(({ expires }) => Date.parse(expires) < now + EXPIRY_WARNING)
     .map((one) => ({
-      ...{ kind: 'certificate', subject: '', wayOut: wayOut(one) },
+      kind: 'certificate',
+      subject: '',
+      wayOut: wayOut(one),
       text: `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`,
     }));
 }

@@ -52,7 +52,11 @@ export function summarise(facts: StoredFacts): ClusterSummary {
   const down = members.filter(({ works }) => !works).map(({ name }) => name);
   const hasNoRecord = entitlement.kind === 'missing' && coordination.members.length > 0;
   return {
-    ...{ primary, successors, members: members.length, working: working.length, proxies: proxies.length },
+    primary,
+    successors,
+    members: members.length,
+    working: working.length,
+    proxies: proxies.length,
     clientsWaiting: proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0),
     problems: [
       ...(primary === undefined ? ['no working primary is known'] : []),

@@ -65,8 +65,10 @@ export function proxyTrials(
       (connection) => closedLogins(connection, clients),
     ).catch(() => []);
     return closed.map(({ user: name, database: of, why }) => ({
-      ...{ part: 'pool', member: '' },
-      ...{ about: `${name} to the database ${of}`, why },
+      part: 'pool',
+      member: '',
+      about: `${name} to the database ${of}`,
+      why,
     }));
   };
   return {

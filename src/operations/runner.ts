@@ -147,7 +147,12 @@ export class OperationRunner implements Service {
     return {
       pause: this.#pauser?.stateOf(operation, false) ?? { kind: 'none' },
       trial: this.#pauser?.stateOf(operation, true) ?? { kind: 'none' },
-      ...{ operation, spec, record, reports, maintenance, members: members.map(({ name }) => name) },
+      operation,
+      spec,
+      record,
+      reports,
+      maintenance,
+      members: members.map(({ name }) => name),
       primary: works ? (record?.primary ?? '') : '',
       lastPrimary: record?.primary ?? '',
       timeline: record?.timeline ?? 0,

@@ -48,8 +48,11 @@ export class EtcdAdmin {
     const call = { ...cluster('memberList'), what: 'list the members' };
     const { members } = await this.#etcd.call<{ members: readonly MemberAnswer[] }>(call, signal);
     return members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => ({
-      ...{ id: ID, name, isLearner },
-      ...{ peerUrls: peerURLs, clientUrls: clientURLs },
+      id: ID,
+      name,
+      isLearner,
+      peerUrls: peerURLs,
+      clientUrls: clientURLs,
     }));
   }
 

@@ -42,8 +42,14 @@ const server = object({
   archive: queue,
   slots: many(
     object({
-      ...{ name: text, logical: flag, active: flag, synced: flag, copied: flag },
-      ...{ xmin_age: integer, retained_bytes: integer, oversized: flag },
+      name: text,
+      logical: flag,
+      active: flag,
+      synced: flag,
+      copied: flag,
+      xmin_age: integer,
+      retained_bytes: integer,
+      oversized: flag,
     }),
   ),
   connections: optional(object({ used: integer, total: integer, reserved: integer })),

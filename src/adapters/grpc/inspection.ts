@@ -56,7 +56,9 @@ const manager = z.codec(managerMessage, z.custom<ManagerInspection>(), {
     handsOver,
   }) => ({
     topology: {
-      ...{ quorum, primary: primaryOf(primaries, noPrimary), members },
+      quorum,
+      primary: primaryOf(primaries, noPrimary),
+      members,
       ...(asyncTargets ? { asyncTargets } : {}),
       ...(provenRoutes ? { provenRoutes } : {}),
       ...(handsOver ? { handsOver } : {}),

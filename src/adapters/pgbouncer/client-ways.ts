@@ -19,8 +19,10 @@ export async function waysTo(
   const setting = (name: string): string =>
     textOf(settings.find(({ key }) => key === `server_tls_${name}`)?.['value']);
   const tls = {
-    ...{ mode: setting('sslmode'), ca: setting('ca_file') },
-    ...{ cert: setting('cert_file'), key: setting('key_file') },
+    mode: setting('sslmode'),
+    ca: setting('ca_file'),
+    cert: setting('cert_file'),
+    key: setting('key_file'),
   };
   const databases = new Map<unknown, ConsoleRow>(
     (await console.ask('SHOW DATABASES', signal))

@@ -21,7 +21,12 @@ interface Given extends Opened {
 }
 
 const actions: Readonly<Record<string, ((given: Given) => Promise<number>) | undefined>> = {
-  ...{ list, set, unset, edit, history, rollback },
+  list,
+  set,
+  unset,
+  edit,
+  history,
+  rollback,
 };
 
 export const run: Command<'config'> = async (context) => {

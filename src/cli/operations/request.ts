@@ -68,8 +68,12 @@ export async function request(
   const at =
     wish.at === undefined || wish.at === '' ? undefined : parseTime(wish.at, new Date()).toISOString();
   const operation = newOperation({
-    ...{ ...wish, members, proposal, id: randomBytes(4).toString('hex') },
-    ...{ flags: isDryRun ? [...flags, 'dry-run'] : flags, at: isDryRun ? undefined : at },
+    ...wish,
+    members,
+    proposal,
+    id: randomBytes(4).toString('hex'),
+    flags: isDryRun ? [...flags, 'dry-run'] : flags,
+    at: isDryRun ? undefined : at,
     by: requester(),
     requestedAt: new Date().toISOString(),
   });

@@ -33,7 +33,9 @@ The present data is kept until you run: pgcm upgrade --finish`;
     return requestConfirmed(context, opened, { kind: 'upgrade', summary: 'upgrade --back', flags }, loss);
   }
   return request(context, opened, {
-    ...{ kind: 'upgrade', summary: `upgrade to ${config.to}`, at: config.at },
+    kind: 'upgrade',
+    summary: `upgrade to ${config.to}`,
+    at: config.at,
     flags: switchoverFlags(config, typed),
     upgrade: { version: Number(config.to), limit: config['max-pause'], predicted: 0 },
   });

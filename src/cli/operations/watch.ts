@@ -101,12 +101,21 @@ const sentence = (text: string): string =>
   `${text.replace(/^(?:[a-z]+ing|the|a|no|revision|clients)\b/, (word) => word.charAt(0).toUpperCase() + word.slice(1))}.`;
 
 const STATUSES: Readonly<Record<Outcome['result'], number>> = {
-  ...{ done: 0, unknown: 1, refused: 3, undone: 4, stopped: 5, cancelled: 5 },
+  done: 0,
+  unknown: 1,
+  refused: 3,
+  undone: 4,
+  stopped: 5,
+  cancelled: 5,
 };
 
 const LEADS: Readonly<Record<Outcome['result'], string>> = {
-  ...{ done: 'Done', unknown: 'Ended', refused: 'Refused, and nothing is changed' },
-  ...{ undone: 'Undone', stopped: 'Stopped', cancelled: 'Cancelled' },
+  done: 'Done',
+  unknown: 'Ended',
+  refused: 'Refused, and nothing is changed',
+  undone: 'Undone',
+  stopped: 'Stopped',
+  cancelled: 'Cancelled',
 };
 
 /** Prints the end of an operation, or the time for which it is scheduled. @returns the exit status */

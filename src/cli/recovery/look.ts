@@ -145,7 +145,10 @@ export async function look(given: Recovering): Promise<Findings> {
     own?.kind === 'standby' || own?.kind === 'primary' ? own : (data.lineage.at(-1) ?? {});
   const votes = source.inEtcd.some(({ name, isLearner }) => name === self.name && !isLearner);
   const situation: RecoverySituation = {
-    ...{ self: self.name, others: found.others, hasMajority: live !== undefined, record },
+    self: self.name,
+    others: found.others,
+    hasMajority: live !== undefined,
+    record,
     own: { timeline, position, votes, isPrimary: own?.kind === 'primary' },
     isOutdated: seen.some((one) => whyOlder(record, one) !== undefined),
     isForced: config.force,

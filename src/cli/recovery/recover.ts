@@ -29,15 +29,13 @@ export const run: Command<'recover'> = async (context) => {
   const etcd = await openEtcd(config, log, undefined, notices);
   const given: Recovering = {
     config: { ...config, force: config.force && flags?.has('force') === true },
-    ...{
-      etcd,
-      notices,
-      log,
-      signal,
-      stateDirectory,
-      system: new System(signal),
-      configFile: config['config-file'],
-    },
+    etcd,
+    notices,
+    log,
+    signal,
+    stateDirectory,
+    system: new System(signal),
+    configFile: config['config-file'],
   };
   return refusing(stderr, () => recover(context, given)).finally(() => etcd.close());
 };

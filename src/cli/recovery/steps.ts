@@ -59,14 +59,12 @@ export function decidingStep(given: Recovering, found: Findings, onPlan: (plan: 
     const sealed = await asDataOwner(given, hasArchive ? 'seal-with-archive' : 'seal');
     const plan = {
       ...planFor({
-        ...{
-          self,
-          all,
-          seen,
-          lost: lostIn(situation),
-          data: ownData.parse(JSON.parse(sealed)),
-          now: new Date(),
-        },
+        self,
+        all,
+        seen,
+        lost: lostIn(situation),
+        data: ownData.parse(JSON.parse(sealed)),
+        now: new Date(),
         replaced: typeof from === 'bigint' ? undefined : { ...from, url: clientUrl(self.address) },
         authorityKey: (await readAuthority(system))?.key,
       }),

@@ -55,7 +55,12 @@ export const run: Command<'certificates'> = async (context) => {
     );
   if (action === 'names') return withEtcd((etcd) => setNames(etcd, system, names, context));
   await replaceAuthority({
-    ...{ system, authority, withEtcd, log, signal, isDryRun: config['dry-run'] },
+    system,
+    authority,
+    withEtcd,
+    log,
+    signal,
+    isDryRun: config['dry-run'],
     isExternalEtcd: externalEtcdSettings(config) !== undefined,
     files: hasFiles ? { cert: config['ca-cert'], key: config['ca-key'] } : undefined,
     say: (text) => stdout.write(`${text}\n`),

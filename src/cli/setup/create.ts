@@ -19,7 +19,8 @@ export const run: Command<'create'> = async ({ config, log, signal, stdout, stde
   try {
     await createCluster(
       {
-        ...{ member: options.member, dataDirectory: options.dataDirectory },
+        member: options.member,
+        dataDirectory: options.dataDirectory,
         store: entitlementStore(etcd, config, log),
         coordination: await coordinationStore(etcd, config, log).read(signal),
         server: new PostgresServer(options, log),

@@ -39,8 +39,14 @@ export const run: Command<'join-service'> = async ({ config, log, signal, stdout
   let timer = setTimeout(() => idle.abort(), IDLE_TIMEOUT);
   const server = joinService(
     {
-      ...{ authority, cert, key, etcd, isExternalEtcd: externalEtcdSettings(config) !== undefined },
-      ...{ secrets, log, namespace: config['etcd-namespace'] },
+      authority,
+      cert,
+      key,
+      etcd,
+      isExternalEtcd: externalEtcdSettings(config) !== undefined,
+      secrets,
+      log,
+      namespace: config['etcd-namespace'],
       etcdVersion: (await installedEtcd(system)) ?? '0',
       tokens: new Tokens(places.tokens),
       say: (text) => stdout.write(`${text}\n`),

@@ -24,8 +24,11 @@ export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) 
     return 0;
   }
   const local: PostgresOptions = {
-    ...{ socketDir: config['postgres-socket-dir'], port: config['postgres-port'], database: 'postgres' },
-    ...{ user: config['replication-user'], password: config['replication-password'] },
+    socketDir: config['postgres-socket-dir'],
+    port: config['postgres-port'],
+    database: 'postgres',
+    user: config['replication-user'],
+    password: config['replication-password'],
     timeout: config['postgres-timeout'],
   };
   const [role] = await withConnection(local, local.timeout, signal, (connection) =>

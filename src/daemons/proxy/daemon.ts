@@ -174,7 +174,10 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const clients =
     parts.clients &&
     new ClientList({
-      ...{ ...parts.clients, bouncers: all, primary, log },
+      ...parts.clients,
+      bouncers: all,
+      primary,
+      log,
       afterReload: async (bouncer, on) => (bouncers.includes(bouncer) ? afterReload(bouncer, on) : undefined),
       // After hold-timeout, only OverdueClients may change query_wait_timeout.
       isPaused: (): boolean => pauses.pausing.value || hold.state.value.kind === 'over',
@@ -208,8 +211,12 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     log,
   });
   const overdue = new OverdueClients({
-    ...{ hold: hold.state, pausing: pauses.pausing, timeout: holdTimeout },
-    ...{ bouncers: all, primary, log },
+    hold: hold.state,
+    pausing: pauses.pausing,
+    timeout: holdTimeout,
+    bouncers: all,
+    primary,
+    log,
   });
   const trouble = new TroubleWatch({
     topology: topologies.latest,
@@ -229,7 +236,11 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const rehearsal =
     parts.trials &&
     new ProxyRehearser({
-      ...{ trials: parts.trials, verified, topology: topologies.latest, asked: requests.rehearsal, log },
+      trials: parts.trials,
+      verified,
+      topology: topologies.latest,
+      asked: requests.rehearsal,
+      log,
       viewOf: (host) => views.of(host),
       isPaused: () => pauses.paused,
     });

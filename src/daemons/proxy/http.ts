@@ -35,7 +35,11 @@ export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { proxy, pauses, hold, outputs, rehearsal } = daemon;
   const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
   return httpEndpoint({
-    ...{ daemon: 'proxy', address, vitals, log, ready: () => answers.ready() },
+    daemon: 'proxy',
+    address,
+    vitals,
+    log,
+    ready: () => answers.ready(),
     pages: [['/primary', healthPage(() => answers.primary())]],
     metrics: proxyMetricsOf({
       version,

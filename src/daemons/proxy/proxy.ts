@@ -124,7 +124,12 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     log,
   });
   const http = proxyHttp({
-    ...{ address: config['http-address'], daemon, etcd, vitals, version: running, log },
+    address: config['http-address'],
+    daemon,
+    etcd,
+    vitals,
+    version: running,
+    log,
     certificates: etcdTls === undefined ? [] : [etcdTls],
   });
   const watchdog = sdNotify(env, (error) => log.warn(events.watchdogError, { error: describeError(error) }), {

@@ -27,7 +27,9 @@ export function proxyLookout(
     return mayAnswer && etcd.meet(url, ANSWER_LIMIT, signal);
   };
   return Lookout.open({
-    ...{ notices, ask, tell: exchanger(notices, { tls }) },
+    notices,
+    ask,
+    tell: exchanger(notices, { tls }),
     peers: () => (hears(etcd) ? peers() : undefined),
     file: recoveryFiles(places.proxyState).members,
   });

@@ -282,7 +282,9 @@ function pausingParts(
   publisher: Publisher,
 ): { readonly bouncers: LocalBouncers; readonly keeper: PauseManager } {
   const keeper = new PauseManager({
-    ...{ bouncers: all, timeout: bouncerTimeout, log },
+    bouncers: all,
+    timeout: bouncerTimeout,
+    log,
     // If PgBouncer is paused when `pgcm supervise` starts, resume it only if no `pgcm proxy` runs on this host. If a
     // proxy runs, it may have paused PgBouncer to hold clients. A proxy that is too busy to answer counts as running.
     mayLift: (signal) =>

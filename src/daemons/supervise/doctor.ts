@@ -20,7 +20,9 @@ const SHARED_OPTIONS = ['sync-mode', 'sync-standbys'] as const;
 export function localDoctor({ config, tls, build }: Given, runsPostgres: boolean): Doctor {
   const login = (runsPostgres ? replicationOptions : postgresOptions)(config, tls);
   return new PostgresDoctor({
-    ...{ build, runsPostgres, timeout: login.timeout },
+    build,
+    runsPostgres,
+    timeout: login.timeout,
     options: runsPostgres ? SHARED_OPTIONS.map((name) => ({ name, value: String(config[name]) })) : [],
     login: () => Promise.resolve(login),
     dataDirectory: config['postgres-data-dir'],
@@ -40,7 +42,11 @@ const REMOTE_TIMEOUT: Milliseconds = 1_000;
 
 export function remoteDoctor({ config, tls, build }: Given, place: MemberPostgres['place']): Doctor {
   return new PostgresDoctor({
-    ...{ build, runsPostgres: false, options: [], dataDirectory: undefined, timeout: REMOTE_TIMEOUT },
+    build,
+    runsPostgres: false,
+    options: [],
+    dataDirectory: undefined,
+    timeout: REMOTE_TIMEOUT,
     async login(signal) {
       const { address, port } = await place(signal);
       return { ...postgresOptions(config, tls), socketDir: address, port };

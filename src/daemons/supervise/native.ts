@@ -114,7 +114,8 @@ export async function nativeOptions(
   let upgrade: Promise<LocalUpgrade> | undefined;
   const loadUpgrade = async (): Promise<LocalUpgrade> =>
     new (await import('../../operations/upgrade/local.js')).LocalUpgrade(options, {
-      ...{ server, log },
+      server,
+      log,
       readPart: async (api, part, signal) => apiOf(api).upgradeFile?.(part, TRANSFER_TIMEOUT, signal),
     });
   return {
@@ -140,7 +141,11 @@ export async function nativeOptions(
     record,
     coordination,
     removals: new Removals({
-      ...{ self, server, coordination, stateDirectory, log },
+      self,
+      server,
+      coordination,
+      stateDirectory,
+      log,
       hosts: hostStore({ etcd, log }),
       wasMember: async (signal) => (await recall(signal)) !== undefined,
       disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),

@@ -96,7 +96,9 @@ export async function memberRecovery(
     ? new CopyKeeper({ copy: (signal) => copyEtcd(etcd, signal), file: files.etcdCopy, log })
     : undefined;
   return {
-    ...{ keeper, stopIfLost, services: [lookout, fence, ...(keeper ? [keeper] : [])] },
+    keeper,
+    stopIfLost,
+    services: [lookout, fence, ...(keeper ? [keeper] : [])],
     async clearance(signal) {
       // Any other etcd is still the cluster's, and keeps a lost host out by itself.
       if (

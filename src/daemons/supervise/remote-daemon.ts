@@ -67,7 +67,11 @@ export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
   const { manager, routes, log, vitals, etcdTimeout, retryInterval } = outside;
   const cluster = new ClusterWatch(manager, outside.allows);
   const topologies = new TopologyPublisher({
-    ...{ topologies: outside.topologies, routes, cluster, log, etcdTimeout },
+    topologies: outside.topologies,
+    routes,
+    cluster,
+    log,
+    etcdTimeout,
     localName: () => Promise.resolve(''),
     isRemote: true,
     // There is no local PostgreSQL. The cluster manager reports the system identifier, the timeline and the lag.
@@ -75,7 +79,12 @@ export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
     postgres: { senders: () => Promise.resolve([]), inspect: () => Promise.reject(new Error('not here')) },
   });
   const publisher = new Publisher({
-    ...{ manager, cluster, routes, log, retryInterval, etcdTimeout },
+    manager,
+    cluster,
+    routes,
+    log,
+    retryInterval,
+    etcdTimeout,
     writer: topologies,
     onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * etcdTimeout),
   });
@@ -154,7 +163,11 @@ class RemoteNodes implements Partial<NodeService> {
     const cluster = this.#cluster;
     const postgres = new MemberPostgres({ member, members, sql, address: () => cluster.addressOf(member) });
     return new SuperviseNode({
-      ...{ ...this.#parts, postgres, cluster, gate: this.#gate, log },
+      ...this.#parts,
+      postgres,
+      cluster,
+      gate: this.#gate,
+      log,
       manager: members.on(member),
       doctor: doctor?.((signal) => postgres.place(signal)),
       rejoin: { run: (order, pass, signal) => this.#untilStreaming(member, postgres, order, pass, signal) },

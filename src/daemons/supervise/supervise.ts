@@ -79,7 +79,9 @@ export const run: Command<'supervise'> = async (given) => {
     topologies: topologyStore(etcd, config, log),
     lock: new EtcdLockView(etcd, masterKey),
     mandates: new EtcdMandateCheck(etcd, masterKey),
-    ...{ log, vitals, allows: allowedBy(config['route-allow']) },
+    log,
+    vitals,
+    allows: allowedBy(config['route-allow']),
     retryInterval: config['host-key-update-retry-interval'],
     etcdTimeout: config['etcd-timeout'],
   };
@@ -152,7 +154,13 @@ async function besidePostgres(opened: Opened): Promise<number> {
   };
   const daemon = superviseDaemon({
     ...common,
-    ...{ deciders, postgres, bouncers, proxy, history, recordSeen, doctor },
+    deciders,
+    postgres,
+    bouncers,
+    proxy,
+    history,
+    recordSeen,
+    doctor,
     entitlement: {
       store: entitlementStore(etcd, config, log),
       replication: new PostgresReplication(replicationOptions(config, toPostgres)),
@@ -165,7 +173,13 @@ async function besidePostgres(opened: Opened): Promise<number> {
     bouncerTimeout: config['pgbouncer-timeout'],
   });
   const http = superviseHttp({
-    ...{ config, etcd, history, vitals, log, bouncers, daemon },
+    config,
+    etcd,
+    history,
+    vitals,
+    log,
+    bouncers,
+    daemon,
     local: { doctor, report },
     hosts: new EtcdHostReports(etcd),
     web: webPage(config, await buildId(), log),
@@ -215,7 +229,11 @@ async function forRemoteMembers(
     doctor: canLogIn ? (place) => remoteDoctor(given, place) : undefined,
   });
   const http = remoteHttp({
-    ...{ config, etcd, log, daemon, vitals: common.vitals },
+    config,
+    etcd,
+    log,
+    daemon,
+    vitals: common.vitals,
     history: new EtcdHistoryStore(etcd),
     web: webPage(config, given.build, log),
     version: await version(signal),

@@ -127,8 +127,16 @@ export interface Progress {
 }
 
 export const NOT_BEGUN: Progress = {
-  ...{ phase: '', orders: [], todo: [], trying: [], settings: [] },
-  ...{ spared: '', from: '', to: '', lowers: false, failure: '' },
+  phase: '',
+  orders: [],
+  todo: [],
+  trying: [],
+  settings: [],
+  spared: '',
+  from: '',
+  to: '',
+  lowers: false,
+  failure: '',
 };
 
 /** Work in several steps on the whole cluster. It is stored in etcd, so it outlives its command and any one host. */

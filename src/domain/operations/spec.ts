@@ -42,14 +42,23 @@ export interface Spec extends SettingsPart {
 }
 
 export const EMPTY_SPEC: Spec = {
-  ...{ revision: 0, settings: {}, hba: [], members: [] },
-  ...{ syncMode: undefined, syncStandbys: undefined, working: undefined },
+  revision: 0,
+  settings: {},
+  hba: [],
+  members: [],
+  syncMode: undefined,
+  syncStandbys: undefined,
+  working: undefined,
 };
 
 export const MAX_PRIORITY = 100;
 
 export const MEMBER_DEFAULTS: Omit<MemberSpec, 'name'> = {
-  ...{ settings: {}, priority: 50, zone: '', readers: true, maintenance: false },
+  settings: {},
+  priority: 50,
+  zone: '',
+  readers: true,
+  maintenance: false,
 };
 
 export function memberIn(spec: Spec | undefined, name: string): MemberSpec {

@@ -51,7 +51,12 @@ export async function createFirstRecord(
   if (reading.kind !== 'missing') return undefined;
   const { system, timeline, position } = best;
   const record = {
-    ...{ system, timeline, counter: 1, primary: member, claim: undefined, highest: timeline },
+    system,
+    timeline,
+    counter: 1,
+    primary: member,
+    claim: undefined,
+    highest: timeline,
     entitled: new Map([[member, position]]),
   };
   await store.write(record, reading.revision, signal);

@@ -93,8 +93,12 @@ export class AgentOrders implements Director {
     const { stream, hasOwnChanges = false } = this.#parts?.observer ?? {};
     const { difference = '', needsCopy = false } = stream ?? {};
     const decision = decideUnderPacemaker({
-      ...{ view, parameters: this.#parameters, resource: this.#options.scores.resource },
-      ...{ difference, needsCopy, hasOwnChanges },
+      view,
+      parameters: this.#parameters,
+      resource: this.#options.scores.resource,
+      difference,
+      needsCopy,
+      hasOwnChanges,
     });
     this.#isPromotable = view.isPromotable;
     const mustStart = isDown(view.local);

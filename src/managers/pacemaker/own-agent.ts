@@ -42,7 +42,9 @@ export function agentDirector(config: OwnAgentConfig, parts: OwnAgentParts): Dir
   const ask = (name: string, signal: AbortSignal): Promise<StandbyData> =>
     parts.askStandby({ name, address: parseAddress(addresses.get(name) ?? ''), port: self.port }, signal);
   return new AgentOrders({
-    ...{ member, log, scores: new Scores(log) },
+    member,
+    log,
+    scores: new Scores(log),
     listen: async (onConnection, signal) => {
       const listening = await parts.listen(`unix:${config['agent-socket']}`, onConnection, signal);
       await untilAborted(signal);

@@ -193,7 +193,9 @@ export class Patroni implements ClusterManager {
       );
     }
     return {
-      ...{ systemIdentifier, timeline: members.timelineOf(member), port: members.portOf(member) },
+      systemIdentifier,
+      timeline: members.timelineOf(member),
+      port: members.portOf(member),
       inRecovery: isStandby(status.role),
       receiving: this.#isReceiving(member, status),
       senders: replication.map((sender) => this.#senderOf(sender, status)),

@@ -71,7 +71,11 @@ export class ControlLoop implements Service {
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isHealthy = false;
   #local: LocalView = {
-    ...{ state: 'stopped', timeline: 0, streams: false, position: 0n, isKnown: false },
+    state: 'stopped',
+    timeline: 0,
+    streams: false,
+    position: 0n,
+    isKnown: false,
   };
   #view: View | undefined;
   /** Whether the record has confirmed this primary at some time since it was promoted. */

@@ -50,18 +50,23 @@ export class Reporter {
       diskHangs() && state === 'primary' ? 'hanging' : local.givesUp === true ? 'giving-up' : undefined;
     this.#notePosition(position);
     this.#lastReport = {
-      ...{ name, streams, position: this.#position, doing: doing.slice(0, MAX_DOING_LENGTH) },
+      name,
+      streams,
+      position: this.#position,
+      doing: doing.slice(0, MAX_DOING_LENGTH),
       state: lost ?? (isKnown ? state : UNKNOWN),
       primaryOf: lost === undefined ? timeline : 0,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
-      ...{ asks: 0, answers: 0 },
+      asks: 0,
+      answers: 0,
       ...(isOldProgram === true && { isOldProgram }),
       ...(exposure !== undefined && { exposure }),
       ...(sortsOtherwise !== undefined && { sortsOtherwise }),
       ...(orders?.overridden[0] !== undefined && { overridden: orders.overridden }),
       // An answer goes out only together with the state that has followed the order.
       ...(orders && { obeys: true, knowsFormat: NEWEST_FORMAT, answer: orders.answer }),
-      ...{ unfit: unfit?.slice(0, MAX_DOING_LENGTH), problem: problem?.slice(0, MAX_DOING_LENGTH) },
+      unfit: unfit?.slice(0, MAX_DOING_LENGTH),
+      problem: problem?.slice(0, MAX_DOING_LENGTH),
     };
     this.publish();
   }
@@ -94,8 +99,10 @@ export class Reporter {
     const isPrimary = shared.trusted?.primary === member;
     registration.set({
       ...this.#lastReport,
-      ...{ asks: question, answers: isPrimary ? answer : 0 },
-      ...{ readers: readers.state, drain: readers.request },
+      asks: question,
+      answers: isPrimary ? answer : 0,
+      readers: readers.state,
+      drain: readers.request,
       ...serving(),
       ...(this.#limits && { limits: this.#limits }),
       ...(this.#rehearsal && { rehearsal: this.#rehearsal }),

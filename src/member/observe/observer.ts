@@ -251,7 +251,9 @@ export class Observer {
     this.#answered = {
       ...only(role.inRecovery ? 'standby' : 'primary'),
       received: role.received,
-      ...{ timeline: role.timeline, streams: role.receives, position: role.inRecovery ? role.position : 0n },
+      timeline: role.timeline,
+      streams: role.receives,
+      position: role.inRecovery ? role.position : 0n,
     };
     return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };
   }
@@ -384,12 +386,10 @@ export class Observer {
     return placeOf(
       member,
       standbys.map((name) => ({
-        ...{
-          name,
-          failedClaims: shared.failedClaims(name),
-          isUnfit: shared.report(name)?.unfit !== undefined,
-          failures: shared.report(name)?.rehearsal?.failures,
-        },
+        name,
+        failedClaims: shared.failedClaims(name),
+        isUnfit: shared.report(name)?.unfit !== undefined,
+        failures: shared.report(name)?.rehearsal?.failures,
         position: shared.report(name)?.position ?? 0n,
       })),
     );

@@ -211,7 +211,9 @@ export class EntitlementUpdater {
       couldTakeOver,
       preferred: this.#options.preferred(),
       candidates: standbys.candidates(look, now),
-      ...{ wanted, rank, strict: this.#isStrict },
+      wanted,
+      rank,
+      strict: this.#isStrict,
     });
   }
 

@@ -67,7 +67,8 @@ export const restart: Planner = {
     if (!isAlone(world) || !has(world, 'force'))
       return step('move', '', { from: member, to: '', failure: '' });
     return step('alone', `restarting ${member}. ${ALONE_EFFECT}`, {
-      ...{ from: member, to: member },
+      from: member,
+      to: member,
       orders: orders(world, 'restart-primary', [member]),
     });
   },

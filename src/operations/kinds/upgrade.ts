@@ -171,7 +171,12 @@ function commit(world: World, record: NonNullable<World['record']>): Next {
   if (final.finalTimeline !== record.timeline) return undo(world, 'there was a failover');
   const { timeline, highest } = record;
   const upgraded: Upgraded = {
-    ...{ id: operation.id, at: now, from: version, to: planOf(world).version, system, isBack: false },
+    id: operation.id,
+    at: now,
+    from: version,
+    to: planOf(world).version,
+    system,
+    isBack: false,
     former: { system: record.system, timeline, highest, checkpoint: final.finalCheckpoint ?? '' },
     reserve: operation.spared,
   };

@@ -31,7 +31,10 @@ export async function accountFor(
   if (stored !== undefined) return stored;
   await stop(options, 'immediate', signal);
   const unknown = (doubt: string): LostCommits => ({
-    ...{ name: lost.name, count: 0, first: undefined, last: undefined },
+    name: lost.name,
+    count: 0,
+    first: undefined,
+    last: undefined,
     doubt,
   });
   // These results are not stored, because a disk may only be unmounted.
@@ -65,7 +68,9 @@ export async function openReadOnly(options: ServerOptions, signal: AbortSignal):
   const control = await readControlFile(data, { binDir, timeout: local.timeout }, signal);
   await removeUnfitHistories(data, control);
   const settings = {
-    ...{ hot_standby: 'on', recovery_min_apply_delay: '0', recovery_target_timeline: 'latest' },
+    hot_standby: 'on',
+    recovery_min_apply_delay: '0',
+    recovery_target_timeline: 'latest',
     // Nothing may cancel a long pg_dump.
     max_standby_archive_delay: '-1',
   };

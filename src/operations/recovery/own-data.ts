@@ -71,7 +71,9 @@ async function describe(wal: WalFiles, last: bigint, signal: AbortSignal): Promi
     system: wal.control.systemIdentifier,
     lineage: [...wal.lineage.slice(0, -1), { timeline: wal.timeline, position: last + 1n }],
     lastCommit: await lastCommitTime(wal, signal),
-    ...{ archive: 'none', hasOtherBranch: false, whyNoArchive: '' },
+    archive: 'none',
+    hasOtherBranch: false,
+    whyNoArchive: '',
   };
 }
 

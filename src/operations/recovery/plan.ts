@@ -49,7 +49,9 @@ export function readKeys(all: StoredKeys, self: string): ClusterKeys {
   const [spec] = valuesOf(all, operationKeys.spec, clusterSpec);
   const notice = new Map(all).get(recoveryKeys.notice);
   return {
-    ...{ record, spec, members: valuesOf(all, memberKeys.members, listedMember) },
+    record,
+    spec,
+    members: valuesOf(all, memberKeys.members, listedMember),
     sortOrder: valuesOf(all, careKeys.sortOrder, sortOrderRecord)[0],
     isInMaintenance: all.some(([key]) => key === memberKeys.maintenance) || memberIn(spec, self).maintenance,
     operations: valuesOf(all, operationKeys.operations, operationRecord).map(({ kind }) => kind),
@@ -105,8 +107,10 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
   const before = (key: string): { key: string; value: Buffer } | undefined =>
     all.filter(([one]) => one === key).map(([, value]) => ({ key, value: Buffer.from(value) }))[0];
   const removals = lost.map(({ name, member }): Removal => ({
-    ...{ kind: 'database', name },
-    ...{ identity: member?.host ?? UNKNOWN_HOST, address: member?.address ?? '' },
+    kind: 'database',
+    name,
+    identity: member?.host ?? UNKNOWN_HOST,
+    address: member?.address ?? '',
   }));
   const spec =
     memberIn(known.spec, self.name).maintenance &&
@@ -138,7 +142,10 @@ function recordFor({ self, seen, data }: RecoveryDecision, old: Entitlement): En
   const ours = seen.filter(({ system }) => system === old.system);
   return {
     ...old,
-    ...{ primary: self.name, timeline, claim: undefined, entitled: new Map([[self.name, position]]) },
+    primary: self.name,
+    timeline,
+    claim: undefined,
+    entitled: new Map([[self.name, position]]),
     counter: Math.max(old.counter, ...ours.map(({ counter }) => counter)) + COUNTERS_AHEAD,
     highest: Math.max(old.highest, timeline, ...ours.map((one) => one.timeline)) + TIMELINES_AHEAD,
   };

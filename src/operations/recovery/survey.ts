@@ -116,7 +116,9 @@ export async function survey(
       standings,
     ]);
     const sighting = {
-      ...{ name, member, votes: seat?.isLearner === false },
+      name,
+      member,
+      votes: seat?.isLearner === false,
       hasEtcd: answers.some(({ url }) => seat?.clientUrls.includes(url)),
       hasPgcm: said.hasPgcm || reporting.includes(name),
       postgres: found.kind === 'standby' ? { ...found, streams: said.streams === true } : found,

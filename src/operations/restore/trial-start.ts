@@ -21,9 +21,17 @@ const LIMIT: Milliseconds = 15 * 60_000;
 
 /** What the running member holds, or what would reach beyond the sandbox. PostgreSQL still checks the configured values. */
 const BESIDE_MEMBER: Settings = {
-  ...{ shared_buffers: '16MB', huge_pages: 'off', external_pid_file: '', unix_socket_group: '' },
-  ...{ logging_collector: 'off', log_destination: 'stderr', log_min_messages: 'warning' },
-  ...{ archive_mode: 'on', restore_command: '', archive_cleanup_command: '', primary_conninfo: '' },
+  shared_buffers: '16MB',
+  huge_pages: 'off',
+  external_pid_file: '',
+  unix_socket_group: '',
+  logging_collector: 'off',
+  log_destination: 'stderr',
+  log_min_messages: 'warning',
+  archive_mode: 'on',
+  restore_command: '',
+  archive_cleanup_command: '',
+  primary_conninfo: '',
 };
 
 /**

@@ -34,7 +34,10 @@ export async function rehearseAtProxies(
   if (held === undefined || !isKnown || asked.length === 0) return [];
   const isAfter = move.kind === 'done';
   const request: PauseRequest = {
-    ...{ id: holder.id, next: undefined, duration: options.pauseExpiry, timeout: options.pauseTimeout },
+    id: holder.id,
+    next: undefined,
+    duration: options.pauseExpiry,
+    timeout: options.pauseTimeout,
     ...(isAfter
       ? { phase: 'release', release: move.route.revision, attempt: attemptOf(context) }
       : { phase: 'abort', release: undefined, attempt: 0 }),

@@ -97,7 +97,10 @@ export class Upkeep {
       return undefined;
     });
     const report = {
-      ...{ stage: '', problem: '', ...known, name },
+      stage: '',
+      problem: '',
+      ...known,
+      name,
       certificates: await certificateEnds(system, server),
       old: await oldUnits(system),
       keys: (await repositoryKeys()).map(keyId),

@@ -14,7 +14,10 @@ const PURPOSE = 'next authority';
 
 export async function newChange(former: Authority, next: Authority, signal: AbortSignal): Promise<CaChange> {
   return {
-    ...{ id: randomBytes(4).toString('hex'), phase: 'trust', former: former.cert, next: next.cert },
+    id: randomBytes(4).toString('hex'),
+    phase: 'trust',
+    former: former.cert,
+    next: next.cert,
     key: seal(next.key, derivedKey(former.key, PURPOSE)),
     bridge: await bridgeTo(next, former, signal),
   };

@@ -13,7 +13,10 @@ const namespace = z.string().max(1_000).optional();
 export const joinRequest = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('database'),
-    ...{ id: z.string(), secret: z.string(), name, publicKey: pem },
+    id: z.string(),
+    secret: z.string(),
+    name,
+    publicKey: pem,
     /** The major versions of PostgreSQL that are installed on the new host. */
     postgres: z.array(version),
     etcd: version,

@@ -132,8 +132,12 @@ async function admit(
     const files =
       request.wantsTree === true ? { files: {}, tree } : { files: plainFiles(secrets.place, tree) };
     const body: DatabaseAnswer = {
-      ...{ authority: authority.cert, authorityKey: authority.key },
-      ...{ secrets, ...files, endpoints, namespace },
+      authority: authority.cert,
+      authorityKey: authority.key,
+      secrets,
+      ...files,
+      endpoints,
+      namespace,
     };
     return { text, body };
   }

@@ -39,8 +39,12 @@ export async function bouncerPassword(system: System): Promise<string> {
 /** The admin console of a PgBouncer of this host. */
 export async function localBouncer(system: System, port: number = ports.bouncer): Promise<PgBouncer> {
   return new PgBouncer({
-    ...{ socketDir: '/var/run/postgresql', port, user: 'pgbouncer' },
-    ...{ password: await bouncerPassword(system), database: 'pgbouncer', timeout: 5_000 },
+    socketDir: '/var/run/postgresql',
+    port,
+    user: 'pgbouncer',
+    password: await bouncerPassword(system),
+    database: 'pgbouncer',
+    timeout: 5_000,
   });
 }
 

@@ -66,7 +66,8 @@ async function hostProcesses(postmaster: number): Promise<readonly HostProcess[]
     const words = (await read(pid, 'cmdline')).split('\0').filter((word) => word !== '');
     const variables = (await read(pid, 'environ')).split('\0').map((one) => one.split(/=([^]*)/));
     found.push({
-      ...{ pid, isParent: pid === parent },
+      pid,
+      isParent: pid === parent,
       // A process that has changed its title has only one word.
       words: words.length === 1 ? (words[0] ?? '').split(' ') : words,
       environment: new Map(variables.map(([name = '', value = '']) => [name, value])),

@@ -11,9 +11,12 @@ interface FileLimit {
 }
 
 export const pooledConsole = (options: Config): ConsoleOptions => ({
-  ...{ socketDir: options['pgbouncer-socket-dir'][0] ?? '', port: options['pgbouncer-port'][0] ?? 0 },
-  ...{ user: options['pgbouncer-user'], password: options['pgbouncer-password'] },
-  ...{ database: options['pgbouncer-database'], timeout: options['pgbouncer-timeout'] },
+  socketDir: options['pgbouncer-socket-dir'][0] ?? '',
+  port: options['pgbouncer-port'][0] ?? 0,
+  user: options['pgbouncer-user'],
+  password: options['pgbouncer-password'],
+  database: options['pgbouncer-database'],
+  timeout: options['pgbouncer-timeout'],
 });
 
 /** The ID of the main process of a unit, or undefined if the unit does not run. */

@@ -16,8 +16,11 @@ const NO_ROUTE = 'there is no route to that host, or a firewall rejects the conn
 const REASONS: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'the connection is refused',
   ENOTFOUND: 'the name is unknown',
-  ...{ EINVAL: OWN_RULE, EACCES: OWN_RULE, EPERM: OWN_RULE },
-  ...{ EHOSTUNREACH: NO_ROUTE, ENETUNREACH: NO_ROUTE },
+  EINVAL: OWN_RULE,
+  EACCES: OWN_RULE,
+  EPERM: OWN_RULE,
+  EHOSTUNREACH: NO_ROUTE,
+  ENETUNREACH: NO_ROUTE,
 };
 
 /**

@@ -70,8 +70,11 @@ function optionsFor(element: HTMLElement): uPlot.Options {
   const paths = uPlot.paths.stepped?.({ align: 1 });
   const steps = { ...(paths && { paths }), points: { show: false } };
   return {
-    ...{ width: element.clientWidth, height: HEIGHT, padding: [10, RIGHT, 0, 0] },
-    ...{ legend: { show: false }, cursor: { show: false } },
+    width: element.clientWidth,
+    height: HEIGHT,
+    padding: [10, RIGHT, 0, 0],
+    legend: { show: false },
+    cursor: { show: false },
     scales: {
       x: { time: false },
       y: { range: (_plot, _least, most) => [0, Math.max(2, most * 1.1)] },

@@ -18,7 +18,14 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
     const level = isLost ? 'problem' : levelOf(role, link, member.api !== '');
     const doing = status.doing.find((one) => one.member === name)?.text ?? '';
     return {
-      ...{ name, address, zone, role, level, link, timeline, maintenance },
+      name,
+      address,
+      zone,
+      role,
+      level,
+      link,
+      timeline,
+      maintenance,
       lag: lag === undefined ? undefined : roundedSize(lag),
       mayBePromoted: role === 'standby' && (status.entitled?.includes(name) ?? false),
       doing: level === 'well' || isLost ? '' : doing,

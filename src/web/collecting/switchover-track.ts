@@ -40,8 +40,13 @@ export class SwitchoverTrack {
       // If the switchover began before the watches, the primary may have moved already.
       const from = this.#wasFree ? (topology?.primary.name ?? '') : '';
       this.#run = {
-        ...{ id: lock.holder?.id, host: lock.holder?.host ?? '', from, to: '' },
-        ...{ route: route && revisionOf(route), phases: [], endedAt: undefined },
+        id: lock.holder?.id,
+        host: lock.holder?.host ?? '',
+        from,
+        to: '',
+        route: route && revisionOf(route),
+        phases: [],
+        endedAt: undefined,
       };
     }
     const run = this.#run;

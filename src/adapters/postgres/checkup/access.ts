@@ -21,16 +21,12 @@ export async function accessRules(connection: Connection): Promise<readonly Acce
   const rows = await connection.query(RULES);
   if (rows.length > MOST_RULES) return [];
   return rows.map((row) => ({
-    ...{
-      type: textOf(row['type']),
-      databases: names.parse(row['databases']),
-      users: names.parse(row['users']),
-    },
-    ...{
-      address: textOf(row['address']),
-      netmask: textOf(row['netmask']),
-      method: textOf(row['auth_method']),
-    },
+    type: textOf(row['type']),
+    databases: names.parse(row['databases']),
+    users: names.parse(row['users']),
+    address: textOf(row['address']),
+    netmask: textOf(row['netmask']),
+    method: textOf(row['auth_method']),
   }));
 }
 

@@ -49,7 +49,9 @@ export class PostgresDoctor implements Doctor {
       spool && ask('the WAL files that wait for the archive', spool),
     ]);
     return {
-      ...{ build, runsPostgres, options },
+      build,
+      runsPostgres,
+      options,
       disks: disks.status === 'fulfilled' ? disks.value : [],
       spool: queue.status === 'fulfilled' ? queue.value : undefined,
       server: answer.status === 'fulfilled' ? answer.value.server : undefined,

@@ -254,7 +254,9 @@ export function endOf({ recovered, checkpoint, state, ...control }: DataControlF
   const { systemIdentifier, segmentSize } = control;
   const last = checkpoint + RECORD_HEADER;
   return {
-    ...{ systemIdentifier, segmentSize, mayHaveMore: !state.startsWith('shut down') },
+    systemIdentifier,
+    segmentSize,
+    mayHaveMore: !state.startsWith('shut down'),
     timeline: Math.max(control.timeline, recovered.timeline),
     position: recovered.position > last ? recovered.position : last,
   };

@@ -101,7 +101,9 @@ export class DatabaseTrials {
       );
       const needed = rows.map((row) => textOf(row['probin']));
       return (await missingLibraries(needed, path)).map((library) => ({
-        ...{ part: 'library', member, about: database },
+        part: 'library',
+        member,
+        about: database,
         why: `the library ${library} is not installed`,
       }));
     } catch (error) {

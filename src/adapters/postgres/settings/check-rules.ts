@@ -14,8 +14,15 @@ const text = z.string().nullable().transform((value) => value ?? ''); // oxfmt-i
 const names = z.array(z.string()).nullable().transform((value) => value ?? []); // oxfmt-ignore
 
 const parsedRule = z.object({
-  ...{ line: z.number(), type: text, databases: names, users: names, address: text, netmask: text },
-  ...{ method: text, options: names, error: text },
+  line: z.number(),
+  type: text,
+  databases: names,
+  users: names,
+  address: text,
+  netmask: text,
+  method: text,
+  options: names,
+  error: text,
 });
 
 export type ParsedRule = z.infer<typeof parsedRule>;

@@ -68,7 +68,10 @@ export async function readPrimaryWal(
   const { timeline, flushed } = answer.primary;
   const text = answer.primary.history?.toString('latin1') ?? '';
   return {
-    ...{ systemIdentifier, timeline, flushed, checkpointTimeline },
+    systemIdentifier,
+    timeline,
+    flushed,
+    checkpointTimeline,
     history: parseTimelineHistory(text, timeline, primary.name),
   };
 }

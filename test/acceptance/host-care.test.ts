@@ -147,7 +147,7 @@ systemctl try-restart pgcm-supervise
 `;
 
 const rolePassword = `
-find /etc/pgcm -type f -exec sed -i -f /root/passwords.sed {} +
+cut -d/ -f2 /root/passwords.sed | grep -rlFf - /etc/pgcm | xargs -r sed -i -f /root/passwords.sed
 systemctl try-restart pgcm-proxy pgcm-join.service
 rm /root/passwords.sed
 `;

@@ -1,3 +1,5 @@
+import { statePath } from '../util/files/state-paths.js';
+
 const folder = '/etc/pgcm';
 
 /** The files that `pgcm init` and `pgcm join` write. */
@@ -41,7 +43,7 @@ export const places = {
   /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
   reloadPending: '/run/pgcm-reload-pending',
   /** The random ID that `pgcm supervise` gives this host. */
-  hostId: '/var/lib/pgcm/host',
+  hostId: statePath('/var/lib/pgcm', 'host'),
   /** This file exists while the last host gives its database back. */
   handingBack: `${folder}/handing-back`,
   /** These files exist while `pgcm recover` or `pgcm rejoin` is unfinished. */

@@ -4,7 +4,7 @@ import { Playground, type UpOptions } from '../../playground/client.js';
 import { asPostgres, look, missingInCluster, type ClusterView } from '../../playground/cluster.js';
 import { rejoin } from '../../playground/rejoin.js';
 import type { RunResult } from '../../playground/exec.js';
-import { movesPrefix } from '../../src/adapters/etcd/stores/keys.js';
+import { memberKeys } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually } from '../support/eventually.js';
 
 /** The addresses of etcd, as an argument for etcdctl. */
@@ -173,7 +173,7 @@ export class Cluster {
   /** Whether the cluster manager still has a request to move the primary. */
   async hasMoveRequest(): Promise<boolean> {
     if (this.playground.agent === undefined)
-      return (await this.etcdctl('get', '--prefix', '--keys-only', movesPrefix)) !== '';
+      return (await this.etcdctl('get', '--prefix', '--keys-only', memberKeys.moves)) !== '';
     const { status } = await this.run(
       'pg01',
       'cibadmin',

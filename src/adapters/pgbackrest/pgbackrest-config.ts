@@ -7,6 +7,7 @@ import { acknowledgementsIn } from '../postgres/archive/backup-archive.js';
 import { makeFolder, replaceDurably } from '../postgres/files.js';
 import type { ServerOptions } from '../postgres/options.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** The part of the policy that pgBackRest needs. */
 export interface ToolPolicy extends Pick<BackupPolicy, 'keep'> {
@@ -32,7 +33,7 @@ export async function isConfiguredFor(
   { stateDirectory }: ServerOptions,
   repository: string,
 ): Promise<boolean> {
-  const text = await ifExists(readFile(join(stateDirectory, 'pgbackrest.conf'), 'utf8'));
+  const text = await ifExists(readFile(statePath(stateDirectory, 'pgbackrest.conf'), 'utf8'));
   return text?.includes(markOf(repository)) === true;
 }
 

@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { env } from 'node:process';
 import { z } from 'zod';
 import type { Backup, Repository } from '../../domain/backup/backup.js';
@@ -13,6 +12,7 @@ import { timelineOf } from '../postgres/wal/wal-segment.js';
 import { exec, type ExecOptions, type ExecResult } from '../../util/exec.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 const STANZA = '--stanza=pgcm';
 export const BACKUP_FOLDER = 'backup/pgcm';
@@ -61,7 +61,7 @@ export class PgBackRest {
   /** @param folder has the configuration file */
   constructor(options: ServerOptions, folder: string = options.stateDirectory) {
     this.#options = options;
-    this.#file = join(folder, 'pgbackrest.conf');
+    this.#file = statePath(folder, 'pgbackrest.conf');
   }
 
   configure(repository: Repository, policy: ToolPolicy): Promise<void> {

@@ -1,7 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
 import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
 import type { ConfigOf } from '../../config/options.js';
@@ -12,6 +11,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
 import { ownAddresses } from '../../setup/host.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** @throws PgcmError `usage` if an option is missing */
 export function serverOptions(
@@ -90,7 +90,7 @@ function memberAddress(given: string): Address {
 
 /** Returns an id of this host that survives restarts. pgcm uses it to detect two hosts with the same member name. */
 async function hostId(stateDirectory: string): Promise<string> {
-  const file = join(stateDirectory, 'host');
+  const file = statePath(stateDirectory, 'host');
   const known = (await ifExists(readFile(file, 'utf8')))?.trim();
   if (known !== undefined && known !== '') return known;
   const id = randomUUID();

@@ -37,6 +37,7 @@ import type { OnProgress } from '../restore/recover.js';
 import { untilDelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
 import { removeVerified, verify } from './verify.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
 const FILE_LIMIT: Milliseconds = 20_000;
@@ -172,7 +173,7 @@ export class LocalBackups {
       return true;
     };
     const lastCommit = async (name: string, on: AbortSignal): Promise<number | undefined> => {
-      const file = join(this.#options.stateDirectory, 'fetched-segment');
+      const file = statePath(this.#options.stateDirectory, 'fetched-segment');
       try {
         await this.#tool.fetch(name, file, this.#options.dataDirectory, on);
         return lastCommitIn(await this.#read(file, (path) => readFile(path), on), beginOf(name, segmentSize));
@@ -195,7 +196,7 @@ export class LocalBackups {
       await this.#ask('CHECKPOINT', signal, CHECKPOINT_LIMIT);
     // pgBackRest takes the time from PostgreSQL.
     const [clock] = await this.#ask('SELECT 1000 * extract(epoch FROM now())::float8 AS now', signal);
-    const file = join(this.#options.stateDirectory, 'pgbackrest-zone');
+    const file = statePath(this.#options.stateDirectory, 'pgbackrest-zone');
     const zone = await labelZone(this.#tool, file, Number(clock?.['now']), signal);
     await this.#tool.backUp(isFull, zone, onPercent, signal);
     return (await this.#tool.inventory(signal)).backups.at(-1)?.label ?? '';

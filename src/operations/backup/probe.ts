@@ -1,4 +1,3 @@
-import { join } from 'node:path';
 import { NO_ARCHIVE, type BackupStore } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -7,6 +6,7 @@ import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { removeTree } from '../../util/files/folders.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 interface ProbeParts {
   readonly store: Pick<BackupStore, 'repository'>;
@@ -30,7 +30,7 @@ export class RepositoryProbe {
     signal: AbortSignal,
   ): Promise<void> {
     const { repository = '', keep = '', toolOptions } = operation.proposal?.backup ?? {};
-    const folder = join(this.#options.stateDirectory, 'proposed-repository');
+    const folder = statePath(this.#options.stateDirectory, 'proposed-repository');
     const tool = new PgBackRest(this.#options, folder);
     try {
       await tool.configure(await this.#parts.store.repository(repository, signal), { keep, toolOptions });

@@ -24,6 +24,7 @@ import { lastCommitTime } from './commits.js';
 import { LaterWal } from './later-wal.js';
 import { recoveryFiles } from './places.js';
 import { WalFiles } from './wal-files.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** What `pgcm recover` and `pgcm rejoin` do with this member's files. It runs as the owner of these files. */
 
@@ -149,7 +150,9 @@ export async function discardData(options: ServerOptions, signal: AbortSignal): 
   for (const name of (await ifExists(readdir(status))) ?? []) await removeFile(join(status, name));
   for (const spool of await WalSpool.all(options)) await removeTree(spool.folder);
   await removeTree(files.salvage);
-  const memories = ['highest', 'last-known', 'data'].map((name) => join(stateDirectory, name));
+  const memories = (['highest', 'last-known', 'data'] as const).map((name) =>
+    statePath(stateDirectory, name),
+  );
   for (const file of [...memories, files.members, files.etcdCopy]) await removeDurably(file);
   await replaceDurably(files.hostId, `${randomUUID()}\n`);
   await removeDurably(files.lostCommits);

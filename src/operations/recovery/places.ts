@@ -1,14 +1,14 @@
-import { join } from 'node:path';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** The files of a recovery in the state directory of a daemon. */
 export const recoveryFiles = (
   stateDirectory: string,
 ): Readonly<Record<'notice' | 'members' | 'etcdCopy' | 'lostCommits' | 'salvage' | 'hostId', string>> => ({
-  notice: join(stateDirectory, 'recovery.json'),
-  members: join(stateDirectory, 'members.json'),
-  etcdCopy: join(stateDirectory, 'etcd-copy.json'),
-  lostCommits: join(stateDirectory, 'lost-commits.json'),
+  notice: statePath(stateDirectory, 'recovery.json'),
+  members: statePath(stateDirectory, 'members.json'),
+  etcdCopy: statePath(stateDirectory, 'etcd-copy.json'),
+  lostCommits: statePath(stateDirectory, 'lost-commits.json'),
   /** The folder with the socket and the log of `pgcm salvage`. */
-  salvage: join(stateDirectory, 'salvage'),
-  hostId: join(stateDirectory, 'host'),
+  salvage: statePath(stateDirectory, 'salvage'),
+  hostId: statePath(stateDirectory, 'host'),
 });

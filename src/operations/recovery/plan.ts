@@ -8,14 +8,7 @@ import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js
 import { listedMember } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { admissionKey, removal, removalKey } from '../../adapters/etcd/stores/hosts/host-store.js';
-import {
-  careKeys,
-  keys,
-  memberKeys,
-  movesPrefix,
-  operationKeys,
-  recoveryKeys,
-} from '../../adapters/etcd/stores/keys.js';
+import { careKeys, keys, memberKeys, operationKeys, recoveryKeys } from '../../adapters/etcd/stores/keys.js';
 import { clusterSpec, operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { sortOrderRecord } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
 import type { StoredRecord } from '../../adapters/etcd/stores/stored-record.js';
@@ -128,7 +121,7 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
     // They were planned for hosts that are gone.
     ...all
       .map(([key]) => key)
-      .filter((key) => key.startsWith(operationKeys.operations) || key.startsWith(movesPrefix)),
+      .filter((key) => key.startsWith(operationKeys.operations) || key.startsWith(memberKeys.moves)),
     ...lost.flatMap(({ name }) => [memberKeys.members + name, admissionKey({ kind: 'database', name })]),
   ];
   const plan = { notice, lost: lost.map(({ name }) => name), puts, deletions };

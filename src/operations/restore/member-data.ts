@@ -31,6 +31,7 @@ import { recover, SAVED_SETTINGS, type OnProgress, type RestoreRecovery } from '
 import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 const TIMELINES_AHEAD = 16;
@@ -251,7 +252,7 @@ export class MemberData {
   async #serverOn(data: string): Promise<SeparateServer> {
     // A member can be rebuilt while it prepares a restore.
     const name = data.endsWith('.pgcm-new') ? 'rebuild' : 'restore';
-    const server = new SeparateServer(this.#options, data, join(this.#options.stateDirectory, name));
+    const server = new SeparateServer(this.#options, data, statePath(this.#options.stateDirectory, name));
     await removeTree(server.folder);
     await makeFolder(server.folder);
     return server;

@@ -4,6 +4,7 @@ import { resolved } from '../../adapters/postgres/disk/layout.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 /** Hard links need all of these on the file system of the data, except `work`, which has sockets and so a short path. */
 export interface Folders {
@@ -23,7 +24,7 @@ export async function foldersOf({ dataDirectory, stateDirectory }: ServerOptions
     staged: await sideFolder({ dataDirectory }, 'upgrade'),
     rehearsal: `${data}.pgcm-rehearsal`,
     bundle: `${data}.pgcm-bundle`,
-    work: join(stateDirectory, 'upgrade-work'),
+    work: statePath(stateDirectory, 'upgrade-work'),
   };
 }
 

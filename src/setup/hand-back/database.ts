@@ -10,6 +10,7 @@ import { configured } from '../programs/postmaster.js';
 import type { System } from '../system.js';
 import { ownRules, withoutInclude, withoutOwnRules } from '../takeover/own-lines.js';
 import { withoutOwnSettings } from '../takeover/own-settings.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 type Server = Pick<ClusterSecrets, 'postgres' | 'place'>;
 
@@ -53,7 +54,7 @@ export async function tidyDatabase({ system, secrets, note }: Tidying): Promise<
       `Commits would wait for your standbys (${standbys}). When they are back, run: ALTER SYSTEM RESET synchronous_standby_names`,
     );
   }
-  const slots = ((await system.read(join(places.state, 'slots'))) ?? '').split('\n').map(quoteText);
+  const slots = ((await system.read(statePath(places.state, 'slots'))) ?? '').split('\n').map(quoteText);
   await run(`SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
     WHERE slot_name IN (${slots.join(', ')}) AND slot_type = 'physical' AND NOT active`);
   const drop = async (what: string, statements: string): Promise<void> => {

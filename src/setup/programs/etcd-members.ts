@@ -12,6 +12,7 @@ import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
 import { insist } from '../steps.js';
 import { worldReadable, type System } from '../system.js';
+import { joinLockKey } from '../../adapters/etcd/stores/keys.js';
 
 /**
  * The target number of etcd members. With three members, etcd keeps working if one is lost. More members would only
@@ -35,7 +36,7 @@ async function withJoinLock<T>(
   signal: AbortSignal,
   work: () => Promise<T>,
 ): Promise<T> {
-  const key = '/pgcm/joining';
+  const key = joinLockKey;
   const lease = await Lease.grant(etcd, 30, signal);
   const take = { compare: [{ key, modRevision: 0n }], then: [{ put: key, value: name, lease: lease.id }] };
   const isOwn = async (): Promise<boolean> => {

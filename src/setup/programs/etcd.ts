@@ -9,6 +9,7 @@ import type { InitOptions } from '../init/init-options.js';
 import { places } from '../places.js';
 import { insist } from '../steps.js';
 import { worldReadable, type System } from '../system.js';
+import { keys } from '../../adapters/etcd/stores/keys.js';
 
 export const UNIT = 'pgcm-etcd';
 export const LOG_ADVICE = `Look at its log: journalctl --unit ${UNIT}`;
@@ -87,7 +88,7 @@ export async function startFirstMember(
 
 /** @throws PgcmError if etcd does not answer */
 export async function answers(etcd: Etcd, signal: AbortSignal): Promise<boolean> {
-  await etcd.get('/pgcm/topology', signal);
+  await etcd.get(keys.topology, signal);
   return true;
 }
 

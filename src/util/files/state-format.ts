@@ -1,15 +1,12 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { FORMAT, newerFormatError } from '../../domain/formats.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../time/deadline.js';
 import { ifExists } from './if-exists.js';
-
-/** The file that holds the format version of all other files in a state directory. */
-const MARKER = 'format';
+import { statePath } from './state-paths.js';
 
 const TIMEOUT: Milliseconds = 30_000;
 
@@ -19,7 +16,7 @@ const TIMEOUT: Milliseconds = 30_000;
  * @throws PgcmError `unsupported` if a newer pgcm has stored the files, or `invalid-answer` if the marker is damaged
  */
 export async function requireKnownFormat(folder: string): Promise<void> {
-  const file = join(folder, MARKER);
+  const file = statePath(folder, 'format');
   const found = await runWithDeadline(`reading ${file}`, TIMEOUT, new AbortController().signal, () =>
     ifExists(readFile(file, 'utf8')),
   );
@@ -38,7 +35,7 @@ export async function requireKnownFormat(folder: string): Promise<void> {
  * and a missing marker also means format 1.
  */
 export async function markFormat(folder: string): Promise<void> {
-  const file = join(folder, MARKER);
+  const file = statePath(folder, 'format');
   await runWithDeadline(`writing ${file}`, TIMEOUT, new AbortController().signal, () =>
     writeFile(file, `${FORMAT}\n`, { flag: 'wx', mode: 0o644 }),
   ).catch(() => undefined);

@@ -42,7 +42,12 @@ export const recoveryKeys = {
 
 export const memberKeys = {
   members: `${keys.coordination}members/`,
+  reports: `${keys.coordination}reports/`,
   maintenance: `${keys.coordination}maintenance`,
+  maintenanceMarker: `${keys.coordination}changes/maintenance`,
+  /** The requests to move the primary. */
+  moves: `${keys.coordination}moves/`,
+  movesMarker: `${keys.coordination}changes/moves`,
 } as const;
 
 export const backupKeys = {
@@ -51,5 +56,22 @@ export const backupKeys = {
   requests: `${keys.coordination}backups/requests/`,
 } as const;
 
-/** The requests to move the primary. Used only if pgcm itself runs PostgreSQL. */
-export const movesPrefix = `${keys.coordination}moves/`;
+export const hostKeys = {
+  all: `${keys.coordination}hosts/`,
+  admitted: `${keys.coordination}hosts/admitted/`,
+  removed: `${keys.coordination}hosts/removed/`,
+} as const;
+
+export const vipKeys = {
+  all: `${keys.coordination}vip/`,
+  address: `${keys.coordination}vip/address`,
+  reports: `${keys.coordination}vip/hosts/`,
+} as const;
+
+export const journalKeys = {
+  events: `${keys.journal}events/`,
+  specs: `${keys.journal}specs/`,
+} as const;
+
+/** Held by the host that is adding itself to the members of etcd. */
+export const joinLockKey = '/pgcm/joining';

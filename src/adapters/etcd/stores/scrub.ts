@@ -1,7 +1,7 @@
 import { withoutStatements } from '../../../domain/checks/statements.js';
 import type { Etcd } from '../client/client.js';
 import type { KeyValue } from '../client/kv.js';
-import { keys } from './keys.js';
+import { keys, journalKeys } from './keys.js';
 import { fieldsOf, whyNewer } from './stored-record.js';
 
 /** Removes the statements that earlier releases have stored. Records with a lease or a single key are soon replaced. */
@@ -14,7 +14,7 @@ export async function scrubHistory(etcd: Calls, signal: AbortSignal): Promise<vo
 }
 
 export async function scrubJournal(etcd: Calls, signal: AbortSignal): Promise<void> {
-  const { kvs } = await etcd.getPrefix(`${keys.journal}events/`, signal);
+  const { kvs } = await etcd.getPrefix(journalKeys.events, signal);
   const ordered = [...kvs].sort((a, b) => Number(a.modRevision - b.modRevision));
   const first = ordered.findIndex(hasStatements);
   // The journal is in the order of its last writes, so all later entries are written again too.

@@ -9,6 +9,7 @@ import { directCommand, fetchCommand } from './backup-archive.js';
 import type { ServerOptions } from '../options.js';
 import { PAUSED_COMMAND } from '../settings/settings.js';
 import { configuredValue } from '../process/start-settings.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /** The time limit for the call of restore_command that a rewind waits for. */
 const LIMIT: Milliseconds = 10_000;
@@ -56,8 +57,8 @@ export async function archiveReader(
       : fetchCommand(options, await configuredValue(options, 'archive_command', signal));
   const command = (await configuredValue(options, 'restore_command', signal)) || (await own());
   if (command === undefined || command.startsWith(PAUSED_COMMAND)) return undefined;
-  const [folder, file] = [options.stateDirectory, `restored-${purpose}`];
-  const path = join(folder, file);
+  const [folder, file] = [options.stateDirectory, `restored-${purpose}` as const];
+  const path = statePath(folder, file);
   return async (name, on) => {
     const how: ExecOptions = { signal: on, timeout, what: 'restore_command' };
     try {

@@ -6,6 +6,7 @@ import { ifExists } from '../../../util/files/if-exists.js';
 import { shellWord } from '../../../util/text/shell-word.js';
 import type { ServerOptions } from '../options.js';
 import { DATA_DIRECTORY_VARIABLE } from '../process/processes.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /** The commands with which this member reaches the WAL archive of pgcm's own backups. */
 
@@ -58,7 +59,7 @@ export function fetchCommand(options: ServerOptions, archiveCommand: string | un
 
 /** Here the background process acknowledges the files that it has stored. Each repository has a folder of its own. */
 export function acknowledgementsIn(stateDirectory: string): string {
-  return join(stateDirectory, 'pgbackrest-spool');
+  return statePath(stateDirectory, 'pgbackrest-spool');
 }
 
 /**

@@ -5,6 +5,7 @@ import { moveTree, removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably, syncFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 type Place = Pick<ServerOptions, 'stateDirectory'>;
 
@@ -105,5 +106,5 @@ export class WalSpool {
 }
 
 export function spoolRoot({ stateDirectory }: Place): string {
-  return join(stateDirectory, 'wal-spool');
+  return statePath(stateDirectory, 'wal-spool');
 }

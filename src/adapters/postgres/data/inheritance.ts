@@ -1,5 +1,5 @@
-import { join } from 'node:path';
 import { z } from 'zod';
+import { statePath } from '../../../util/files/state-paths.js';
 
 const word = z.string().regex(/^[\w-]+$/);
 
@@ -26,4 +26,5 @@ export const inheritance = z.object({
 
 export type Inheritance = z.infer<typeof inheritance>;
 
-export const inheritanceFile = (stateDirectory: string): string => join(stateDirectory, 'inheritance.json');
+export const inheritanceFile = (stateDirectory: string): string =>
+  statePath(stateDirectory, 'inheritance.json');

@@ -6,6 +6,7 @@ import { copySiteFiles } from '../disk/site-files.js';
 import { replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { quoteSetting } from '../settings/settings.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Copies this member's configuration files to pgcm's state directory, before pg_rewind or pg_basebackup replaces them
@@ -46,5 +47,5 @@ const MAIN_CONFIG = 'postgresql.conf';
 const ESSENTIAL = [MAIN_CONFIG, 'pg_hba.conf', 'pg_ident.conf'];
 
 function savedIn({ stateDirectory }: ServerOptions): string {
-  return join(stateDirectory, 'configuration');
+  return statePath(stateDirectory, 'configuration');
 }

@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import type { LostData } from '../../../domain/server.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import type { DataProcess } from '../process/processes.js';
+import { statePath, type StateEntry } from '../../../util/files/state-paths.js';
 
 type Place = Pick<ServerOptions, 'stateDirectory'>;
 
@@ -26,7 +26,7 @@ export async function markUnfinished(options: Place, what: UnfinishedWork): Prom
 
 /** Marks the data directory as usable again. Call this once the operation has finished and its files are on disk. */
 export async function markFinished({ stateDirectory }: Place): Promise<void> {
-  await removeDurably(join(stateDirectory, 'unfinished'));
+  await removeDurably(statePath(stateDirectory, 'unfinished'));
 }
 
 /** Returns the operation that has left the data unusable, or undefined if there is none. */
@@ -38,7 +38,7 @@ export async function unfinishedWork(options: Place): Promise<UnfinishedWork | u
 }
 
 /** This file exists while the content of the data directory is being replaced. */
-export const exchangeFile = ({ stateDirectory }: Place): string => join(stateDirectory, 'exchange.json');
+export const exchangeFile = ({ stateDirectory }: Place): string => statePath(stateDirectory, 'exchange.json');
 
 /** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
 export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {
@@ -46,7 +46,8 @@ export async function rememberNew(options: Place, systemIdentifier: string): Pro
 }
 
 export async function forgetNew(options: Place): Promise<void> {
-  if ((await read(options, 'new')) !== undefined) await removeDurably(join(options.stateDirectory, 'new'));
+  if ((await read(options, 'new')) !== undefined)
+    await removeDurably(statePath(options.stateDirectory, 'new'));
 }
 
 export async function isNew(options: Place, systemIdentifier: string): Promise<boolean> {
@@ -66,7 +67,7 @@ export async function upgradeMark(options: Place): Promise<'preparing' | 'conver
 
 export function markUpgrade(options: Place, mark: string | undefined): Promise<void> {
   return mark === undefined
-    ? removeDurably(join(options.stateDirectory, 'upgrade'))
+    ? removeDurably(statePath(options.stateDirectory, 'upgrade'))
     : write(options, 'upgrade', mark);
 }
 
@@ -100,7 +101,7 @@ export async function lostData({
   if (systemIdentifier === undefined) return undefined;
   const advice =
     `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
-    `rm ${join(stateDirectory, 'data')}`;
+    `rm ${statePath(stateDirectory, 'data')}`;
   return { systemIdentifier, advice };
 }
 
@@ -113,11 +114,11 @@ async function identityOf({ pid, started }: DataProcess): Promise<string> {
   return `${pid} ${started} ${boot.trim()}`;
 }
 
-async function write({ stateDirectory }: Place, name: string, text: string): Promise<void> {
+async function write({ stateDirectory }: Place, name: StateEntry, text: string): Promise<void> {
   await makeFolder(stateDirectory);
-  await replaceDurably(join(stateDirectory, name), `${text}\n`);
+  await replaceDurably(statePath(stateDirectory, name), `${text}\n`);
 }
 
-async function read({ stateDirectory }: Place, name: string): Promise<string | undefined> {
-  return (await ifExists(readFile(join(stateDirectory, name), 'utf8')))?.trim();
+async function read({ stateDirectory }: Place, name: StateEntry): Promise<string | undefined> {
+  return (await ifExists(readFile(statePath(stateDirectory, name), 'utf8')))?.trim();
 }

@@ -22,6 +22,7 @@ import {
 } from './layout.js';
 import { requireMovable } from './limits.js';
 import { dropData, isFolder, relink, retire } from './places.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Replaces the content of the data directory, for a rebuild, a restore or an upgrade. The directory itself stays, and so
@@ -109,7 +110,7 @@ async function moveEntries(from: string, to: string, moves: (name: string) => bo
   for (const folder of [to, from]) await syncFolder(folder);
 }
 
-const layoutFile = ({ stateDirectory }: ServerOptions): string => join(stateDirectory, 'layout.json');
+const layoutFile = ({ stateDirectory }: ServerOptions): string => statePath(stateDirectory, 'layout.json');
 
 /** The folders that the administrator has chosen for this member's WAL and tablespaces, even while it has no data. */
 export async function wantedLayout(options: ServerOptions): Promise<OuterFolders> {

@@ -10,6 +10,7 @@ import type { ServerOptions } from '../options.js';
 import { exchangeFile } from '../data/state-files.js';
 import { baseOf, exists, namesIn, OF_WAL, outerFoldersOf, PLACE_NAME, resolved, WAL } from './layout.js';
 import { preciousFolders } from './side-folders.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Data in a side folder has each tablespace, and WAL on a disk of its own, in a *place*: a numbered subfolder of the
@@ -21,7 +22,7 @@ type Owner = Pick<ServerOptions, 'member' | 'dataDirectory' | 'stateDirectory'>;
 
 const SYNC_LIMIT: Milliseconds = 3_600_000;
 
-const ledger = ({ stateDirectory }: Owner): string => join(stateDirectory, 'places');
+const ledger = ({ stateDirectory }: Owner): string => statePath(stateDirectory, 'places');
 const notesOf = (options: Owner, data: string): string => join(ledger(options), basename(data));
 
 async function placesIn(notes: string): Promise<readonly string[]> {

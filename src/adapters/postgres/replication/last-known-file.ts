@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { z } from 'zod';
 import { parseAddress } from '../../../domain/address.js';
 import { MEMBER_NAME } from '../../../domain/replication/entitlement.js';
@@ -10,6 +10,7 @@ import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, replaceDurably } from '../files.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 const FORMAT = 1;
 
@@ -32,7 +33,7 @@ export class LastKnownFile implements LastKnownStore {
   #writing: Promise<void> = Promise.resolve();
 
   constructor(stateDirectory: string, within: Milliseconds) {
-    this.#file = join(stateDirectory, 'last-known');
+    this.#file = statePath(stateDirectory, 'last-known');
     this.#within = within;
   }
 

@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { quote } from '../../../domain/address.js';
 import type { SeenRecord } from '../../../domain/replication/entitlement.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
@@ -7,6 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { makeFolder, replaceDurably } from '../files.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Creates a reader for the state file `highest`. The reader returns undefined if the file is missing or empty.
@@ -21,7 +21,7 @@ export function seenRecord(
   stateDirectory: string,
   within: Milliseconds,
 ): (signal: AbortSignal) => Promise<SeenRecord | undefined> {
-  const file = join(stateDirectory, 'highest');
+  const file = statePath(stateDirectory, 'highest');
   return (signal) => read(file, within, signal);
 }
 
@@ -31,7 +31,7 @@ export async function storeSeenRecord(
   { system, timeline, counter }: SeenRecord,
 ): Promise<void> {
   await makeFolder(stateDirectory);
-  await replaceDurably(join(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
+  await replaceDurably(statePath(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
 }
 
 async function read(

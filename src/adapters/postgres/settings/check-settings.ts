@@ -11,6 +11,7 @@ import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { programOf } from '../process/programs.js';
 import { mainFileOf, read, settingLines, withoutInclude } from './spec-files.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 const LIMIT: Milliseconds = 30_000;
 
@@ -23,7 +24,7 @@ export async function inScratch<T>(
   candidate: string,
   work: (folder: string) => Promise<T>,
 ): Promise<T> {
-  const folder = join(stateDirectory, 'check');
+  const folder = statePath(stateDirectory, 'check');
   const remove = (): Promise<unknown> => Promise.all([folder, candidate].map((path) => removeTree(path)));
   await remove();
   await makeFolder(folder);

@@ -1,5 +1,4 @@
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { z } from 'zod';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { Upstream } from '../../../domain/server.js';
@@ -10,6 +9,7 @@ import { askMember } from '../wal/primary-wal.js';
 import { keepCopies } from './slot-copies.js';
 import { limitSlots } from './slot-limit.js';
 import { XminRelease } from './slot-xmin.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
@@ -143,7 +143,7 @@ async function slotsOf(
 
 /** The slots that pgcm has created on this member. */
 async function ownSlots({ stateDirectory }: ServerOptions): Promise<readonly string[]> {
-  const text = await readFile(join(stateDirectory, 'slots'), 'utf8').catch(() => '');
+  const text = await readFile(statePath(stateDirectory, 'slots'), 'utf8').catch(() => '');
   return text.split('\n').filter((name) => name !== '');
 }
 
@@ -151,5 +151,5 @@ async function rememberSlots(options: ServerOptions, slots: readonly string[]): 
   const known = await ownSlots(options);
   if (known.length === slots.length && slots.every((name) => known.includes(name))) return;
   await makeFolder(options.stateDirectory);
-  await replaceDurably(join(options.stateDirectory, 'slots'), `${slots.join('\n')}\n`);
+  await replaceDurably(statePath(options.stateDirectory, 'slots'), `${slots.join('\n')}\n`);
 }

@@ -22,7 +22,7 @@ import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
 import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
 import { readMarker } from '../change-marker.js';
 import { RecordReader } from '../json-record.js';
-import { backupKeys, careKeys, keys, memberKeys, movesPrefix, operationKeys } from '../keys.js';
+import { backupKeys, careKeys, keys, memberKeys, operationKeys } from '../keys.js';
 import { lockPrefix, ownerOf, parseHolder } from '../switchover/lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from '../operations/operation-records.js';
@@ -31,14 +31,6 @@ import { sortOrderRecord } from './sort-order-store.js';
 import { turnRecord } from '../hosts/turn-store.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
-
-const folder = {
-  ...memberKeys,
-  reports: `${keys.coordination}reports/`,
-  moves: movesPrefix,
-  movesMarker: `${keys.coordination}changes/moves`,
-  maintenanceMarker: `${keys.coordination}changes/maintenance`,
-} as const;
 
 /** How long etcd keeps the last status report of a dead member. This time does not delay a failover. */
 const REPORT_TTL: Milliseconds = 10_000;
@@ -78,9 +70,9 @@ export class EtcdCoordinationStore implements CoordinationStore {
   }
 
   async list(member: ListedMember, signal: AbortSignal): Promise<void> {
-    const key = folder.members + member.name;
+    const key = memberKeys.members + member.name;
     for (;;) {
-      const { kvs, revision } = await this.#etcd.getPrefix(folder.members, signal);
+      const { kvs, revision } = await this.#etcd.getPrefix(memberKeys.members, signal);
       const kv = kvs.find((one) => one.key === key);
       // Only a new name is checked. An earlier release may have listed two names that collide.
       if (kv === undefined) requireOwnSlot(member.name, kvs);
@@ -95,7 +87,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
       if (known !== undefined && listedMember.serialise(known) === listedMember.serialise(member)) return;
       const compare: readonly Compare[] = [
         { key, modRevision: kv?.modRevision ?? 0n },
-        { key: folder.members, noneWrittenAfter: revision },
+        { key: memberKeys.members, noneWrittenAfter: revision },
       ];
       const then = [{ put: key, value: listedMember.stored(member, kv) }];
       if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return;
@@ -103,7 +95,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
   }
 
   async unlist(member: string, signal: AbortSignal): Promise<boolean> {
-    const key = folder.members + member;
+    const key = memberKeys.members + member;
     for (let wasListed = false; ; wasListed = true) {
       const { kv } = await this.#etcd.get(key, signal);
       if (kv === undefined) return wasListed;
@@ -118,9 +110,9 @@ export class EtcdCoordinationStore implements CoordinationStore {
     signal: AbortSignal,
     ready?: Promise<void>,
   ): Promise<void> {
-    const key = folder.moves + wanted.id;
+    const key = memberKeys.moves + wanted.id;
     const [marker, owner] = await Promise.all([
-      readMarker(this.#etcd, folder.movesMarker, signal),
+      readMarker(this.#etcd, memberKeys.movesMarker, signal),
       this.#lockOwner(signal),
       ready,
     ]);
@@ -158,11 +150,13 @@ export class EtcdCoordinationStore implements CoordinationStore {
     const withdrawn = new Set<string>();
     for (;;) {
       // Read the marker first. A request that arrives after the second read has then changed the marker.
-      const marker = await readMarker(this.#etcd, folder.movesMarker, signal, switchover);
-      const { kvs } = await this.#etcd.getPrefix(folder.moves, signal);
-      const wanted = kvs.filter(({ key }) => switchover === undefined || key === folder.moves + switchover);
+      const marker = await readMarker(this.#etcd, memberKeys.movesMarker, signal, switchover);
+      const { kvs } = await this.#etcd.getPrefix(memberKeys.moves, signal);
+      const wanted = kvs.filter(
+        ({ key }) => switchover === undefined || key === memberKeys.moves + switchover,
+      );
       const known = wanted.filter((kv) => whyNewer(kv) === undefined);
-      for (const { key } of known) withdrawn.add(key.slice(folder.moves.length));
+      for (const { key } of known) withdrawn.add(key.slice(memberKeys.moves.length));
       // Write the marker even if there is no request, because one may still be on its way to etcd.
       const deletions = known.map(({ key }) => ({ delete: key }));
       if (!(await this.#delete(marker.unchanged, deletions, marker.write, signal))) continue;
@@ -172,9 +166,9 @@ export class EtcdCoordinationStore implements CoordinationStore {
   }
 
   async setMaintenance(on: boolean, signal: AbortSignal): Promise<void> {
-    const key = folder.maintenance;
+    const key = memberKeys.maintenance;
     for (let isRetry = false; ; isRetry = true) {
-      const { unchanged, write } = await readMarker(this.#etcd, folder.maintenanceMarker, signal);
+      const { unchanged, write } = await readMarker(this.#etcd, memberKeys.maintenanceMarker, signal);
       const { kv } = await this.#etcd.get(key, signal);
       if (isRetry && on === (kv !== undefined)) return;
       refuseNewer(kv);
@@ -221,7 +215,9 @@ export class EtcdCoordinationStore implements CoordinationStore {
  */
 function requireOwnSlot(name: string, listed: readonly KeyValue[]): void {
   const slot = slotOf(name);
-  const other = listed.map(({ key }) => key.slice(folder.members.length)).find((one) => slotOf(one) === slot);
+  const other = listed
+    .map(({ key }) => key.slice(memberKeys.members.length))
+    .find((one) => slotOf(one) === slot);
   if (other === undefined) return;
   throw new PgcmError(
     'conflict',
@@ -238,7 +234,7 @@ export function memberRegistration(
   log: Log,
 ): Registration<MemberReport> {
   const options = {
-    key: folder.reports + member,
+    key: memberKeys.reports + member,
     serialise: (report: MemberReport) => serialiseReport({ ...report, build }),
     ttl: REPORT_TTL,
     check: refuseNewer,
@@ -248,9 +244,9 @@ export function memberRegistration(
 
 class Reader {
   readonly #log: Log;
-  readonly #members = new RecordReader(listedMember, folder.members, (member) => member.name);
-  readonly #reports = new RecordReader(memberReport, folder.reports, (report) => report.name);
-  readonly #moves = new RecordReader(moveRequest, folder.moves, (move) => move.id);
+  readonly #members = new RecordReader(listedMember, memberKeys.members, (member) => member.name);
+  readonly #reports = new RecordReader(memberReport, memberKeys.reports, (report) => report.name);
+  readonly #moves = new RecordReader(moveRequest, memberKeys.moves, (move) => move.id);
   readonly #spec = new RecordReader(clusterSpec, operationKeys.spec);
   readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
   readonly #sortOrder = new RecordReader(sortOrderRecord, careKeys.sortOrder);
@@ -277,10 +273,10 @@ class Reader {
       ...(spec?.backup && { backups: this.#news(kvs) }),
       ...(operations.length > 0 && { operations }),
       ...(runner !== undefined && { runner }),
-      members: this.#values(this.#members, folder.members, kvs),
-      reports: this.#values(this.#reports, folder.reports, kvs),
-      moves: this.#values(this.#moves, folder.moves, kvs),
-      maintenance: kvs.some(({ key }) => key === folder.maintenance),
+      members: this.#values(this.#members, memberKeys.members, kvs),
+      reports: this.#values(this.#reports, memberKeys.reports, kvs),
+      moves: this.#values(this.#moves, memberKeys.moves, kvs),
+      maintenance: kvs.some(({ key }) => key === memberKeys.maintenance),
     };
     const newer = kvs.flatMap((kv) => whyNewer(kv)?.message ?? []);
     return newer.length === 0 ? found : { ...found, newer };

@@ -18,7 +18,7 @@ import type { Compare, KeyValue, KeyOperation } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
 import { count, decimal } from '../json-record.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
-import { keys, movesPrefix } from '../keys.js';
+import { keys, memberKeys } from '../keys.js';
 
 const timeline = (description: string): z.ZodNumber =>
   z.number().int().min(1).max(0xffff_ffff).meta({ description });
@@ -132,7 +132,9 @@ export class EtcdEntitlementStore implements EntitlementStore {
     signal: AbortSignal,
     request?: Pick<MoveRequest, 'id' | 'lock'>,
   ): Promise<EntitlementOutcome> {
-    const needed = [request && movesPrefix + request.id, request?.lock].filter((key) => key !== undefined);
+    const needed = [request && memberKeys.moves + request.id, request?.lock].filter(
+      (key) => key !== undefined,
+    );
     const onlyIf = needed.map((key): Compare => ({ key, exists: true }));
     return this.#replace(record, expected, { onlyIf, also: [] }, signal);
   }

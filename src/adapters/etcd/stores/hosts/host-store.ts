@@ -10,7 +10,7 @@ import type { KeyValue } from '../../client/kv.js';
 import { follow, type ReadOptions } from '../../client/watch.js';
 import { listedMember } from '../cluster/coordination-store.js';
 import { choice, id, object, RecordReader, text } from '../json-record.js';
-import { keys, memberKeys } from '../keys.js';
+import { memberKeys, hostKeys } from '../keys.js';
 import { refuseNewer, StoredRecord } from '../stored-record.js';
 
 const host = {
@@ -41,24 +41,21 @@ export const removal = new StoredRecord<Removal>(
 );
 
 /** These keys lie among those of the members, so that the etcd roles of existing clusters cover them. */
-const PREFIX = `${keys.coordination}hosts/`;
-const ADMITTED = `${PREFIX}admitted/`;
-const REMOVED = `${PREFIX}removed/`;
 
 const admissionId = ({ kind, name }: Pick<HostAdmission, 'kind' | 'name'>): string => `${kind}/${name}`;
 const removalId = ({ kind, name, identity }: Removal): string => `${kind}/${name}/${identity}`;
 
 export const admissionKey = (admitted: Pick<HostAdmission, 'kind' | 'name'>): string =>
-  ADMITTED + admissionId(admitted);
-export const removalKey = (removed: Removal): string => REMOVED + removalId(removed);
+  hostKeys.admitted + admissionId(admitted);
+export const removalKey = (removed: Removal): string => hostKeys.removed + removalId(removed);
 
 /** Stores which hosts have been admitted, and which have been removed. */
 export class EtcdHostStore implements HostStore {
   readonly #etcd: Etcd;
   readonly #options: ReadOptions;
   readonly #log: Log;
-  readonly #admitted = new RecordReader(admission, ADMITTED, admissionId);
-  readonly #removed = new RecordReader(removal, REMOVED, removalId);
+  readonly #admitted = new RecordReader(admission, hostKeys.admitted, admissionId);
+  readonly #removed = new RecordReader(removal, hostKeys.removed, removalId);
   readonly #logged = new LogOnce();
 
   constructor(etcd: Etcd, options: ReadOptions, log: Log) {
@@ -68,11 +65,11 @@ export class EtcdHostStore implements HostStore {
   }
 
   async read(signal: AbortSignal): Promise<HostRecords> {
-    return this.#parse((await this.#etcd.getPrefix(PREFIX, signal)).kvs);
+    return this.#parse((await this.#etcd.getPrefix(hostKeys.all, signal)).kvs);
   }
 
   async follow(onRecords: (records: HostRecords) => void, signal: AbortSignal): Promise<void> {
-    const options = { ...this.#options, range: { prefix: PREFIX }, log: this.#log };
+    const options = { ...this.#options, range: { prefix: hostKeys.all }, log: this.#log };
     await follow(this.#etcd, options, ({ kvs }) => onRecords(this.#parse(kvs)), signal);
   }
 
@@ -87,14 +84,14 @@ export class EtcdHostStore implements HostStore {
   ): Promise<void> {
     const put = admissionKey(admitted);
     for (;;) {
-      const { kvs, revision } = await this.#etcd.getPrefix(PREFIX, signal);
+      const { kvs, revision } = await this.#etcd.getPrefix(hostKeys.all, signal);
       kvs.forEach(refuseNewer);
       await check(this.#parse(kvs));
       const value = admission.stored(
         admitted,
         kvs.find(({ key }) => key === put),
       );
-      const txn = { compare: [{ key: PREFIX, noneWrittenAfter: revision }], then: [{ put, value }] };
+      const txn = { compare: [{ key: hostKeys.all, noneWrittenAfter: revision }], then: [{ put, value }] };
       if ((await this.#etcd.repeatableTxn(txn, signal)).succeeded) return;
     }
   }
@@ -128,9 +125,12 @@ export class EtcdHostStore implements HostStore {
 
   #parse(kvs: readonly KeyValue[]): HostRecords {
     const below = (prefix: string): readonly KeyValue[] => kvs.filter(({ key }) => key.startsWith(prefix));
-    const [admitted, removed] = [this.#admitted.read(below(ADMITTED)), this.#removed.read(below(REMOVED))];
+    const [admitted, removed] = [
+      this.#admitted.read(below(hostKeys.admitted)),
+      this.#removed.read(below(hostKeys.removed)),
+    ];
     const error = [...admitted.problems, ...removed.problems].join('; ');
-    if (error !== '' && this.#logged.isNew(PREFIX, error)) this.#log.warn(events.badValue, { error });
+    if (error !== '' && this.#logged.isNew(hostKeys.all, error)) this.#log.warn(events.badValue, { error });
     return { admitted: admitted.values, removed: removed.values };
   }
 }

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import type { Etcd } from '../../client/client.js';
 import { object, RecordReader, text } from '../json-record.js';
-import { keys } from '../keys.js';
+import { vipKeys } from '../keys.js';
 import { StoredRecord } from '../stored-record.js';
 import { putRecord } from '../put-record.js';
 
@@ -41,9 +41,6 @@ export const vipReport = new StoredRecord<VipReport>(
 );
 
 /** These keys lie among those of the members, so that the etcd roles of existing clusters cover them. */
-const PREFIX = `${keys.coordination}vip/`;
-const ADDRESS = `${PREFIX}address`;
-const REPORTS = `${PREFIX}hosts/`;
 
 export class EtcdVipStore {
   readonly #etcd: Etcd;
@@ -54,20 +51,20 @@ export class EtcdVipStore {
 
   /** @throws PgcmError `invalid-answer` or `unsupported` if this build cannot read the address */
   async read(signal: AbortSignal): Promise<VipRecords> {
-    const { kvs } = await this.#etcd.getPrefix(PREFIX, signal);
-    const kv = kvs.find(({ key }) => key === ADDRESS);
-    const reader = new RecordReader(vipReport, REPORTS, ({ name }) => name);
+    const { kvs } = await this.#etcd.getPrefix(vipKeys.all, signal);
+    const kv = kvs.find(({ key }) => key === vipKeys.address);
+    const reader = new RecordReader(vipReport, vipKeys.reports, ({ name }) => name);
     return {
-      address: kv && virtualAddress.parse(kv.value, ADDRESS).address,
-      reports: reader.read(kvs.filter(({ key }) => key.startsWith(REPORTS))).values,
+      address: kv && virtualAddress.parse(kv.value, vipKeys.address).address,
+      reports: reader.read(kvs.filter(({ key }) => key.startsWith(vipKeys.reports))).values,
     };
   }
 
   setAddress(wanted: string, signal: AbortSignal): Promise<void> {
-    return putRecord(this.#etcd, ADDRESS, virtualAddress, { address: wanted }, signal);
+    return putRecord(this.#etcd, vipKeys.address, virtualAddress, { address: wanted }, signal);
   }
 
   report(report: VipReport, signal: AbortSignal): Promise<void> {
-    return putRecord(this.#etcd, REPORTS + report.name, vipReport, report, signal);
+    return putRecord(this.#etcd, vipKeys.reports + report.name, vipReport, report, signal);
   }
 }

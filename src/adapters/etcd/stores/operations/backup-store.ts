@@ -9,7 +9,7 @@ import { PgcmError } from '../../../../domain/errors.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
 import { backupRequest, backupState, MOST_BACKUPS, repositoryRecord, verifyState } from './backup-records.js';
-import { backupKeys, keys, operationKeys } from '../keys.js';
+import { backupKeys, keys, operationKeys, memberKeys } from '../keys.js';
 import { clusterSpec } from './operation-records.js';
 import type { StoredRecord } from '../stored-record.js';
 import { hostname } from 'node:os';
@@ -66,7 +66,7 @@ export class EtcdBackupStore implements BackupStore {
   async #commonKey(signal: AbortSignal): Promise<Buffer | undefined> {
     const own = await this.#keys();
     if (own.length === 0) return undefined;
-    const prefix = `${keys.coordination}members/`;
+    const prefix = memberKeys.members;
     const { kvs } = await this.#etcd.read({ prefix, keysOnly: true }, signal);
     const reports = await new EtcdHostReports(this.#etcd).list(signal);
     const held = kvs.map(({ key }) => reports.find(({ name }) => prefix + name === key)?.keys ?? []);

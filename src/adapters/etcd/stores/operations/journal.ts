@@ -2,12 +2,9 @@ import type { Journal, JournalEntry, SpecVersion } from '../../../../domain/oper
 import type { Etcd } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
 import { RecordReader } from '../json-record.js';
-import { keys } from '../keys.js';
+import { journalKeys } from '../keys.js';
 import { journalEntry, specVersion } from './operation-records.js';
 import { whyNewer, type StoredRecord } from '../stored-record.js';
-
-const ENTRIES = `${keys.journal}events/`;
-const VERSIONS = `${keys.journal}specs/`;
 
 const MOST_ENTRIES = 200;
 const MOST_VERSIONS = 50;
@@ -23,16 +20,16 @@ export class EtcdJournal implements Journal {
   }
 
   add(entry: JournalEntry, signal: AbortSignal): Promise<void> {
-    return this.#add(ENTRIES, entry.id, journalEntry.stored(entry), MOST_ENTRIES, signal);
+    return this.#add(journalKeys.events, entry.id, journalEntry.stored(entry), MOST_ENTRIES, signal);
   }
 
   entries(signal: AbortSignal): Promise<readonly JournalEntry[]> {
-    return this.#list(ENTRIES, journalEntry, signal);
+    return this.#list(journalKeys.events, journalEntry, signal);
   }
 
   addVersion(version: SpecVersion, signal: AbortSignal): Promise<void> {
     return this.#add(
-      VERSIONS,
+      journalKeys.specs,
       String(version.spec.revision),
       specVersion.stored(version),
       MOST_VERSIONS,
@@ -41,7 +38,7 @@ export class EtcdJournal implements Journal {
   }
 
   versions(signal: AbortSignal): Promise<readonly SpecVersion[]> {
-    return this.#list(VERSIONS, specVersion, signal);
+    return this.#list(journalKeys.specs, specVersion, signal);
   }
 
   async #add(prefix: string, name: string, value: string, most: number, signal: AbortSignal): Promise<void> {

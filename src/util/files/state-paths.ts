@@ -1,0 +1,41 @@
+import { join } from 'node:path';
+
+/** Every file and folder that a daemon keeps in its state directory. */
+export type StateEntry =
+  | 'format' // the format version of all other entries
+  | 'host' // the id of this host, which survives restarts
+  | 'highest' // the newest entitlement record that this member has seen
+  | 'last-known' // what etcd last said about the primary and about maintenance mode
+  | 'order' // the id of the last order that has restarted or rebuilt this member
+  | 'data' // the system identifier of the data that this member has had
+  | 'new' // the system identifier of data on which PostgreSQL has never run
+  | 'unfinished' // the work that has left the data unusable
+  | 'programs' // copies of the programs and libraries with which PostgreSQL was started
+  | 'postmaster' // the postmaster that pgcm has started
+  | 'slots' // the replication slots that pgcm has created
+  | 'configuration' // a copy of this member's configuration files, while its data is replaced
+  | 'check' // a folder in which PostgreSQL checks new settings
+  | 'places' // the folders that pgcm has made for tablespaces and WAL
+  | 'layout.json' // where the tablespaces and the WAL of this member lie
+  | 'exchange.json' // the plan of a replacement of the data that has begun
+  | 'wal-spool' // WAL that pgcm has taken over from PostgreSQL, and has yet to archive
+  | 'pgbackrest.conf' // the configuration of pgBackRest
+  | 'pgbackrest-spool' // pgBackRest's notes about archived files
+  | 'pgbackrest-zone' // the time zone in which pgBackRest names the next backup
+  | 'proposed-repository' // the configuration of a repository that is being tried
+  | 'fetched-segment' // a WAL segment from the archive, for a moment
+  | 'inheritance.json' // what a cluster from a backup takes over from the old one
+  | 'upgrade' // how far a major upgrade has got
+  | 'upgrade-work' // the work folder of a major upgrade
+  | 'recovery.json' // the newest notice of a recovery
+  | 'members.json' // the members that this host asks for such a notice
+  | 'etcd-copy.json' // the keys from which pgcm recover starts a new etcd
+  | 'lost-commits.json' // the commits of this returned member that the cluster lacks
+  | 'salvage' // the socket and the log of pgcm salvage
+  | `restored-${string}` // a file that restore_command has just fetched
+  | 'rebuild' // the socket and the log of a server that prepares new data for a rebuild
+  | 'restore'; // the same for a restore
+
+export function statePath(stateDirectory: string, entry: StateEntry): string {
+  return join(stateDirectory, entry);
+}

@@ -1,7 +1,8 @@
 import { quote } from '../domain/address.js';
 import { CLUSTER_NAME } from '../domain/cluster/cluster-name.js';
 import type { Milliseconds } from '../domain/time.js';
-import { formatDuration, parseDuration } from '../util/text/durations.js';
+import { parseDuration } from '../util/text/durations.js';
+import { formatDuration } from '../domain/spans.js';
 import { formatSize, parseSize } from '../util/text/sizes.js';
 
 /**

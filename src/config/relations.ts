@@ -1,5 +1,5 @@
 import { isLoopback } from '../domain/address.js';
-import { formatDuration } from '../util/text/durations.js';
+import { formatDuration } from '../domain/spans.js';
 import type { Config, OptionName } from './options.js';
 import { isSameFile } from './paths.js';
 

@@ -2,7 +2,7 @@ import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../domain/checks/heal
 import type { Route } from '../domain/routing/route.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
-import { formatDuration } from '../util/text/durations.js';
+import { formatDuration } from '../domain/spans.js';
 import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 
 export interface ProxyAnswersParts {

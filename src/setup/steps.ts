@@ -1,7 +1,7 @@
 import { describeError, hasCode, PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
-import { formatDuration } from '../util/text/durations.js';
+import { formatDuration, formatSeconds } from '../domain/spans.js';
 import { until } from '../util/time/until.js';
 
 /** One step of an installation. It is safe to repeat a step: it skips work that is already done. */
@@ -45,7 +45,7 @@ export async function runSteps(steps: readonly Step[], screen: Screen): Promise<
       throw error;
     }
     rewrite(title);
-    screen.write(`: done (${((monotonic() - started) / 1_000).toFixed(1)} s)\n`);
+    screen.write(`: done (${formatSeconds(monotonic() - started)})\n`);
   }
 }
 

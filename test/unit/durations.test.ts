@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { formatDuration, parseDuration } from '../../src/util/text/durations.js';
+import { parseDuration } from '../../src/util/text/durations.js';
+import { formatDuration } from '../../src/domain/spans.js';
 
 describe("durations in Go's notation", () => {
   for (const [text, ms] of [

@@ -2,7 +2,7 @@ import * as grpc from '@grpc/grpc-js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { withEither } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 
 /**
  * pgcm's clients send their timeout in this header, as a duration. The server prefers the header to gRPC's own

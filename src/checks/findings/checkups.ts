@@ -8,7 +8,7 @@ import type {
 } from '../../domain/checks/checkup.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatWholeSeconds } from '../../domain/spans.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
@@ -143,7 +143,7 @@ function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Found> {
   yield {
     kind: 'replay-lag',
     endangers: isLarge && replay.delay >= LONG_DELAY ? 'needed' : 'never',
-    text: `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${seconds(replay.delay)} behind. A promotion must replay this WAL first`,
+    text: `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${formatWholeSeconds(replay.delay)} behind. A promotion must replay this WAL first`,
     wayOut: "wait, or run there: SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'",
   };
 }
@@ -215,8 +215,8 @@ function* spool(queue: ArchiveQueue | undefined): Generator<Found> {
 
 function describeQueue({ files, age }: ArchiveQueue): string {
   return files === 1
-    ? `1 file has waited for ${seconds(age)}`
-    : `${files} files wait, the oldest for ${seconds(age)}`;
+    ? `1 file has waited for ${formatWholeSeconds(age)}`
+    : `${files} files wait, the oldest for ${formatWholeSeconds(age)}`;
 }
 
 /** In transactions. A slot in use is held back by a long query, which ends by itself. */
@@ -235,10 +235,6 @@ function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Fo
     ? 'check its receiver: SELECT * FROM pg_stat_replication'
     : `start its receiver; if that is gone for good, run there: SELECT pg_drop_replication_slot('${name}')`;
   return [{ kind: 'slot', endangers: 'never', text, wayOut }];
-}
-
-function seconds(span: Milliseconds): string {
-  return formatDuration(Math.round(span / 1_000) * 1_000);
 }
 
 /** Reports the members whose configuration pgcm could not check. */

@@ -6,7 +6,7 @@ import {
   type SwitchoverReport,
 } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../observe.js';
 import { forbids, notice } from './finding.js';
 

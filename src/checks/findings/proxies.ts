@@ -1,7 +1,7 @@
 import type { BouncerInspection } from '../../domain/checks/inspection.js';
 import type { Finding, ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { shortName } from '../absence.js';
 import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
 import { isOnLostHost } from './absent.js';

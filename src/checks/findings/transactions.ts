@@ -2,7 +2,7 @@ import type { OpenTransaction, PostgresInspection } from '../../domain/checks/in
 import { quoteStatement } from '../../domain/checks/statements.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { formatSize } from '../../util/text/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { sessionPids } from './endpoints.js';

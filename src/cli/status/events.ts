@@ -1,7 +1,8 @@
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Line } from '../terminal/lines.js';
-import { age, formatSpan, plain } from '../text/format.js';
+import { age, plain } from '../text/format.js';
+import { formatSpan } from '../../domain/spans.js';
 
 /** A switchover, or an entry of the journal, in one line. */
 export interface ClusterEvent {

@@ -1,6 +1,6 @@
 import { oneLine } from '../../domain/one-line.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { roundedSize } from '../../util/text/sizes.js';
+import { formatShortAge } from '../../domain/spans.js';
 
 /** Aligns rows in columns. */
 export function columns(heads: readonly string[], rows: readonly (readonly string[])[]): readonly string[] {
@@ -37,21 +37,10 @@ export function bytes(count: number | undefined): string {
   return count === undefined ? '-' : roundedSize(count);
 }
 
-/** Formats a duration, such as `80 ms` or `2.7 s`. */
-export function formatSpan(ms: Milliseconds): string {
-  return ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(1)} s`;
-}
-
 /**
  * Formats the time since `date` in the form `3d4h`. The result may be wrong if `date` comes from another host's clock.
  */
 export function age(date: string, now: string): string {
-  const seconds = Math.max(0, Math.floor((Date.parse(now) - Date.parse(date)) / 1_000));
-  if (!Number.isFinite(seconds)) return 'an unknown time';
-  const [days, hours, minutes] = [seconds / 86_400, (seconds / 3_600) % 24, (seconds / 60) % 60].map(
-    Math.floor,
-  );
-  if (days) return `${days}d${hours}h`;
-  if (hours) return `${hours}h${minutes}m`;
-  return minutes ? `${minutes}m${seconds % 60}s` : `${seconds}s`;
+  const span = Date.parse(now) - Date.parse(date);
+  return Number.isFinite(span) ? formatShortAge(span) : 'an unknown time';
 }

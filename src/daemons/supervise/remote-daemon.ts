@@ -24,7 +24,7 @@ import { TopologyPublisher } from '../../member/publish/topology-publisher.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import { STUCK_AFTER } from '../../util/tasks/vitals.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
 

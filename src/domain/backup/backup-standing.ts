@@ -5,6 +5,7 @@ import type { Coordination } from '../cluster/coordination.js';
 import { oneLine } from '../one-line.js';
 import type { Finding } from '../cluster/switchover.js';
 import type { Milliseconds } from '../time.js';
+import { formatAge } from '../spans.js';
 
 export interface BackupAges {
   readonly backup: Milliseconds | undefined;
@@ -39,14 +40,7 @@ export function agesOf({ state, verified }: BackupNews, clock: number): BackupAg
 }
 
 export function ago(age: Milliseconds | undefined): string {
-  if (age === undefined) return 'never';
-  const units = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['min', 60_000],
-  ] as const;
-  const [unit, size] = units.find(([, one]) => age >= 2 * one) ?? ['s', 1_000];
-  return `${Math.floor(age / size)} ${unit} ago`;
+  return age === undefined ? 'never' : `${formatAge(age, 'd')} ago`;
 }
 
 /** The times are RFC 3339 timestamps. */

@@ -1,5 +1,6 @@
 import { describeToolOptions, type ToolOptions } from './backup-options.js';
 import type { Milliseconds } from '../time.js';
+import { spanText } from '../spans.js';
 
 export const DAY: Milliseconds = 86_400_000;
 
@@ -171,18 +172,6 @@ export function withArchiveSettings(
     ...((site['archive_library'] ?? '') === '' ? {} : { archive_command: '' }),
     ...site,
   };
-}
-
-/** Such as `7d`, `90m` or `10s`. */
-export function spanText(span: Milliseconds): string {
-  const [unit, size] = (
-    [
-      ['d', DAY],
-      ['h', 3_600_000],
-      ['m', 60_000],
-    ] as const
-  ).find(([, one]) => span % one === 0) ?? ['s', 1_000];
-  return `${span / size}${unit}`;
 }
 
 export function describePolicy({

@@ -3,7 +3,7 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { parseCluster, type Cluster } from './answers.js';
 import type { PatroniMembers } from './members.js';
 import type { RestAnswer, Rest } from './rest.js';

@@ -2,7 +2,7 @@ import type { Comparison } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatPosition } from '../../domain/replication/wal-position.js';
 import { monotonic } from '../../util/time/clock.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 
 const PATIENCE: Milliseconds = 60_000;
 

@@ -6,7 +6,7 @@ import type { Log } from '../../domain/log.js';
 import type { OldPrimary } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import type { SharedState } from '../shared.js';
 
 export interface HandoverOptions {

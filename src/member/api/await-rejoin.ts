@@ -4,7 +4,7 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { until } from '../../util/time/until.js';
 
 export const REJOIN_INTERVAL: Milliseconds = 250;

@@ -1,9 +1,8 @@
 import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
 import { no, MAX_STATE_AGE, yes, type HealthAnswer } from '../../domain/checks/health.js';
 import type { RouteReading } from '../../domain/stores.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { formatSize } from '../../util/text/sizes.js';
 import type { BouncerReading } from '../observe/bouncer-watch.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
@@ -66,7 +65,7 @@ export class NodeAnswers {
       return no(`it is not known whether this standby receives WAL: ${reading.why}`);
     const age = monotonic() - reading.at;
     if (age > MAX_STATE_AGE)
-      return no(`this standby last reported its replication state ${formatAge(age)} ago`);
+      return no(`this standby last reported its replication state ${formatDuration(Math.round(age))} ago`);
     const { receiving, lag } = reading.replication;
     if (!receiving) return no('a standby that receives no WAL now');
     if (lag === undefined) return no('a standby whose lag is not known yet');
@@ -119,7 +118,7 @@ export class NodeAnswers {
     if (reading.kind === 'never-asked') return 'PostgreSQL was not asked yet';
     if (reading.kind === 'silent') return `PostgreSQL does not answer: ${reading.why}`;
     const age = monotonic() - reading.at;
-    if (age > MAX_STATE_AGE) return `PostgreSQL last answered ${formatAge(age)} ago`;
+    if (age > MAX_STATE_AGE) return `PostgreSQL last answered ${formatDuration(Math.round(age))} ago`;
     if (reading.inRecovery !== standby)
       return standby
         ? 'not a standby: PostgreSQL is not in recovery'
@@ -168,10 +167,7 @@ export function clusterReady(
  */
 function whyNoQuorum(cluster: Pick<ClusterWatch, 'recent'>): string | undefined {
   const look = cluster.recent(MAX_STATE_AGE)?.topology;
-  if (look === undefined) return `the cluster manager did not answer in the last ${formatAge(MAX_STATE_AGE)}`;
+  if (look === undefined)
+    return `the cluster manager did not answer in the last ${formatDuration(MAX_STATE_AGE)}`;
   return look.quorum ? undefined : 'this partition of the cluster has no quorum';
-}
-
-function formatAge(age: Milliseconds): string {
-  return formatDuration(Math.round(age));
 }

@@ -14,6 +14,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { oldPrimaryState, REJOIN_INTERVAL, rejoinTimeout } from './await-rejoin.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
+import { shellQuoted } from '../../util/text/shell-word.js';
 
 export interface RejoinParts {
   readonly postgres: Pick<Postgres, 'inspect'>;
@@ -167,15 +168,11 @@ function repairCommands(
   if (remedy === 'rewind') {
     return [
       `sudo -u postgres psql -h ${address} -c CHECKPOINT postgres`,
-      `sudo -u postgres pg_rewind --progress --target-pgdata=${quoted(directory)} --source-server='host=${address} dbname=postgres'`,
+      `sudo -u postgres pg_rewind --progress --target-pgdata=${shellQuoted(directory)} --source-server='host=${address} dbname=postgres'`,
     ];
   }
   return [
-    `test ! -e ${quoted(`${directory}/postmaster.pid`)} && mv -T ${quoted(directory)} ${quoted(`${directory}.diverged-`)}"$(date +%Y%m%d-%H%M%S)"`,
-    `cd / && sudo -u postgres pg_basebackup --progress --wal-method=stream --checkpoint=fast -h ${address} -U REPLICATION_USER -D ${quoted(directory)}`,
+    `test ! -e ${shellQuoted(`${directory}/postmaster.pid`)} && mv -T ${shellQuoted(directory)} ${shellQuoted(`${directory}.diverged-`)}"$(date +%Y%m%d-%H%M%S)"`,
+    `cd / && sudo -u postgres pg_basebackup --progress --wal-method=stream --checkpoint=fast -h ${address} -U REPLICATION_USER -D ${shellQuoted(directory)}`,
   ];
-}
-
-function quoted(word: string): string {
-  return `'${word.replaceAll("'", `'\\''`)}'`;
 }

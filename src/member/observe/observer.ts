@@ -14,7 +14,7 @@ import type { SecondOpinion } from './second-opinion.js';
 import { StreamCheck } from './stream-check.js';
 import type { SharedState } from '../shared.js';
 import { tryPort } from '../../util/net/listens.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 
 export interface ObserverOptions {

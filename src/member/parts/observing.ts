@@ -16,7 +16,7 @@ import type { Acting } from './acting.js';
 import type { Common } from './common.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatWholeSeconds } from '../../domain/spans.js';
 import { mayBeDistant } from '../../domain/operations/spec.js';
 
 /** The parts that find out the state of this member and of the others. */
@@ -131,7 +131,7 @@ function otherMembers({
 }: Common): Pick<Observing, 'host' | 'opinion' | 'peers' | 'standbyHosts'> {
   const host = new HostWatch(options.silence, news.changed.tell, (span) => {
     const text =
-      `pgcm on ${member} did not run for ${formatDuration(Math.round(span / 1_000) * 1_000)}, because this host was ` +
+      `pgcm on ${member} did not run for ${formatWholeSeconds(span)}, because this host was ` +
       'frozen, suspended or overloaded. Another member may be the primary now. To check, run: pgcm status';
     log.warn(events.nativeFrozen, { ms: Math.round(span) }, text);
   });

@@ -9,7 +9,7 @@ import { followsBarrier, followsList } from '../../domain/replication/synchronou
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { until } from '../../util/time/until.js';
 
 /**

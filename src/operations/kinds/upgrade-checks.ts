@@ -16,13 +16,12 @@ import {
   wait,
 } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
+import { formatSeconds } from '../../domain/spans.js';
 
 const SURVEY_LIMIT: Milliseconds = 10 * 60_000;
 
 export const planOf = ({ operation }: World): UpgradePlan =>
   operation.upgrade ?? { version: 0, limit: 0, predicted: 0 };
-
-export const seconds = (span: Milliseconds): string => `${(span / 1_000).toFixed(1)} s`;
 
 const OBSTACLE = 'Obstacle: ';
 
@@ -67,7 +66,7 @@ export const checks: Planner = {
     const { predicted = 0 } = answer.upgrade ?? {};
     const { limit } = planOf(world);
     const advice = `--max-pause ${Math.ceil((1.5 * predicted) / 1_000)}s`;
-    const tooLong = `clients would wait about ${seconds(predicted)}, and the limit is ${seconds(limit)}. If they can wait longer, add ${advice}`;
+    const tooLong = `clients would wait about ${formatSeconds(predicted)}, and the limit is ${formatSeconds(limit)}. If they can wait longer, add ${advice}`;
     const next = step('decide', '', { upgrade: { ...planOf(world), predicted } });
     return withObstacles(next, [...foundByMembers(world), ...(predicted > limit ? [tooLong] : [])]);
   },
@@ -83,7 +82,7 @@ export const checks: Planner = {
       spared === ''
         ? 'No member can keep the old version, so afterwards only a backup leads back'
         : `${spared} keeps the old version as a reserve`;
-    const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${seconds(predicted)}. ${reserve}`;
+    const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${formatSeconds(predicted)}. ${reserve}`;
     return has(world, 'dry-run')
       ? end('done', text)
       : step('stage', text, { orders: orders(world, 'stage', members) });

@@ -4,8 +4,9 @@ import type { Upgraded } from '../../domain/operations/upgrade-state.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
-import { checks, planOf, seconds } from './upgrade-checks.js';
+import { checks, planOf } from './upgrade-checks.js';
 import { beginEnding, endings, returnToReserve } from './upgrade-endings.js';
+import { formatSeconds } from '../../domain/spans.js';
 
 /** The time that an undo needs. The start of the new version needs about as much. */
 const UNDO_TIME: Milliseconds = 3_000;
@@ -54,7 +55,7 @@ export const upgrade: Planner = {
         (pause.kind !== 'paused' && 'the member that held the pause was interrupted') ||
         (pause.kind === 'paused' &&
           pause.elapsed > limit - UNDO_TIME &&
-          `the pause was about to exceed its limit of ${seconds(limit)}. To allow more, use --max-pause`));
+          `the pause was about to exceed its limit of ${formatSeconds(limit)}. To allow more, use --max-pause`));
     if (why !== false) return undo(world, why);
     if (record === undefined || answers(world).length < operation.orders.length)
       return wait('the data is upgraded');
@@ -91,7 +92,9 @@ export const upgrade: Planner = {
     const { pause, primary, spec } = world;
     if (pause.kind === 'paused' || primary === '') return waitAtMost(world, LONG, 'the clients continue');
     const waited =
-      pause.kind === 'ended' ? [`clients have waited ${seconds(pause.elapsed)}`, ...pause.problems] : [];
+      pause.kind === 'ended'
+        ? [`clients have waited ${formatSeconds(pause.elapsed)}`, ...pause.problems]
+        : [];
     const text = `${primary} runs PostgreSQL ${spec.upgraded?.to ?? ''}. Rebuilding the planner's statistics`;
     const failure = pause.kind === 'ended' ? pause.problems.join('; ') : '';
     return {

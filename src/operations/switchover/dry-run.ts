@@ -2,7 +2,7 @@ import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
 import { expectedPause } from '../../checks/findings/etcd.js';
 import { describeWeighed } from '../../checks/findings/finding.js';
 import { valueOf } from '../../checks/observe.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
 import { examine } from './examine.js';
 import { exitStatus } from './outcome.js';

@@ -11,7 +11,7 @@ import { chooseTarget } from '../../checks/findings/standbys.js';
 import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
 import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 

@@ -1,6 +1,6 @@
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { describeFinding, describeWeighed } from '../../checks/findings/finding.js';
 import { addressOf } from '../../checks/observe.js';
 import type { SwitchoverContext } from './context.js';

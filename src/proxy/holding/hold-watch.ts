@@ -10,7 +10,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic, timerSpan } from '../../util/time/clock.js';
 import { sleep, withEither } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { retryForever, type Backoff } from '../../util/time/retry.js';

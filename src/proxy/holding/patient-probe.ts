@@ -4,7 +4,7 @@ import type { HostProbe } from '../../domain/cluster/host-probe.js';
 import type { PrimaryProbe, ProbeFinding } from '../../domain/routing/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError, sleep, withEither } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 
 /** How long a PostgreSQL whose port still answers may take for a probe. After this time, it hangs. */
 export const SLOWEST_ANSWER: Milliseconds = 10_000;

@@ -15,7 +15,7 @@ import type { PauseReason } from '../../adapters/pgbouncer/pausing/active-pauses
 import type { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep, withEither } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';

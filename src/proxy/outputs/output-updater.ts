@@ -6,7 +6,7 @@ import type { Route } from '../../domain/routing/route.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { withEither } from '../../util/time/deadline.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { backoffDelay, type Backoff } from '../../util/time/retry.js';

@@ -3,7 +3,7 @@ import type { Bouncer, BouncerDatabase } from '../../domain/routing/bouncer.js';
 import type { PrimaryDatabases } from '../../domain/routing/bouncer-config.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../../util/text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { until } from '../../util/time/until.js';
 
 const VERIFY_INTERVAL: Milliseconds = 20;

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 import { patientTimer } from '../time/patience.js';
 
 /** Long enough for the kernel to repeat a lost packet. */

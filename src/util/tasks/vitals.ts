@@ -1,6 +1,6 @@
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../time/clock.js';
-import { formatDuration } from '../text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 
 /**
  * Extra time before a loop counts as stuck, in case the machine is very busy. Callers of `Vitals.watch` set `limit` to

@@ -1,4 +1,5 @@
 import type { Milliseconds } from '../../domain/time.js';
+import { toNanosecond } from '../../domain/spans.js';
 
 const UNITS: Readonly<Record<string, number>> = {
   ns: 1e-6,
@@ -30,30 +31,4 @@ export function parseDuration(signed: string): Milliseconds | undefined {
     total += Number(number) * (UNITS[unit ?? ''] ?? Number.NaN);
   }
   return Number.isFinite(total) ? toNanosecond(total) : undefined;
-}
-
-/** Formats a duration as Go's Duration.String does: `25s`, `1m0s`, `500ms`, `1h0m0s`. */
-export function formatDuration(span: Milliseconds): string {
-  if (span < 0) return `-${formatDuration(-span)}`;
-  // Round first. Otherwise 59999.9999999 ms would become 60s, and not 1m0s.
-  const ms = toNanosecond(span);
-  if (ms === 0) return '0s';
-  if (ms < 1e-3) return `${trim(ms * 1e6)}ns`;
-  if (ms < 1) return `${trim(ms * 1_000)}µs`;
-  if (ms < 1_000) return `${trim(ms)}ms`;
-  const hours = Math.floor(ms / 3_600_000);
-  const minutes = Math.floor((ms % 3_600_000) / 60_000);
-  const seconds = `${trim((ms % 60_000) / 1_000)}s`;
-  if (hours > 0) return `${hours}h${minutes}m${seconds}`;
-  return minutes > 0 ? `${minutes}m${seconds}` : seconds;
-}
-
-function trim(n: number): string {
-  return String(Number(n.toFixed(9)));
-}
-
-/** Rounds to the nearest nanosecond, to remove floating-point errors. The result is still in milliseconds. */
-function toNanosecond(ms: number): number {
-  const nanoseconds = Math.round(ms * 1e6);
-  return Number.isSafeInteger(nanoseconds) ? nanoseconds / 1e6 : ms;
 }

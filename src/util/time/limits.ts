@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { formatDuration } from '../text/durations.js';
+import { formatDuration } from '../../domain/spans.js';
 
 /**
  * Lets a message about a timeout name the option that changes it. The same code often runs with a fixed limit too, or in

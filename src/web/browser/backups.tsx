@@ -1,5 +1,6 @@
 import type { VNode } from 'preact';
-import { counted, formatAge } from '../format.js';
+import { counted } from '../format.js';
+import { formatAge } from '../../domain/spans.js';
 import type { PageView } from '../view.js';
 import { Mark, Section, Time } from './parts.js';
 

@@ -1,6 +1,6 @@
 import { render, type VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { formatAge } from '../format.js';
+import { formatAge } from '../../domain/spans.js';
 import type { PageView } from '../view.js';
 import { Backups } from './backups.js';
 import { Events } from './events.js';

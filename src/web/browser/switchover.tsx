@@ -1,5 +1,5 @@
 import type { VNode } from 'preact';
-import { formatSpan } from '../format.js';
+import { formatElapsed } from '../format.js';
 import type { PageView } from '../view.js';
 import { Mark, Section, Time } from './parts.js';
 import { WaitChart } from './wait-chart.js';
@@ -20,7 +20,7 @@ export function Switchover({ view: { switchover, waits } }: { readonly view: Pag
         <strong>{`${from && `from ${from}`}${to && ` to ${to}`}${(from || to) && ': '}${state}`}</strong>
       </p>
       <p class="quiet">
-        <Time at={startedAt} /> · {formatSpan(length)}
+        <Time at={startedAt} /> · {formatElapsed(length)}
       </p>
       {summary !== '' && <p class="quiet">{summary}</p>}
       {message !== '' && <p>{message}</p>}
@@ -31,7 +31,7 @@ export function Switchover({ view: { switchover, waits } }: { readonly view: Pag
             <span class="track">
               <span class="bar" style={{ left: percent(lengthOf(i)), width: percent(ms) }} />
             </span>
-            <span class="number">{formatSpan(ms)}</span>
+            <span class="number">{formatElapsed(ms)}</span>
             {error !== '' && <p>failed{message.includes(error) ? '' : `: ${error}`}</p>}
           </li>
         ))}

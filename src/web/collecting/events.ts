@@ -1,6 +1,6 @@
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
-import { formatSpan } from '../format.js';
+import { formatElapsed } from '../format.js';
 import type { EventView } from '../view.js';
 import { levelOfOutcome, pauseText } from './switchover-track.js';
 
@@ -29,7 +29,7 @@ function ofReport(report: SwitchoverReport): EventView {
 function ofEntry({ at, kind, by, text, elapsed, outcome }: JournalEntry): EventView {
   const details = [
     outcome?.message ?? text,
-    ...(elapsed === undefined ? [] : [`took ${formatSpan(elapsed)}`]),
+    ...(elapsed === undefined ? [] : [`took ${formatElapsed(elapsed)}`]),
     ...(by === '' ? [] : [`asked for by ${by}`]),
   ];
   return {

@@ -2,7 +2,7 @@ import { revisionOf } from '../../domain/stores.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { describePause } from '../../operations/switchover/report.js';
-import { formatSpan } from '../format.js';
+import { formatElapsed } from '../format.js';
 import type { Level, SwitchoverView } from '../view.js';
 import type { Live } from './live.js';
 import { pauseIn } from '../../domain/cluster/switchover.js';
@@ -120,5 +120,5 @@ export function levelOfOutcome(outcome: string): Level {
 }
 
 export function pauseText(report: SwitchoverReport): string {
-  return describePause(report, formatSpan);
+  return describePause(report, formatElapsed);
 }

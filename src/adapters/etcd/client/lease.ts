@@ -2,7 +2,7 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import type { Etcd, LeaseId } from './client.js';
 
 export type LeaseCalls = Pick<Etcd, 'name' | 'closed' | 'grantLease' | 'keepAlive' | 'revokeLease'>;

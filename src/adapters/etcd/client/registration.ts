@@ -7,7 +7,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { backoffDelay, retryForever, type Backoff } from '../../../util/time/retry.js';
 import { WakeUp } from '../../../util/tasks/wake-up.js';

@@ -1,7 +1,7 @@
 import { WatchClient, type IWatchResponse } from 'etcd3/lib/rpc.js';
 import type { Revision } from '../../../domain/routing/route.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { EtcdCaller, Limits, EtcdConnection } from './member.js';

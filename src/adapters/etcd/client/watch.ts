@@ -5,7 +5,7 @@ import type { Revision } from '../../../domain/routing/route.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, sleep } from '../../../util/time/deadline.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { backoffDelay, type Backoff } from '../../../util/time/retry.js';
 import type { Etcd } from './client.js';
 import type { MemberFailure } from './failure.js';

@@ -5,7 +5,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import type { ActivePause } from './active-pauses.js';
 
 const CHECK_INTERVAL: Milliseconds = 10;

@@ -8,7 +8,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, untilAborted } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { Latest } from '../../../util/tasks/latest.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { retryForever } from '../../../util/time/retry.js';

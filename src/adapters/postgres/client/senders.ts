@@ -2,7 +2,7 @@ import type { WalSender } from '../../../domain/checks/inspection.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**

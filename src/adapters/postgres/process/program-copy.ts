@@ -8,6 +8,7 @@ import { moveTree, removeFile, removeTree } from '../../../util/files/folders.js
 import { ifExists } from '../../../util/files/if-exists.js';
 import { until } from '../../../util/time/until.js';
 import { exists } from '../disk/layout.js';
+import { statePath } from '../../../util/files/state-paths.js';
 
 /**
  * Each new connection loads libraries such as plpgsql.so from disk, and those of a later minor version do not fit the
@@ -37,7 +38,7 @@ export async function copyFor(program: string, stateDirectory: string): Promise<
   if (!(await exists(join(original, 'lib/plpgsql.so'))) || (await exists(join(original, 'share'))))
     return undefined;
   const state = (await ifExists(realpath(stateDirectory))) ?? stateDirectory;
-  return { original, folder: join(state, 'programs', basename(original)) };
+  return { original, folder: join(statePath(state, 'programs'), basename(original)) };
 }
 
 export const programIn = ({ folder }: ProgramCopy): string => join(folder, PROGRAM);

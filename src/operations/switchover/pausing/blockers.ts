@@ -4,7 +4,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { describeTransaction } from '../../../checks/findings/transactions.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { growsWith } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';

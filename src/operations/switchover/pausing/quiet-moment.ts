@@ -5,7 +5,7 @@ import { blockingFindings } from '../../../checks/findings/all.js';
 import { blockersAmong, describeTransaction } from '../../../checks/findings/transactions.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, sleep } from '../../../util/time/deadline.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { remainingTransactions } from './blockers.js';

@@ -5,7 +5,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { growsWith } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';

@@ -3,7 +3,7 @@ import { events } from '../../../domain/events.js';
 import type { HeldLock } from '../../../domain/stores.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { growsWith } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import type { SwitchoverStep } from '../pipeline.js';

@@ -6,7 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { growsWith, setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, apisFirst, mandateOf } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';

@@ -6,7 +6,7 @@ import { valueOf } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, manyListeners, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { growsWith } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, openWatches, type Pausing, type SwitchoverContext } from '../context.js';
 import { all } from '../nodes.js';

@@ -4,7 +4,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
 import { describeLimit, setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf } from '../nodes.js';

@@ -3,7 +3,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import { reportedSteps, type Finding } from '../../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { formatDuration } from '../../../util/text/durations.js';
+import { formatDuration } from '../../../domain/spans.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';

@@ -5,7 +5,7 @@ import type { Revision } from '../../../../domain/routing/route.js';
 import type { FailoverLock, HeldLock, LockHolder } from '../../../../domain/stores.js';
 import type { Milliseconds } from '../../../../domain/time.js';
 import { abortError } from '../../../../util/time/deadline.js';
-import { formatDuration } from '../../../../util/text/durations.js';
+import { formatDuration } from '../../../../domain/spans.js';
 import type { Etcd, LeaseId } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
 import { Lease } from '../../client/lease.js';

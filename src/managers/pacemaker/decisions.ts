@@ -1,7 +1,7 @@
 import { decide, decisions, type Decision, type View } from '../../member/decide/decide.js';
 import type { AgentOrder } from './agent-socket.js';
 
-/** `table` below reuses the decision table of member/control/decide.ts. It omits these rows, which Pacemaker handles itself. */
+/** `table` below reuses the decision table of member/decide/decide.ts. It omits these rows, which Pacemaker handles itself. */
 const PACEMAKER_DECIDES = [
   'cut-off',
   'frozen',

@@ -50,7 +50,7 @@ export interface AgentOrdersOptions {
 /**
  * Carries out the orders of Pacemaker (start, stop, promote, demote, monitor), which the resource agent passes on.
  * Pacemaker decides when PostgreSQL runs on this node, and which member is promoted. Between two orders, pgcm's control
- * loop (member/control/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
+ * loop (member/act/control-loop.ts) manages PostgreSQL. For example, it rewinds an old primary.
  */
 export class AgentOrders implements Director {
   readonly #options: AgentOrdersOptions;

@@ -10,10 +10,11 @@ import type { Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../adapters/pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic } from '../util/time/clock.js';
-import { sleep, untilAborted } from '../util/time/deadline.js';
+import { untilAborted } from '../util/time/deadline.js';
 import { untilIdle } from '../util/time/idle.js';
 import { anyChanged, Latest } from '../util/tasks/latest.js';
 import { runServices, type Service } from '../util/tasks/service-group.js';
+import { periodically } from '../util/tasks/periodically.js';
 import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 import { WriteBudget } from './write-budget.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
@@ -92,18 +93,17 @@ export class Registrar implements Service {
 
   async #inspectForever(signal: AbortSignal): Promise<void> {
     const { bouncers, follows, timeout, pauses, hold, lookInterval = LOOK_INTERVAL } = this.#options;
-    while (!signal.aborted) {
+    // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
+    const works = (): boolean => this.#inspections.value.every(({ inspection }) => inspection.error === '');
+    const interval = (): Milliseconds => (works() ? lookInterval : RETRY_INTERVAL);
+    await periodically({ interval, first: 'at once' }, signal, async () => {
       // During a pause, an inspection could delay the RESUME, so skip it. PauseManager polls the PgBouncers in the
       // meantime. After hold-timeout, query_wait_timeout can be lowered for a moment, which must not be published.
-      if (pauses.status.value.reasons.length === 0 && hold.value.kind !== 'over') {
-        this.#inspections.set(
-          await Promise.all(bouncers.map((one) => inspectBouncer(one, follows, timeout, signal))),
-        );
-      }
-      const works = this.#inspections.value.every(({ inspection }) => inspection.error === '');
-      // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
-      await sleep(works ? lookInterval : RETRY_INTERVAL, signal);
-    }
+      if (pauses.status.value.reasons.length > 0 || hold.value.kind === 'over') return;
+      this.#inspections.set(
+        await Promise.all(bouncers.map((one) => inspectBouncer(one, follows, timeout, signal))),
+      );
+    });
   }
 
   async #publishForever(signal: AbortSignal): Promise<void> {

@@ -1,8 +1,9 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { preparedStatementsOf, type PreparedStatements } from '../../domain/routing/prepared-statements.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep, withTimeout } from '../../util/time/deadline.js';
+import { withTimeout } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 const INTERVAL: Milliseconds = 10_000;
 const INTERVAL_WHILE_UNKNOWN: Milliseconds = 500;
@@ -30,6 +31,6 @@ export class BouncerAbilities implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const interval = (): Milliseconds =>
       this.preparedStatements === undefined ? INTERVAL_WHILE_UNKNOWN : INTERVAL;
-    while ((await sleep(interval(), signal)) === 'elapsed') await this.look(signal);
+    await periodically({ interval }, signal, () => this.look(signal));
   }
 }

@@ -7,6 +7,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { Decision, View } from '../../member/decide/decide.js';
 import type { DirectedParts, Director } from '../../member/director.js';
 import type { LocalView } from '../../member/observe/local-view.js';
@@ -188,14 +189,14 @@ export class AgentOrders implements Director {
   async #createRecord({ shared }: DirectedParts, signal: AbortSignal): Promise<void> {
     const { createRecord, log } = this.#options;
     const problems = new LogOnce();
-    while ((await sleep(RECORD_RETRY_INTERVAL, signal)) === 'elapsed') {
-      if (shared.seen !== undefined || shared.record?.kind !== 'missing') continue;
-      if (this.#lastReport.value?.state !== 'standby' || this.#instances === undefined) continue;
+    await periodically({ interval: RECORD_RETRY_INTERVAL }, signal, async () => {
+      if (shared.seen !== undefined || shared.record?.kind !== 'missing') return;
+      if (this.#lastReport.value?.state !== 'standby' || this.#instances === undefined) return;
       const error = await createRecord(this.#instances, signal).catch(describeError);
-      if (error === undefined || !problems.isNew('record', error)) continue;
+      if (error === undefined || !problems.isNew('record', error)) return;
       const text = 'there is no record yet of who may be promoted, so no member is promoted';
       log.warn(events.nativeError, { error }, text);
-    }
+    });
   }
 
   /** Carries out an order. Never throws. */

@@ -5,10 +5,10 @@ import { haveLeft, type Readers, type ReaderState } from '../../domain/routing/r
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 
 export interface ReaderDrainOptions {
@@ -108,15 +108,14 @@ export class ReaderDrain implements Service {
   }
 
   async #followPlans(signal: AbortSignal): Promise<void> {
-    do {
+    const interval = (): Milliseconds | undefined => (this.#state === 'leaving' ? COUNT_INTERVAL : undefined);
+    await periodically({ interval, first: 'at once', wake: this.#wake }, signal, async () => {
       const state = await this.#next(signal);
-      if (state === this.#state) continue;
+      if (state === this.#state) return;
       this.#state = state;
       this.#changes.set(this.#changes.value + 1);
       this.#options.onChange();
-    } while (
-      (await this.#wake.wait(this.#state === 'leaving' ? COUNT_INTERVAL : undefined, signal)) !== 'aborted'
-    );
+    });
   }
 
   async #next(signal: AbortSignal): Promise<ReaderState> {
@@ -168,17 +167,17 @@ export class ReaderDrain implements Service {
   }
 
   async #expireRequests(signal: AbortSignal): Promise<void> {
-    while ((await sleep(REQUEST_INTERVAL, signal)) === 'elapsed') {
+    await periodically({ interval: REQUEST_INTERVAL }, signal, async () => {
       const request = this.#request;
-      if (request === undefined || this.#isMoving) continue;
+      if (request === undefined || this.#isMoving) return;
       try {
         await request.stillWanted(signal);
       } catch {
-        if (this.#request !== request) continue;
+        if (this.#request !== request) return;
         this.#request = undefined;
         this.#options.onChange();
       }
-    }
+    });
   }
 
   async #waitWhile(holds: () => boolean, limit: Milliseconds, signal: AbortSignal): Promise<void> {

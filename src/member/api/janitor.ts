@@ -1,14 +1,13 @@
 import type { ClusterControl } from '../../domain/cluster/cluster.js';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { LockView } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 /**
  * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of
@@ -41,7 +40,6 @@ export class Janitor implements Service {
   readonly name = 'janitor';
   readonly #options: JanitorOptions;
   #orphansBefore: ReadonlySet<string> = new Set();
-  readonly #problems = new LogOnce();
   #seen: { readonly moves: number; readonly at: Milliseconds } | undefined;
 
   constructor(options: JanitorOptions) {
@@ -57,17 +55,12 @@ export class Janitor implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL } = this.#options;
-    while ((await sleep(interval, signal)) === 'elapsed') {
-      try {
-        await runWithDeadline('checking for requests of dead switchovers', TIMEOUT, signal, (on) =>
-          this.#sweep(on),
-        );
-        this.#problems.settle('check');
-      } catch (error) {
-        if (!signal.aborted) this.#warn(describeError(error));
-      }
-    }
+    const { interval = INTERVAL, log } = this.#options;
+    const onError = (error: string): void =>
+      log.warn(events.orphanedMove, { error }, 'could not check for requests of dead switchovers');
+    await periodically({ interval, onError }, signal, () =>
+      runWithDeadline('checking for requests of dead switchovers', TIMEOUT, signal, (on) => this.#sweep(on)),
+    );
   }
 
   async #sweep(signal: AbortSignal): Promise<void> {
@@ -107,15 +100,6 @@ export class Janitor implements Service {
       events.orphanedMove,
       { switchover: id },
       'withdrew the request of a switchover that no longer holds the failover lock',
-    );
-  }
-
-  #warn(error: string): void {
-    if (!this.#problems.isNew('check', error)) return;
-    this.#options.log.warn(
-      events.orphanedMove,
-      { error },
-      'could not check for requests of dead switchovers',
     );
   }
 }

@@ -1,4 +1,3 @@
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
@@ -8,10 +7,11 @@ import type { HistoryStore, LockView } from '../../domain/stores.js';
 import { reportedSteps, type SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
 
 export interface OrphanRejoinOptions {
@@ -73,19 +73,20 @@ export class OrphanRejoin implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed') {
+    const { interval = INTERVAL, log } = this.#options;
+    const report = (error: string): void =>
+      log.warn(events.rejoinEnd, { error }, 'could not start PostgreSQL on this node as a standby yet');
+    await periodically({ interval }, signal, async () => {
       const served = this.#served;
-      if (served === undefined) continue;
-      try {
+      if (served === undefined) return;
+      const check = async (): Promise<void> => {
         const done = await this.#check(served, signal);
         // If a new switchover has replaced `#served` during the check, keep tracking the new one.
         if (done && this.#served === served) this.#served = undefined;
-        this.#problems.settle('rejoin');
-      } catch (error) {
-        if (!signal.aborted) this.#warn(describeError(error));
-        if (this.#served === served && overdue(served)) this.#served = undefined;
-      }
-    }
+      };
+      const error = await this.#problems.attempt('rejoin', check, report, () => signal.aborted);
+      if (error !== undefined && this.#served === served && overdue(served)) this.#served = undefined;
+    });
   }
 
   /** @returns true if this switchover needs no further action */
@@ -133,15 +134,6 @@ export class OrphanRejoin implements Service {
     // `rejoin.run` logs the result.
     await rejoin.run({ primary, timeout: REJOIN_TIMEOUT }, () => pass(signal), signal);
     return true;
-  }
-
-  #warn(error: string): void {
-    if (!this.#problems.isNew('rejoin', error)) return;
-    this.#options.log.warn(
-      events.rejoinEnd,
-      { error },
-      'could not start PostgreSQL on this node as a standby yet',
-    );
   }
 }
 

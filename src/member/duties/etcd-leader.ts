@@ -3,8 +3,8 @@ import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface EtcdLeaderOptions {
   /** The name of this node in the PostgreSQL cluster. */
@@ -43,16 +43,16 @@ export class EtcdLeader implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
-    while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed') {
+    await periodically({ interval: this.#options.interval ?? INTERVAL }, signal, async () => {
       const primary = currentPrimary();
       await chooseEtcdMember(primary?.address, signal);
       const needed = this.#options.needed();
       const isPrimary = primary?.name === member;
-      if (!isPrimary && !needed.some(({ name }) => name === member)) continue;
+      if (!isPrimary && !needed.some(({ name }) => name === member)) return;
       const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
       const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
       if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
-    }
+    });
   }
 
   /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */

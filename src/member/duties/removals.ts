@@ -1,6 +1,6 @@
 import type { Coordination, CoordinationStore, ListedMember } from '../../domain/cluster/coordination.js';
 import { slotOf } from '../../domain/replication/entitlement.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import {
   isRemovedHost,
@@ -15,6 +15,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 /** How often the primary looks for removed hosts among its standbys. */
 const INTERVAL: Milliseconds = 5_000;
@@ -128,23 +129,21 @@ export class Removals implements Service {
 
   async #enforce(signal: AbortSignal): Promise<void> {
     let hasStopped = false;
-    while ((await this.#wake.wait(INTERVAL, signal)) !== 'aborted') {
+    const enforce = async (): Promise<void> => {
+      if (!this.#isRemoved) {
+        await this.#keepOthersOut(signal);
+      } else if (!hasStopped) {
+        await this.stopIfRemoved(signal);
+        hasStopped = true;
+      }
+    };
+    const report = (error: string): void =>
+      this.#options.log.warn(events.nativeError, { error }, 'a removed host could not be shut out');
+    await periodically({ interval: INTERVAL, wake: this.#wake }, signal, () => {
       // End `pgcm supervise`. After its restart, it does not get past `requireMember`.
       if (this.#isRemoved && this.#mayRunPostgres) throw this.#removedError();
-      try {
-        if (!this.#isRemoved) {
-          await this.#keepOthersOut(signal);
-        } else if (!hasStopped) {
-          await this.stopIfRemoved(signal);
-          hasStopped = true;
-        }
-        this.#problems.settle('enforce');
-      } catch (thrown) {
-        const error = describeError(thrown);
-        if (signal.aborted || !this.#problems.isNew('enforce', error)) continue;
-        this.#options.log.warn(events.nativeError, { error }, 'a removed host could not be shut out');
-      }
-    }
+      return this.#problems.attempt('enforce', enforce, report, () => signal.aborted);
+    });
   }
 
   async #keepOthersOut(signal: AbortSignal): Promise<void> {

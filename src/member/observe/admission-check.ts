@@ -7,6 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 
 export interface AdmissionCheckOptions {
@@ -47,7 +48,7 @@ export class AdmissionCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      while ((await this.#wake.wait(INTERVAL, signal)) !== 'aborted') await this.#check(signal);
+      await periodically({ interval: INTERVAL, wake: this.#wake }, signal, () => this.#check(signal));
     } catch (error) {
       if (!signal.aborted) throw error;
     }

@@ -2,9 +2,10 @@ import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { describeError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
@@ -43,13 +44,13 @@ export class BouncerWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { bouncers, interval = INTERVAL } = this.#options;
-    do {
+    await periodically({ interval, first: 'at once' }, signal, async () => {
       const at = monotonic();
       const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));
       const problems = answers.filter((problem) => problem !== undefined);
       if (problems.length === 0) this.#answeredAt = at;
       this.#lastResult = { kind: 'asked', problems };
-    } while ((await sleep(interval, signal)) === 'elapsed');
+    });
   }
 
   async #ask(bouncer: Bouncer, signal: AbortSignal): Promise<string | undefined> {

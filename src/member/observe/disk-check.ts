@@ -1,8 +1,8 @@
 import { hasCode } from '../../domain/errors.js';
 import type { LocalRoles } from '../../domain/replication/local-role.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
@@ -38,19 +38,19 @@ export class DiskCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { hang, local, isPrimary, isMoving, onChange } = this.#options;
-    while ((await sleep(INTERVAL, signal)) === 'elapsed') {
+    await periodically({ interval: INTERVAL }, signal, async () => {
       // Skip the check during a switchover. The test write can generate WAL that the new primary might not receive. Then
       // the old primary would need pg_rewind.
-      if (isMoving()) continue;
+      if (isMoving()) return;
       const hangs =
         (isPrimary() || this.#hangs) &&
         (await local.flush(hang, signal).then(
           () => false,
           (error: unknown) => hasCode(error, 'timed-out'),
         ));
-      if (hangs === this.#hangs) continue;
+      if (hangs === this.#hangs) return;
       this.#hangs = hangs;
       onChange();
-    }
+    });
   }
 }

@@ -1,4 +1,3 @@
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/routing/route.js';
@@ -77,7 +76,7 @@ export class HistoryWatch implements Service {
 
   async #read(signal: AbortSignal): Promise<void> {
     const { history, timeout, log } = this.#options;
-    try {
+    const read = async (): Promise<void> => {
       const { reports, revision } = await runWithDeadline(
         'reading the history',
         setBy(timeout, 'etcd-timeout'),
@@ -88,16 +87,10 @@ export class HistoryWatch implements Service {
         for (const report of reports) this.#count(report);
       this.#last = reports.at(-1) ?? this.#last;
       this.#lastRevision = revision;
-      this.#problems.settle('history');
-    } catch (thrown) {
-      const error = describeError(thrown);
-      if (signal.aborted || !this.#problems.isNew('history', error)) return;
-      log.warn(
-        events.historyError,
-        { error },
-        'could not read the history, so the switchover metrics are stale',
-      );
-    }
+    };
+    const text = 'could not read the history, so the switchover metrics are stale';
+    const warn = (error: string): void => log.warn(events.historyError, { error }, text);
+    await this.#problems.attempt('history', read, warn, () => signal.aborted);
   }
 
   /**

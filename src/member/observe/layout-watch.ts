@@ -1,8 +1,9 @@
 import { describeError } from '../../domain/errors.js';
 import type { LayoutLimit } from '../../domain/checks/layout.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface Disks {
   /** What the member's disks and host rule out. */
@@ -26,8 +27,7 @@ export class LayoutWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    do await this.look(signal);
-    while ((await sleep(INTERVAL, signal)) === 'elapsed');
+    await periodically({ interval: INTERVAL, first: 'at once' }, signal, () => this.look(signal));
   }
 
   async look(signal: AbortSignal): Promise<void> {

@@ -1,8 +1,8 @@
 import type { LoginProbes } from '../../domain/replication/local-role.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface LoginCheckOptions {
   readonly probes: LoginProbes;
@@ -54,13 +54,13 @@ export class LoginCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      do {
+      await periodically({ interval: INTERVAL, first: 'at once' }, signal, async () => {
         this.#waitingSince = monotonic();
         // Check without a pause during a hang, so that its end is noticed at once.
         while (!(await this.#answers(signal)));
         this.#waitingSince = undefined;
         this.#set('answers');
-      } while ((await sleep(INTERVAL, signal)) === 'elapsed');
+      });
     } catch (error) {
       if (!signal.aborted) throw error;
     }

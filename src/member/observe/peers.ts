@@ -1,8 +1,9 @@
 import type { ListedMember } from '../../domain/cluster/coordination.js';
 import type { SeenRecord } from '../../domain/replication/entitlement.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface PeersOptions {
   /** The name of this member. */
@@ -59,9 +60,8 @@ export class Peers implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let pause = FIRST_POLL_DELAY; (await sleep(pause, signal)) === 'elapsed'; pause = POLL_INTERVAL) {
-      await this.allSeen(signal);
-    }
+    const schedule = { interval: POLL_INTERVAL, first: FIRST_POLL_DELAY };
+    await periodically(schedule, signal, () => this.allSeen(signal));
   }
 
   /**

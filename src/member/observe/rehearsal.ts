@@ -10,11 +10,12 @@ import {
 } from '../../domain/checks/rehearsal.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { Evidence } from '../../util/net/evidence.js';
 import { logRehearsal } from '../../util/rehearsal-log.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 
@@ -57,9 +58,9 @@ export class MemberRehearser implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { member, shared, trials } = this.#options;
     let proxiesDueAt: Milliseconds = 0;
-    while ((await sleep(TICK, signal)) === 'elapsed') {
+    await periodically({ interval: TICK }, signal, async () => {
       // Clients wait during a move.
-      if ((shared.coordination?.moves ?? []).length > 0) continue;
+      if ((shared.coordination?.moves ?? []).length > 0) return;
       if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
       else if (monotonic() - this.#triedAt >= (this.#result.failures.length > 0 ? RETRY_INTERVAL : INTERVAL))
         // A round that hangs proves nothing. Other checks report a hanging disk or server.
@@ -71,7 +72,7 @@ export class MemberRehearser implements Service {
         proxiesDueAt = monotonic() + proxiesInterval(found?.proxies ?? 0);
       }
       this.#count();
-    }
+    });
   }
 
   /** Returns the last result if it began within `maxAge`. Otherwise rehearses now, with all databases. */

@@ -17,6 +17,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 
 export interface ServingCheckOptions {
@@ -148,10 +149,12 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let isBusy = false; (await this.#wake.wait(isBusy ? INTERVAL : undefined, signal)) !== 'aborted';) {
+    let isBusy = false;
+    const interval = (): Milliseconds | undefined => (isBusy ? INTERVAL : undefined);
+    await periodically({ interval, wake: this.#wake }, signal, async () => {
       await this.#look(signal);
       isBusy = this.#unserved !== undefined || this.#keeping?.isOver === false;
-    }
+    });
   }
 
   async #look(signal: AbortSignal): Promise<void> {

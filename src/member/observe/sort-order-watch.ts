@@ -1,14 +1,13 @@
 import { isDeepStrictEqual } from 'node:util';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { sortVerdict, type Collations, type SortOrderStore } from '../../domain/checks/sort-order.js';
 import type { SortVerdict, SortVersions } from '../../domain/checks/sort-order.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 
 export interface SortOrderWatchOptions {
@@ -56,11 +55,11 @@ export class SortOrderWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    while ((await sleep(INTERVAL, signal)) === 'elapsed') {
+    await periodically({ interval: INTERVAL }, signal, async () => {
       await this.measure(signal);
       if (!this.#isSettledPrimary) this.#dueAt = 0;
       else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
-    }
+    });
   }
 
   get #isSettledPrimary(): boolean {
@@ -82,17 +81,8 @@ export class SortOrderWatch implements Service {
   }
 
   async #attempt(name: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {
-    try {
-      await work();
-      this.#problems.settle(name);
-    } catch (thrown) {
-      const error = describeError(thrown);
-      if (!signal.aborted && this.#problems.isNew(name, error))
-        this.#options.log.warn(
-          events.nativeError,
-          { error },
-          'pgcm could not find out how this member sorts text',
-        );
-    }
+    const text = 'pgcm could not find out how this member sorts text';
+    const report = (error: string): void => this.#options.log.warn(events.nativeError, { error }, text);
+    await this.#problems.attempt(name, work, report, () => signal.aborted);
   }
 }

@@ -11,15 +11,14 @@ import {
 } from '../../domain/backup/backup-schedule.js';
 import type { Coordination, MemberReport } from '../../domain/cluster/coordination.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { running, type Journal } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import { Jobs, type JobKind, type Try } from './jobs.js';
 import type { LocalBackups } from './local.js';
 import { Term } from './term.js';
@@ -54,7 +53,6 @@ export class BackupKeeper implements Service {
   readonly name = 'keeping the backups';
   readonly #options: KeeperOptions;
   readonly #wake = new WakeUp();
-  readonly #problems = new LogOnce();
   readonly #jobs: Jobs;
   #configured = '';
   #role: { readonly key: string; readonly since: Milliseconds; term?: Term } | undefined;
@@ -87,25 +85,20 @@ export class BackupKeeper implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      const known = this.#options.shared.coordination;
-      const policy = known?.spec?.backup;
-      let pause: Milliseconds | undefined;
-      try {
-        if (known !== undefined && policy !== undefined) pause = await this.#turn(known, policy, signal);
-        this.#problems.settle('backups');
-      } catch (thrown) {
-        const error = describeError(thrown);
-        if (!(signal as { aborted: boolean }).aborted && this.#problems.isNew('backups', error))
-          this.#options.log.warn(
-            events.backupError,
-            { error },
-            'pgcm could not look after the backups, and tries again',
-          );
-        pause = RETRY;
-      }
-      await this.#wake.wait(pause, signal);
-    }
+    const { shared, log } = this.#options;
+    let pause: Milliseconds | undefined;
+    const onError = (error: string): void =>
+      log.warn(events.backupError, { error }, 'pgcm could not look after the backups, and tries again');
+    const [interval, backoff] = [() => pause, { min: RETRY, max: RETRY }];
+    await periodically(
+      { interval, first: 'at once', wake: this.#wake, onError, backoff },
+      signal,
+      async () => {
+        const known = shared.coordination;
+        const policy = known?.spec?.backup;
+        pause = known && policy && (await this.#turn(known, policy, signal));
+      },
+    );
     await this.#jobs.running?.done;
   }
 

@@ -1,12 +1,13 @@
 import type { Coordination, ListedMember } from '../../domain/cluster/coordination.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Spec } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline, sleep } from '../../util/time/deadline.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import {
   BEAT_INTERVAL,
   heartbeatName,
@@ -127,23 +128,18 @@ export class Presence implements Service {
     signal: AbortSignal,
   ): Promise<void> {
     const { self, log } = this.#options;
-    let failures = 0;
-    for (let pause = this.#pace.look; (await sleep(pause, signal)) === 'elapsed';) {
-      try {
-        pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
-        failures = 0;
-      } catch (error) {
-        if (signal.aborted) return;
-        pause = this.#pace.retry;
-        // A single failure is normal: PostgreSQL may have just been stopped.
-        if ((failures += 1) === 2)
-          log.warn(
-            events.backupError,
-            { error: describeError(error) },
-            `${self.name} could not ${what}, and keeps trying`,
-          );
-      }
-    }
+    const { look, retry } = this.#pace;
+    let pause = look;
+    // A single failure is normal: PostgreSQL may have just been stopped.
+    const reportFrom = 2;
+    const onError = (error: string, failures: number): void => {
+      if (failures === reportFrom)
+        log.warn(events.backupError, { error }, `${self.name} could not ${what}, and keeps trying`);
+    };
+    const backoff = { min: retry, max: retry };
+    await periodically({ interval: () => pause, onError, reportFrom, backoff }, signal, async () => {
+      pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
+    });
   }
 }
 

@@ -1,5 +1,4 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -83,16 +82,12 @@ export class Outage implements Service {
   async #onAll(work: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>): Promise<void> {
     const onOne = async (bouncer: Bouncer): Promise<void> => {
       const { name } = bouncer;
-      try {
-        await runWithDeadline(`a command on ${name}`, TIMEOUT, new AbortController().signal, (on) =>
+      const bounded = (): Promise<void> =>
+        runWithDeadline(`a command on ${name}`, TIMEOUT, new AbortController().signal, (on) =>
           work(bouncer, on),
         );
-        this.#problems.settle(name);
-      } catch (thrown) {
-        const error = describeError(thrown);
-        if (this.#problems.isNew(name, error))
-          this.#log.warn(events.pgbouncerError, { bouncer: name, error });
-      }
+      const report = (error: string): void => this.#log.warn(events.pgbouncerError, { bouncer: name, error });
+      await this.#problems.attempt(name, bounded, report);
     };
     await Promise.all(this.#bouncers().map(onOne));
   }

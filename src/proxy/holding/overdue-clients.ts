@@ -1,6 +1,5 @@
 import type { Address } from '../../domain/address.js';
 import type { Bouncer, BouncerPool } from '../../domain/routing/bouncer.js';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { HoldState } from '../../domain/routing/hold.js';
 import type { Log } from '../../domain/log.js';
@@ -103,17 +102,12 @@ export class OverdueClients implements Service {
   }
 
   async #onEach(bouncers: readonly Bouncer[], work: (bouncer: Bouncer) => Promise<void>): Promise<void> {
-    const onOne = async (bouncer: Bouncer): Promise<void> => {
-      const { name } = bouncer;
-      try {
-        await work(bouncer);
-        this.#problems.settle(name);
-      } catch (thrown) {
-        const error = describeError(thrown);
-        if (this.#problems.isNew(name, error))
-          this.#options.log.warn(events.pgbouncerError, { bouncer: name, error });
-      }
-    };
+    const onOne = (bouncer: Bouncer): Promise<unknown> =>
+      this.#problems.attempt(
+        bouncer.name,
+        () => work(bouncer),
+        (error) => this.#options.log.warn(events.pgbouncerError, { bouncer: bouncer.name, error }),
+      );
     await Promise.all(bouncers.map(onOne));
   }
 }

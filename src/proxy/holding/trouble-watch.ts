@@ -1,9 +1,9 @@
 import type { Bouncer, BouncerPool, PauseScope } from '../../domain/routing/bouncer.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../../util/time/deadline.js';
 import type { Latest } from '../../util/tasks/latest.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface TroubleWatchOptions {
   readonly topology: Latest<PublishedTopology | undefined>;
@@ -56,11 +56,11 @@ export class TroubleWatch implements Service {
    */
   async #watchPools(signal: AbortSignal): Promise<void> {
     const { bouncers, isPaused, onTrouble, interval = INTERVAL } = this.#options;
-    while ((await sleep(interval, signal)) === 'elapsed') {
-      if (isPaused()) continue;
+    await periodically({ interval }, signal, async () => {
+      if (isPaused()) return;
       const pools = await Promise.all(bouncers.map((bouncer) => bouncer.pools(signal).catch(() => [])));
       if (pools.flat().some((pool) => this.#hasNoServer(pool))) onTrouble();
-    }
+    });
   }
 
   /**

@@ -2,15 +2,14 @@ import { readFile } from 'node:fs/promises';
 import type { Address } from '../../domain/address.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { whyNotListed, type ClientRole, type ShutOut } from '../../domain/routing/client-names.js';
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { writeConfigFile } from '../../adapters/templates/replace-file.js';
-import { sleep } from '../../util/time/deadline.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import { endRefusedWaits } from '../holding/refused-logins.js';
 
 export interface ClientListOptions {
@@ -55,7 +54,6 @@ export class ClientList implements Service {
   /** The first roles and databases that clients cannot use, because of their names. */
   readonly shutOut = new Latest<readonly ShutOut[]>([]);
   readonly #options: ClientListOptions;
-  #failures = 0;
   /**
    * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
    * starts empty. A needless second RELOAD can cause errors for clients: see docs/architecture.md.
@@ -70,18 +68,14 @@ export class ClientList implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    do {
-      try {
-        await this.#update(signal);
-        this.#failures = 0;
-      } catch (thrown) {
-        this.#failures += 1;
-        // A few failures are normal during a switchover, so do not warn at the first one.
-        if (signal.aborted || this.#failures !== FAILURES_BEFORE_WARNING) continue;
-        const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
-        this.#options.log.warn(events.clientListError, { error: describeError(thrown) }, text);
-      }
-    } while ((await sleep(this.#options.interval ?? INTERVAL, signal)) === 'elapsed');
+    const { interval = INTERVAL, log } = this.#options;
+    const onError = (error: string, failures: number): void => {
+      const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
+      if (failures === FAILURES_BEFORE_WARNING) log.warn(events.clientListError, { error }, text);
+    };
+    // A few failures are normal during a switchover, so do not warn at the first one.
+    const schedule = { interval, onError, reportFrom: FAILURES_BEFORE_WARNING };
+    await periodically({ ...schedule, first: 'at once' }, signal, () => this.#update(signal));
   }
 
   async #update(signal: AbortSignal): Promise<void> {

@@ -9,9 +9,10 @@ import {
   type TunedSetting,
 } from '../../domain/routing/pool-limit.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep, withTimeout } from '../../util/time/deadline.js';
+import { withTimeout } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface PoolKeeperOptions {
   readonly bouncer: Pick<Bouncer, 'name' | 'set'>;
@@ -53,10 +54,12 @@ export class PoolKeeper implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { isPaused, interval = 1_000 } = this.#options;
-    for (let look = 0; (await sleep(interval, signal)) === 'elapsed'; look += 1) {
+    let look = 0;
+    await periodically({ interval }, signal, async () => {
       // `RouteApplier` reports a PgBouncer that does not answer.
       if (!isPaused()) await this.#look(look % LOOKS === 0, signal).catch(() => undefined);
-    }
+      look += 1;
+    });
     const last = withTimeout(new AbortController().signal, RESTORE_TIMEOUT);
     for (const [name, { usual }] of this.#lowered)
       await this.#options.bouncer.set(name, String(usual), last).catch(() => undefined);

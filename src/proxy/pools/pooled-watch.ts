@@ -8,6 +8,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface PooledWatchOptions {
   /** One for each pooled PgBouncer. */
@@ -48,8 +49,8 @@ export class PooledWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { connections, isPaused, interval = 1_000 } = this.#options;
-    while ((await sleep(interval, signal)) === 'elapsed') {
-      if (isPaused()) continue;
+    await periodically({ interval }, signal, async () => {
+      if (isPaused()) return;
       // `RouteApplier` reports a PgBouncer that does not answer.
       const servers = await Promise.all(connections.map((one) => this.#look(one, signal).catch(() => [])));
       const pids = servers.flat().map(({ pid }) => pid);
@@ -57,7 +58,7 @@ export class PooledWatch implements Service {
       this.backends.set(pids);
       this.#seen = this.#seen.filter(({ at }) => monotonic() - at < REMEMBERED_FOR);
       this.tools.set(this.#seen.map(({ tool }) => tool));
-    }
+    });
   }
 
   async #look(connections: ServerConnections, signal: AbortSignal): Promise<readonly ServerConnection[]> {

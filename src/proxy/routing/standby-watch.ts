@@ -4,8 +4,8 @@ import { events } from '../../domain/events.js';
 import type { HostAnswer } from '../../domain/cluster/host-probe.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { periodically } from '../../util/tasks/periodically.js';
 import type { RouteViews } from './route-views.js';
 
 export interface StandbyWatchOptions {
@@ -37,15 +37,15 @@ export class StandbyWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { views, primary, interval = 1_000 } = this.#options;
-    while ((await sleep(interval, signal)) === 'elapsed') {
+    await periodically({ interval }, signal, async () => {
       const host = primary();
-      if (host === undefined) continue;
+      if (host === undefined) return;
       const others = views.of(host).members.flatMap(({ address }) => (address === host ? [] : [address]));
       for (const address of views.unreachable)
         if (!others.includes(address)) views.unreachable.delete(address);
       const probed = (await this.#hasReaders(others, signal)) ? others : [...views.unreachable];
       await Promise.all(probed.map((address) => this.#check(address, signal)));
-    }
+    });
   }
 
   async #hasReaders(standbys: readonly string[], signal: AbortSignal): Promise<boolean> {

@@ -4,9 +4,8 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { sleep } from '../time/deadline.js';
+import { periodically } from '../tasks/periodically.js';
 import { Latest } from '../tasks/latest.js';
-import { LogOnce } from '../tasks/log-once.js';
 import { chainFor, readPemFile, type PemFile, type PemKind } from './pem.js';
 import type { Service } from '../tasks/service-group.js';
 import { authorityEnd } from './chains.js';
@@ -34,7 +33,6 @@ export class Certificates implements Pem, Service {
   readonly #paths: PemPaths;
   readonly #log: Log;
   readonly #interval: Milliseconds;
-  readonly #problems = new LogOnce();
 
   private constructor(options: string, paths: PemPaths, pem: Pem, log: Log, interval: Milliseconds) {
     this.name = options;
@@ -86,20 +84,15 @@ export class Certificates implements Pem, Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    while ((await sleep(this.#interval, signal)) === 'elapsed') {
-      try {
-        const pem = await readPem(this.#paths, signal);
-        this.#problems.settle('files');
-        if (isSame(pem, this.current.value)) continue;
-        this.current.set(pem);
-        this.#log.info(events.certificatesLoaded, { option: this.name });
-      } catch (thrown) {
-        const error = describeError(thrown);
-        if (signal.aborted || !this.#problems.isNew('files', error)) continue;
-        const text = 'the new certificate files cannot be used. pgcm continues with the old certificates';
-        this.#log.warn(events.certificatesError, { option: this.name, error }, text);
-      }
-    }
+    const text = 'the new certificate files cannot be used. pgcm continues with the old certificates';
+    const onError = (error: string): void =>
+      this.#log.warn(events.certificatesError, { option: this.name, error }, text);
+    await periodically({ interval: this.#interval, onError }, signal, async () => {
+      const pem = await readPem(this.#paths, signal);
+      if (isSame(pem, this.current.value)) return;
+      this.current.set(pem);
+      this.#log.info(events.certificatesLoaded, { option: this.name });
+    });
   }
 }
 

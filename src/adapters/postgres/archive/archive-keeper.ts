@@ -1,12 +1,11 @@
-import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { ArchiveKeeping, ArchiveStanding } from '../../../domain/backup/archive.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { sleep, withEither } from '../../../util/time/deadline.js';
-import { LogOnce } from '../../../util/tasks/log-once.js';
+import { withEither } from '../../../util/time/deadline.js';
 import { backoffDelay, type Backoff } from '../../../util/time/retry.js';
+import { periodically } from '../../../util/tasks/periodically.js';
 import { PauseEnder } from './archive-resume.js';
 import { checkHistories, relieveArchiver, type Stuck } from './archive-upkeep.js';
 import { keepForks } from '../wal/forks.js';
@@ -32,7 +31,6 @@ export class ArchiveKeeper implements ArchiveKeeping {
   readonly #options: ServerOptions;
   readonly #log: Log;
   readonly #room: WalRoom;
-  readonly #problems = new LogOnce();
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
   #operations = 0;
@@ -130,22 +128,11 @@ export class ArchiveKeeper implements ArchiveKeeping {
     signal: AbortSignal,
     task: () => Promise<boolean>,
   ): Promise<void> {
-    let failures = 0;
-    for (let delay = 0; (await sleep(delay, signal)) === 'elapsed';) {
-      try {
-        delay = (await task()) ? 0 : interval;
-        failures = 0;
-        this.#problems.settle(what);
-      } catch (thrown) {
-        if (signal.aborted) return;
-        delay = backoffDelay(failures, RETRY);
-        failures += 1;
-        const error = describeError(thrown);
-        // A single failure is normal: PostgreSQL may have just been stopped.
-        if (failures > 1 && this.#problems.isNew(what, error)) {
-          this.#log.warn(events.postgresWarning, { error }, `pgcm could not ${what}, and keeps trying`);
-        }
-      }
-    }
+    let pause = 0;
+    const onError = (error: string): void =>
+      this.#log.warn(events.postgresWarning, { error }, `pgcm could not ${what}, and keeps trying`);
+    // A single failure is normal: PostgreSQL may have just been stopped.
+    const schedule = { interval: () => pause, onError, reportFrom: 2, backoff: RETRY };
+    await periodically(schedule, signal, async () => (pause = (await task()) ? 0 : interval));
   }
 }

@@ -2,9 +2,10 @@ import { stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { sleep, withEither } from '../../../util/time/deadline.js';
+import { withEither } from '../../../util/time/deadline.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { roundedSize } from '../../../util/text/sizes.js';
+import { periodically } from '../../../util/tasks/periodically.js';
 
 /** The bytes that a job adds to a folder. The folder need not exist yet. */
 export type Need = readonly [folder: string, bytes: number];
@@ -77,11 +78,8 @@ export class Room {
   /** Aborts `work` with a refusal as soon as a file system is down to its reserve, whoever has filled it. */
   async watching<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const [full, ended] = [new AbortController(), new AbortController()];
-    const watch = async (): Promise<void> => {
-      while ((await sleep(INTERVAL, ended.signal)) === 'elapsed')
-        await this.require([...this.#watched].map((folder) => [folder, 0]));
-    };
-    watch().catch((error: unknown) => full.abort(error));
+    const check = (): Promise<void> => this.require([...this.#watched].map((folder) => [folder, 0]));
+    periodically({ interval: INTERVAL }, ended.signal, check).catch((error: unknown) => full.abort(error));
     try {
       return await withEither(signal, full.signal, work);
     } finally {

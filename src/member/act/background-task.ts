@@ -8,6 +8,7 @@ import {
   type TaskKind,
   type UpgradeTaskKind,
 } from '../../domain/operations/operation.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { Upgrading } from './upgrading.js';
 
 export type TaskResult = Pick<Answer, 'problem' | 'upgrade' | 'warnings'>;
@@ -21,16 +22,15 @@ export interface BackgroundTaskOptions {
 /** Carries out an order that may take long, and that goes on whatever the control loop does meanwhile. */
 export class BackgroundTask {
   readonly #options: BackgroundTaskOptions;
-  #running:
-    | { readonly order: string; readonly abort: AbortController; readonly done: Promise<void> }
-    | undefined;
+  readonly #job = new BackgroundJob();
+  #order = '';
 
   constructor(options: BackgroundTaskOptions) {
     this.#options = options;
   }
 
   get isRunning(): boolean {
-    return this.#running !== undefined;
+    return this.#job.isRunning;
   }
 
   /** @param onEnd is not called if the order is withdrawn. */
@@ -40,31 +40,28 @@ export class BackgroundTask {
     operation: Operation,
     onEnd: (result: TaskResult) => void,
   ): void {
-    if (this.#running !== undefined) return;
+    if (this.#job.isRunning) return;
     const { backups, upgrading, onJob } = this.#options;
-    const abort = new AbortController();
     const onProgress = (step: string, percent: number): void => onJob({ kind: 'restore', step, percent });
-    const work = async (): Promise<TaskResult> => {
+    const work = async (signal: AbortSignal): Promise<TaskResult> => {
       if (isOfUpgrade(kind))
-        return { problem: '', upgrade: await upgrading?.carryOut(kind, operation, abort.signal) };
-      const warnings = await (await backups()).tasks.carryOut(kind, operation, onProgress, abort.signal);
+        return { problem: '', upgrade: await upgrading?.carryOut(kind, operation, signal) };
+      const warnings = await (await backups()).tasks.carryOut(kind, operation, onProgress, signal);
       return { problem: '', ...(warnings.length > 0 && { warnings }) };
     };
-    const done = work()
-      .catch((error: unknown) => ({ problem: describeError(error) }))
-      .then((result) => {
-        this.#running = undefined;
+    this.#order = order;
+    this.#job.start(
+      (signal) => work(signal).catch((error: unknown) => ({ problem: describeError(error) })),
+      (result, wasAborted) => {
         onJob(undefined);
-        if (!abort.signal.aborted) onEnd(result);
-      });
-    this.#running = { order, abort, done };
+        if (!wasAborted) onEnd(result);
+      },
+    );
   }
 
   /** Aborts the task, unless it belongs to this order. */
   keepOnly(order: string | undefined): Promise<void> | undefined {
-    if (this.#running === undefined || this.#running.order === order) return undefined;
-    this.#running.abort.abort();
-    return this.#running.done;
+    return this.#order === order ? undefined : this.#job.end();
   }
 }
 

@@ -13,6 +13,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { withEither } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { LayoutWatch } from '../observe/layout-watch.js';
 import type { BackgroundTask, TaskResult } from './background-task.js';
 import type { View } from '../decide/decide.js';
@@ -52,7 +53,7 @@ export class Orders {
   readonly #options: OrdersOptions;
   readonly #problems = new LogOnce();
   #answer: Answer | undefined;
-  #work: { readonly done: Promise<void>; readonly abort: AbortController } | undefined;
+  readonly #job = new BackgroundJob();
   #lastTask = '';
   #applied = { text: '', at: 0 };
   #obeying: { readonly id: string; readonly withdrawn: AbortController } | undefined;
@@ -133,26 +134,24 @@ export class Orders {
 
   /** Starts any work that is due. It runs in the background, so that it does not delay a failover. */
   keep(view: View): void {
-    if (this.#work !== undefined || view.maintenance || view.record !== 'good') return;
+    if (this.#job.isRunning || view.maintenance || view.record !== 'good') return;
     this.#startTask(view);
     const hasData = WITH_DATA.includes(view.local) && !this.isHalted && view.upgrade === undefined;
     const isDue = hasData && this.#isDue();
     if (!isDue && !this.#isAsked()) return;
-    const abort = new AbortController();
-    this.#work = { abort, done: this.#run(view, abort.signal).finally(() => (this.#work = undefined)) };
+    this.#job.start((signal) => this.#run(view, signal));
   }
 
   /** Like `keep`, but waits. PostgreSQL may fail to start, and then it is never idle. */
   async beforeStart(view: View): Promise<void> {
     this.#applied.text = '';
     this.keep(view);
-    await this.#work?.done;
+    await this.#job.done;
   }
 
   /** Cancels the background work. Call this before any other operation on PostgreSQL. */
   async end(): Promise<void> {
-    this.#work?.abort.abort();
-    await this.#work?.done;
+    await this.#job.end();
   }
 
   /** Answers at once for a member that is about to copy its data, and would otherwise be silent for hours. */

@@ -3,6 +3,7 @@ import { requireRecord, type EntitlementStore } from '../../domain/replication/e
 import { PgcmError } from '../../domain/errors.js';
 import { running, type Operation, type UpgradeTaskKind } from '../../domain/operations/operation.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
@@ -31,7 +32,7 @@ export class Upgrading {
   readonly #options: UpgradingOptions;
   #mark: UpgradeMark | undefined;
   #task: UpgradeTaskKind | undefined;
-  #tidying: Promise<void> | undefined;
+  readonly #tidying = new BackgroundJob();
 
   constructor(options: UpgradingOptions) {
     this.#options = options;
@@ -59,7 +60,7 @@ export class Upgrading {
       throw new PgcmError('refused', 'pgcm supervise was restarted during the upgrade');
     this.#task = kind;
     try {
-      await this.#tidying;
+      await this.#tidying.done;
       if (this.#mark !== 'converting') await this.#remember(kind === 'convert' ? 'converting' : 'preparing');
       return await (await local()).carryOut(kind, operation, known, signal);
     } finally {
@@ -73,12 +74,12 @@ export class Upgrading {
     const isNeeded =
       shared.coordination === undefined || running(shared.coordination.operations)?.kind === 'upgrade';
     if (this.#mark !== 'preparing' || isNeeded || this.#task !== undefined) return;
-    this.#tidying ??= local()
-      .then((upgrade) => upgrade.tidy())
-      .then(() => this.#remember(undefined))
-      // The next upgrade removes the files too, and reports an error.
-      .catch(() => void (this.#mark = undefined))
-      .finally(() => (this.#tidying = undefined));
+    const tidy = async (): Promise<void> => {
+      await (await local()).tidy();
+      await this.#remember(undefined);
+    };
+    // The next upgrade removes the files too, and reports an error.
+    this.#tidying.start(() => tidy().catch(() => void (this.#mark = undefined)));
   }
 
   /**

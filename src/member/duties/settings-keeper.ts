@@ -1,10 +1,10 @@
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Duty, Fitness, Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
 
@@ -25,7 +25,7 @@ export interface SettingsKeeperOptions {
 export class SettingsKeeper {
   readonly #options: SettingsKeeperOptions;
   readonly #problems = new LogOnce();
-  #work: { readonly done: Promise<void>; readonly abort: AbortController } | undefined;
+  readonly #job = new BackgroundJob();
   #dueAt: Milliseconds = 0;
   #fitness: Fitness = {};
 
@@ -41,17 +41,15 @@ export class SettingsKeeper {
   /** Starts a check if one is due. */
   keep(view: View): void {
     if (view.local !== 'standby' && view.local !== 'primary') this.#fitness = {};
-    else if (monotonic() >= this.#dueAt && this.#work === undefined) {
+    else if (monotonic() >= this.#dueAt && !this.#job.isRunning) {
       this.#dueAt = monotonic() + INTERVAL;
-      const abort = new AbortController();
-      this.#work = { abort, done: this.#check(this.#dutyIn(view), abort.signal) };
+      this.#job.start((signal) => this.#check(this.#dutyIn(view), signal));
     }
   }
 
   /** Cancels a running check, and forgets the last result. Call this before any other operation on PostgreSQL. */
   async end(): Promise<void> {
-    this.#work?.abort.abort();
-    await this.#work?.done;
+    await this.#job.end();
     this.#fitness = {};
   }
 
@@ -79,21 +77,12 @@ export class SettingsKeeper {
       },
       signal,
     );
-    this.#work = undefined;
   }
 
   /** @returns the error, if `work` has failed */
-  async #attempt(name: string, work: () => Promise<void>, signal: AbortSignal): Promise<string | undefined> {
-    try {
-      await work();
-      this.#problems.settle(name);
-      return undefined;
-    } catch (thrown) {
-      const error = describeError(thrown);
-      if (!signal.aborted && this.#problems.isNew(name, error)) {
-        this.#options.log.warn(events.nativeError, { error }, "pgcm could not check PostgreSQL's settings");
-      }
-      return error;
-    }
+  #attempt(name: string, work: () => Promise<void>, signal: AbortSignal): Promise<string | undefined> {
+    const report = (error: string): void =>
+      this.#options.log.warn(events.nativeError, { error }, "pgcm could not check PostgreSQL's settings");
+    return this.#problems.attempt(name, work, report, () => signal.aborted);
   }
 }

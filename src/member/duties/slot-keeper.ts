@@ -1,10 +1,10 @@
-import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Server } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { SharedState } from '../shared.js';
 
 const UPDATE_INTERVAL: Milliseconds = 10_000;
@@ -24,7 +24,7 @@ export interface SlotKeeperOptions {
 export class SlotKeeper {
   readonly #options: SlotKeeperOptions;
   readonly #problems = new LogOnce();
-  #work: { readonly done: Promise<void>; readonly abort: AbortController } | undefined;
+  readonly #job = new BackgroundJob();
   #dueAt: Milliseconds = 0;
   #members = '';
 
@@ -34,7 +34,7 @@ export class SlotKeeper {
 
   /** Starts an update of the slots if one is due, or if the list of members has changed. */
   keep(): void {
-    const { shared, member } = this.#options;
+    const { shared, member, server, log } = this.#options;
     const record = shared.trusted;
     const others = (shared.coordination?.members ?? [])
       .map(({ name }) => name)
@@ -42,39 +42,25 @@ export class SlotKeeper {
     // A new member cannot replicate without a slot, and an upgrade drops all slots. So both trigger an update at once.
     const key = [record?.system, ...others].join();
     const isDue = monotonic() >= this.#dueAt || key !== this.#members;
-    if (record === undefined || !isDue || this.#work !== undefined) return;
+    if (record === undefined || !isDue || this.#job.isRunning) return;
     this.#dueAt = monotonic() + UPDATE_INTERVAL;
     this.#members = key;
     const primary = record.primary === member ? undefined : shared.upstream(record.primary);
-    const abort = new AbortController();
-    this.#work = { abort, done: this.#update(others, primary, abort.signal) };
+    this.#job.start((signal) =>
+      this.#problems.attempt(
+        'slots',
+        () => server.keepSlots(others, primary, signal),
+        (error) => log.warn(events.nativeError, { error }, 'the replication slots could not be updated'),
+        // During a switchover, it is normal that the primary refuses connections.
+        () => signal.aborted || (shared.coordination?.moves ?? []).length > 0,
+      ),
+    );
   }
 
   /**
    * Cancels a running update. Call this before any other operation on PostgreSQL, because operations must not overlap.
    */
   async end(): Promise<void> {
-    this.#work?.abort.abort();
-    await this.#work?.done;
-  }
-
-  async #update(
-    others: readonly string[],
-    primary: Parameters<Server['keepSlots']>[1],
-    signal: AbortSignal,
-  ): Promise<void> {
-    try {
-      await this.#options.server.keepSlots(others, primary, signal);
-      this.#problems.settle('slots');
-    } catch (thrown) {
-      const error = describeError(thrown);
-      // During a switchover, it is normal that the primary refuses connections.
-      const isExpected = signal.aborted || (this.#options.shared.coordination?.moves ?? []).length > 0;
-      if (!isExpected && this.#problems.isNew('slots', error)) {
-        this.#options.log.warn(events.nativeError, { error }, 'the replication slots could not be updated');
-      }
-    } finally {
-      this.#work = undefined;
-    }
+    await this.#job.end();
   }
 }

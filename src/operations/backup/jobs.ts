@@ -6,6 +6,7 @@ import type { Journal } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep, withEither } from '../../util/time/deadline.js';
+import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { OnProgress } from '../restore/recover.js';
 
 /** A server that was lost fails a job before etcd shows the loss. */
@@ -33,30 +34,25 @@ export interface Try {
   readonly onResult: (attempt: Omit<Attempt, 'request'>) => Promise<void> | void;
 }
 
-interface Running {
-  readonly kind: JobKind;
-  readonly policy: BackupPolicy;
-  readonly abort: AbortController;
-  readonly done: Promise<void>;
-}
-
 /** Runs a member's long work on the repository, one job at a time. */
 export class Jobs {
   readonly #options: JobOptions;
-  #running: Running | undefined;
+  readonly #job = new BackgroundJob();
+  #last: { readonly kind: JobKind; readonly policy: BackupPolicy } | undefined;
 
   constructor(options: JobOptions) {
     this.#options = options;
   }
 
-  get running(): Pick<Running, 'kind' | 'done'> | undefined {
-    return this.#running;
+  get running(): { readonly kind: JobKind; readonly done: Promise<void> } | undefined {
+    const { done } = this.#job;
+    return done && this.#last && { kind: this.#last.kind, done };
   }
 
   /** Interrupts the job if it may no longer run. */
   review(): void {
-    const job = this.#running;
-    if (job !== undefined && !this.#options.mayRun(job.kind, job.policy)) job.abort.abort();
+    const job = this.#job.isRunning ? this.#last : undefined;
+    if (job !== undefined && !this.#options.mayRun(job.kind, job.policy)) void this.#job.end();
   }
 
   /** Does nothing if the job may not run now. */
@@ -67,17 +63,11 @@ export class Jobs {
     signal: AbortSignal,
   ): void {
     const { mayRun, onEnd, log } = this.#options;
-    if (this.#running !== undefined || !mayRun(kind, policy)) return;
-    const abort = new AbortController();
-    const done = withEither(signal, abort.signal, work)
-      .catch((error: unknown) =>
-        log.warn(events.backupError, { error: describeError(error) }, 'pgcm could not record a result'),
-      )
-      .finally(() => {
-        this.#running = undefined;
-        onEnd();
-      });
-    this.#running = { kind, policy, abort, done };
+    if (this.#job.isRunning || !mayRun(kind, policy)) return;
+    const warn = (error: unknown): void =>
+      log.warn(events.backupError, { error: describeError(error) }, 'pgcm could not record a result');
+    this.#last = { kind, policy };
+    this.#job.start((ended) => withEither(signal, ended, work).catch(warn), onEnd);
   }
 
   /** Like `start`, but shows the progress, and records the result. */

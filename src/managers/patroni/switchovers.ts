@@ -4,6 +4,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
+import { until } from '../../util/time/until.js';
 import { parseCluster, type Cluster } from './answers.js';
 import type { PatroniMembers } from './members.js';
 import type { RestAnswer, Rest } from './rest.js';
@@ -184,21 +185,17 @@ export class Switchovers {
    */
   async untilDecided(signal: AbortSignal): Promise<void> {
     const { members } = this.#parts;
-    const end = monotonic() + DECISION_TIMEOUT;
-    for (;;) {
+    let primary: string | undefined;
+    const isDecided = async (): Promise<boolean> => {
       await members.askAll(signal);
-      const { primary } = members;
-      if (primary !== undefined && !(await this.#isPending(primary, signal).catch(() => true))) return;
-      if (monotonic() >= end) {
-        const state =
-          primary === undefined ? 'there is no primary yet' : `Patroni may stop ${primary} at any moment`;
-        throw new PgcmError('conflict', `Patroni has not completed a switchover: ${state}`, {
-          retryable: true,
-        });
-      }
-      if ((await sleep(POLL_INTERVAL, signal)) === 'aborted')
-        throw abortError(signal, 'waiting for a Patroni switchover');
-    }
+      ({ primary } = members);
+      return primary !== undefined && !(await this.#isPending(primary, signal).catch(() => true));
+    };
+    const what = 'waiting for a Patroni switchover';
+    if (await until(isDecided, { what, every: POLL_INTERVAL, limit: DECISION_TIMEOUT }, signal)) return;
+    const state =
+      primary === undefined ? 'there is no primary yet' : `Patroni may stop ${primary} at any moment`;
+    throw new PgcmError('conflict', `Patroni has not completed a switchover: ${state}`, { retryable: true });
   }
 
   async #isPending(primary: string, signal: AbortSignal): Promise<boolean> {

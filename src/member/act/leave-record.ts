@@ -5,7 +5,7 @@ import {
 } from '../../domain/replication/entitlement.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { abortError, sleep } from '../../util/time/deadline.js';
+import { until } from '../../util/time/until.js';
 
 /**
  * The maximum number of attempts to write to etcd. An attempt fails if another member changes the key at the same time,
@@ -60,21 +60,19 @@ export async function resign(
   onWritten: (reading: EntitlementReading) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  for (;;) {
+  const hasLeft = async (): Promise<boolean> => {
     const reading = await attempt(() => store.read(signal));
-    if (reading !== undefined) {
-      const { record, revision } = requireRecord(reading);
-      const entitled = new Map([...record.entitled].filter(([name]) => name !== member));
-      const claim = record.claim?.member === member ? undefined : record.claim;
-      const next = { ...record, counter: record.counter + 1, entitled, claim };
-      const outcome = await attempt(() => store.write(next, revision, signal));
-      if (outcome?.kind === 'made') {
-        onWritten({ kind: 'record', record: next, revision: outcome.revision });
-        return;
-      }
-    }
-    if ((await sleep(RESIGN_RETRY, signal)) === 'aborted') throw abortError(signal, 'leaving the record');
-  }
+    if (reading === undefined) return false;
+    const { record, revision } = requireRecord(reading);
+    const entitled = new Map([...record.entitled].filter(([name]) => name !== member));
+    const claim = record.claim?.member === member ? undefined : record.claim;
+    const next = { ...record, counter: record.counter + 1, entitled, claim };
+    const outcome = await attempt(() => store.write(next, revision, signal));
+    if (outcome?.kind !== 'made') return false;
+    onWritten({ kind: 'record', record: next, revision: outcome.revision });
+    return true;
+  };
+  await until(hasLeft, { what: 'leaving the record', every: RESIGN_RETRY }, signal);
 }
 
 /** Returns undefined if etcd did not answer. The caller then tries again. */

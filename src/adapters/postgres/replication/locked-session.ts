@@ -9,8 +9,9 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import { barrierAround } from '../../../domain/replication/synchronous-names.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
+import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
+import { until } from '../../../util/time/until.js';
 import {
   Connection,
   explainDenied,
@@ -99,16 +100,16 @@ export class LockedSession implements ReplicationSession {
   async lock(signal: AbortSignal): Promise<void> {
     const patient = monotonic() + LOCK_HOLDER_GRACE;
     const impatient = patient + this.#options.timeout;
-    while (!(await this.#ask(signal, tryLock))) {
+    const isLocked = async (): Promise<boolean> => {
+      if (await this.#ask(signal, tryLock)) return true;
       const now = monotonic();
-      if (await this.#takeLock(now > patient ? 'anybody' : 'ordinary roles', signal)) return;
-      if (now > impatient) {
-        const why =
-          'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
-        throw new PgcmError('conflict', `${this.#what}: ${why}`);
-      }
-      if ((await sleep(LOCK_RETRY_INTERVAL, signal)) === 'aborted') throw abortError(signal, this.#what);
-    }
+      if (await this.#takeLock(now > patient ? 'anybody' : 'ordinary roles', signal)) return true;
+      if (now <= impatient) return false;
+      const why =
+        'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
+      throw new PgcmError('conflict', `${this.#what}: ${why}`);
+    };
+    await until(isLocked, { what: this.#what, every: LOCK_RETRY_INTERVAL }, signal);
   }
 
   #takeLock(from: Parameters<typeof takeLock>[1], signal: AbortSignal): Promise<boolean> {

@@ -8,6 +8,7 @@ import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { until } from '../../util/time/until.js';
 import { onDisk, type Notices } from './notices.js';
+import { periodically } from '../../util/tasks/periodically.js';
 
 export interface Peer {
   /** The HOST:PORT of its API. */
@@ -80,8 +81,7 @@ export class Lookout implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    do await this.#turn(signal);
-    while ((await sleep(INTERVAL, signal)) === 'elapsed');
+    await periodically({ interval: INTERVAL, first: 'at once' }, signal, () => this.#turn(signal));
     await Promise.all(this.#busy.values());
   }
 

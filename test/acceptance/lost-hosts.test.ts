@@ -50,7 +50,7 @@ describe('hosts that return after pgcm recover', () => {
           `find /mnt/shared/backups -type f \\( ${isTheirs} \\) -printf '%p %T@\\n'`,
         )
       ).split('\n');
-    await hosts.check(survivor, 'pgcm backup create', patient);
+    await hosts.check(survivor, 'pgcm backup now', patient);
     const repository = await oldFiles();
     assert.equal(repository.filter((line) => line.includes('heartbeat')).length, 2);
 

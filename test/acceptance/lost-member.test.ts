@@ -20,7 +20,8 @@ describe('a loss that leaves etcd its majority', () => {
     for (const name of [sync, survivor])
       await hosts.check(primary, `${patiently} pgcm member set ${name} priority=0 --force`, patient);
     await eventually(async () => (await direct(hosts, primary, 'show synchronous_standby_names')) === '');
-    await block(hosts, survivor, 'add', [primary], 'ipproto tcp dport 5432');
+    // A rule blocks only what its host sends. The power cut removes it.
+    await block(hosts, primary, 'add', [survivor], 'ipproto tcp sport 5432');
     await insert(hosts, primary, 'shared', 2);
     await eventually(
       async () => (await direct(hosts, sync, "select count(*) from t where round = 'shared'")) === '2',
@@ -28,7 +29,6 @@ describe('a loss that leaves etcd its majority', () => {
     await block(hosts, primary, 'add', [sync], 'ipproto tcp sport 5432');
     await insert(hosts, primary, 'third', 5);
     await hosts.kill(primary);
-    await block(hosts, survivor, 'del', [primary], 'ipproto tcp dport 5432');
     await untilStatus(hosts, 'app1', /no running member can be promoted.* pgcm recover --dry-run/);
     const behind = await hosts.run(survivor, `pgcm recover --lost ${primary}`, patient);
     assert.match(behind.stderr, new RegExp(`${sync} has more WAL than ${survivor}`));

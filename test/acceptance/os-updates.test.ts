@@ -102,7 +102,7 @@ describe('updates of the operating system, on hosts that an earlier release has 
     );
     assert.match(stored, /"sealed"/);
     assert.doesNotMatch(stored, /cipher-pass/);
-    await hosts.check('pg02', 'pgcm backup create', patient);
+    await hosts.check('pg02', 'pgcm backup now', patient);
   });
 
   it('all hosts update at once, with needrestart: nothing restarts, no client sees an error, and a failover works', async () => {

@@ -61,7 +61,7 @@ describe("the README's installation on Debian hosts", () => {
     const writers = await Writers.start(hosts, ['app1']);
     await hosts.check(
       'pg01',
-      'chown postgres /mnt/shared && pgcm backup setup /mnt/shared --verify-every 0 && pgcm backup create',
+      'chown postgres /mnt/shared && pgcm backup setup /mnt/shared --verify-every 0 && pgcm backup now',
       patient,
     );
     await sql(hosts, 'app1', 'create table orders as select generate_series(1, 100) as id');

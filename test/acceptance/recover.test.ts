@@ -102,7 +102,7 @@ describe('pgcm recover on installed hosts', () => {
     await writers.stopAndCheck('allowed');
     assert.match(await hosts.check(on(sync), 'pgcm config list'), /work_mem.*7MB/);
     assert.match(await hosts.check(on(sync), 'pgcm history'), /in a recovery, without pg0/);
-    await hosts.check(on(sync), 'pgcm backup create', patient);
+    await hosts.check(on(sync), 'pgcm backup now', patient);
     await replaceAndSwitchOver(sync, lost);
   });
 

@@ -143,7 +143,7 @@ function interruptOf(reason: unknown): Interrupt {
     : { name: 'interrupted', status: 1 };
 }
 
-function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
+export function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
   const expiry = config['pause-expiry'];
   return {
     healthCheckTimeout: config['health-check-timeout'],

@@ -153,7 +153,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
 const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
 const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;
 
-function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
+export function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
   return {
     name: 'choosing an etcd member',
     async run(signal) {

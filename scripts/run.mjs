@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// `npm test` and `npm run demo|playground|bench|model|torture|test:faults|package` start here. This program installs the
-// dependencies, so it cannot use any dependency itself.
+// `npm test` and `npm run demo|playground|bench|model|simulate|torture|test:faults|package` start here. This program
+// installs the dependencies, so it cannot use any dependency itself.
 import { compiled, giveToOwner, inRepository } from './lib/checkout.mjs';
 import { againAsRoot, requireMachine, requireNode } from './lib/machine.mjs';
 import { runAsOrdinaryUser } from './lib/ordinary-user.mjs';
@@ -11,7 +11,7 @@ import { packages, prepare } from './lib/setup.mjs';
 import { buildPackage, packageHelp } from './package/build.mjs';
 import { parseTestArguments } from './test/arguments.mjs';
 
-const help = `Usage: npm run demo|playground|bench|model|torture|test:faults|package -- [ARGS]
+const help = `Usage: npm run demo|playground|bench|model|simulate|torture|test:faults|package -- [ARGS]
        npm test -- [all | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
@@ -28,16 +28,17 @@ Commands (add -- --help for their options)
   bench          measures how long clients wait in a switchover, and how much CPU time and memory the daemons need
   model          checks the rules for promotions: simulates a small cluster, and tries every order of events, up to a
                  maximum number of steps
+  simulate       runs pgcm's real code on simulated time and hosts, under random faults that a seed repeats
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package
-  test           runs tests. Without arguments: lint, the unit tests, the model, each adapter against its real program,
-                 the README's installation on Debian hosts, and a switchover with Pacemaker
+  test           runs tests. Without arguments: lint, the unit tests, the model, the simulation, each adapter against its
+                 real program, the README's installation on Debian hosts, and a switchover with Pacemaker
 
 Arguments of npm test
   all            every test; needs micromamba. If you interrupt it, the next run continues
   changed        the tests, also slow ones, that your changes since COMMIT can affect. The default is HEAD
-  PART           one or more of: lint, unit, model, contract, acceptance,
+  PART           one or more of: lint, unit, model, simulation, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
                  releases (the tests that depend on a version, on the other Debian release and other PostgreSQL versions)
   PATTERN        a regular expression. Only the test files whose name matches are run. If no file name matches, only
@@ -67,6 +68,10 @@ const commands = {
   model: (args) => {
     prepare(!asksForHelp(args));
     return runProgram(compiled('test/model/main'), args);
+  },
+  simulate: (args) => {
+    prepare(false);
+    return runProgram(compiled('test/simulation/main'), args);
   },
   playground: (args) => {
     if (!asksForHelp(args)) requireMachine();
@@ -127,7 +132,7 @@ function asksForHelp(args) {
 
 function needsRoot(command, args) {
   if (asksForHelp(args)) return false;
-  if (['model', 'package', 'demo'].includes(command)) return false;
+  if (['model', 'simulate', 'package', 'demo'].includes(command)) return false;
   return command !== 'test' || parseTestArguments(args).needsRoot;
 }
 

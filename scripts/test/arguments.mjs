@@ -2,10 +2,10 @@
 import { parseArgs } from 'node:util';
 import { Problem } from '../lib/problem.mjs';
 
-const parts = ['lint', 'unit', 'node', 'model', 'contract', 'acceptance', 'releases'];
+const parts = ['lint', 'unit', 'node', 'model', 'simulation', 'contract', 'acceptance', 'releases'];
 
 /** The parts `node` and `releases` are left out, because they only repeat these. */
-const searched = ['unit', 'model', 'contract', 'acceptance'];
+const searched = ['unit', 'model', 'simulation', 'contract', 'acceptance'];
 
 const usage = `usage: npm test -- [all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
 

@@ -13,7 +13,13 @@ import type { Kind } from './stages.js';
 import { runTestProcess } from './test-process.js';
 
 /** Generous, so that a slow machine does not exceed them. */
-const limitMinutes: Readonly<Record<Kind, number>> = { unit: 5, model: 15, contract: 20, acceptance: 40 };
+const limitMinutes: Readonly<Record<Kind, number>> = {
+  unit: 5,
+  model: 15,
+  simulation: 15,
+  contract: 20,
+  acceptance: 40,
+};
 
 export class FileRunner {
   readonly #playgrounds = `/run/pgcm-test-${process.pid}`;
@@ -91,7 +97,8 @@ export class FileRunner {
       return [process.execPath, playgroundProgram, 'layer', 'exec', '--', 'node', ...options('/opt/pgcm')];
     }
     if (stage.node !== undefined) return [await this.#node(stage.node), ...options(repository)];
-    return [stage.kind === 'model' ? await this.nodeOfPackage() : process.execPath, ...options(repository)];
+    const computes = stage.kind === 'model' || stage.kind === 'simulation';
+    return [computes ? await this.nodeOfPackage() : process.execPath, ...options(repository)];
   }
 
   async #node(version: string): Promise<string> {

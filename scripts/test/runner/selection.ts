@@ -40,7 +40,14 @@ export interface TestFile {
  * The tests on real programs wait for much of their time. Even so, two processors must get no third playground: it
  * saturates them, and timeouts expire.
  */
-const processors = { unit: 0.5, model: 1, contract: 0.5, loopbackCluster: 0.65, acceptance: 0.75 };
+const processors = {
+  unit: 0.5,
+  model: 1,
+  simulation: 1,
+  contract: 0.5,
+  loopbackCluster: 0.65,
+  acceptance: 0.75,
+};
 
 export function select(
   wanted: Wanted,
@@ -84,7 +91,7 @@ export function select(
 }
 
 function isQuick(kind: Kind, source: string): boolean {
-  return kind === 'unit' || kind === 'model' || source.endsWith('.quick.test.ts');
+  return ['unit', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
 }
 
 function nameOf(kind: Kind, source: string): string {

@@ -1,7 +1,7 @@
 // Which test files run on which versions of which programs.
 import { chooseRelease, releases } from '../../../playground/release.js';
 
-export type Kind = 'unit' | 'model' | 'contract' | 'acceptance';
+export type Kind = 'unit' | 'model' | 'simulation' | 'contract' | 'acceptance';
 
 /** The files of one folder, on one set of versions. The summary has a line for each stage. */
 export interface Stage {
@@ -57,6 +57,7 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
       ? []
       : [{ ...plain('unit'), name: `node ${oldestNode}`, part: 'node', node: oldestNode }]),
     plain('model'),
+    plain('simulation'),
     // A major upgrade needs a second version.
     environment['PGCM_POSTGRESQL']
       ? plain('contract')

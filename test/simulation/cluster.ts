@@ -1,0 +1,161 @@
+import type { Config } from '../../src/config/options.js';
+import type { Entitlement } from '../../src/domain/entitlement.js';
+import { describeError, PgcmError } from '../../src/domain/errors.js';
+import type { Operation, SwitchoverJob } from '../../src/domain/operation.js';
+import { entitlement } from '../../src/etcd/stores/entitlement-store.js';
+import { keys, operationKeys } from '../../src/etcd/stores/keys.js';
+import { operationRecord } from '../../src/etcd/stores/operation-records.js';
+import { untilAborted } from '../../src/util/deadline.js';
+import { Ledger, writeDirectly, writeThrough } from './clients.js';
+import { create, moveForOperation, started, type Started } from './commands.js';
+import { FakeEtcd } from './fakes/etcd.js';
+import { Pooler } from './fakes/pgbouncer.js';
+import { Installation } from './fakes/postgres-server.js';
+import { runSupervise } from './member.js';
+import { runProxy } from './proxy.js';
+import { Unit, type Main } from './world/unit.js';
+import { Process, type Host, type World } from './world/world.js';
+
+/** Two or three database hosts and an application host. The seed chooses the size and the options. */
+export class Cluster {
+  readonly world: World;
+  readonly config: Config;
+  readonly hosts: readonly Host[];
+  readonly members: readonly Installation[];
+  readonly poolers: readonly Pooler[];
+  readonly etcd: FakeEtcd;
+  readonly units: Unit[] = [];
+  readonly ledger = new Ledger();
+  /** The running commands, each with its Ctrl-C. */
+  readonly commands = new Map<Process, AbortController>();
+  /** What etcd has stored. */
+  record: Entitlement | undefined;
+  readonly operations = new Map<string, Operation>();
+
+  constructor(world: World, defaults: Config) {
+    this.world = world;
+    const names = world.chance(0.25) ? ['pg01', 'pg02'] : ['pg01', 'pg02', 'pg03'];
+    this.members = names.map((name) => new Installation(world.addHost(name)));
+    const app = world.addHost('app01');
+    this.hosts = [...this.members.map(({ host }) => host), app];
+    // With two database hosts, the application host is the third member of etcd.
+    this.etcd = new FakeEtcd(world, this.hosts.slice(0, 3));
+    this.poolers = [world.oneOf(this.members).host, app].map((host) => new Pooler(host));
+    this.config = {
+      ...defaults,
+      'etcd-endpoints': this.etcd.endpoints,
+      'sync-mode': world.chance(0.2) ? 'strict' : 'async',
+      'sync-standbys': world.chance(0.25) ? 2 : 1,
+    };
+    world.note(
+      `${names.length} members, sync-mode ${this.config['sync-mode']}, sync-standbys ${this.config['sync-standbys']}`,
+    );
+    this.#followEtcd();
+    this.#install();
+  }
+
+  get primary(): Installation | undefined {
+    return this.members.find(({ host }) => host.name === this.record?.primary);
+  }
+
+  get route(): string | undefined {
+    return this.etcd.keys.value(this.config['etcd-postgres-master-key'])?.toString();
+  }
+
+  /** Switches the host on, and starts each of its services that does not run. */
+  boot(host: Host): void {
+    host.isUp = true;
+    for (const unit of this.units) if (unit.host === host) unit.start();
+  }
+
+  async create(): Promise<void> {
+    for (const host of this.hosts) this.boot(host);
+    await this.world.fate.sleep(3_000);
+    const own = this.world.oneOf(this.members);
+    await this.command(own.host, 'create', (command) => create(command, own));
+  }
+
+  /** Runs a command in a process of its own. @returns undefined if it has failed, or was killed */
+  command<T>(host: Host, name: string, main: (command: Started) => Promise<T>): Promise<T | undefined> {
+    if (!host.isUp) return Promise.resolve(undefined);
+    const [caller, process, interrupt] = [
+      this.world.current,
+      new Process(this.world, host, name),
+      new AbortController(),
+    ];
+    let result: T | undefined;
+    this.commands.set(process, interrupt);
+    const run = async (): Promise<void> => {
+      try {
+        result = await main(started(this.config, process, interrupt.signal));
+      } catch (error) {
+        if (!(error instanceof PgcmError) || error.code === 'internal') throw error;
+        process.note(describeError(error));
+      }
+      process.kill();
+    };
+    process.after(this.world.span(50, 400), () => void run());
+    return new Promise((resolve) =>
+      process.onExit.add(() => {
+        this.commands.delete(process);
+        caller.after(0, () => resolve(result));
+      }),
+    );
+  }
+
+  #install(): void {
+    const { world, config, ledger } = this;
+    const add = (host: Host, name: string, main: Main): void =>
+      void this.units.push(new Unit(world, host, name, main));
+    for (const host of this.etcd.hosts)
+      add(host, 'etcd', (process, signal) => {
+        this.etcd.start(process);
+        return untilAborted(signal).then(() => 0);
+      });
+    for (const own of this.members) {
+      const hasBouncer = this.poolers.some(({ host }) => host === own.host);
+      const site = {
+        config,
+        own,
+        hasBouncer,
+        switchover: (job: SwitchoverJob) => this.#switchover(own.host, job),
+      };
+      add(own.host, 'supervise', (process, signal) => runSupervise(site, process, signal));
+      // This client is on the member's own host, so it also reaches a primary that is cut off.
+      add(own.host, 'client', (process) => writeDirectly(process, own.host.address, ledger));
+    }
+    for (const pooler of this.poolers) {
+      add(pooler.host, 'pgbouncer', (process) =>
+        writeThrough(pooler, pooler.start(process), process, ledger),
+      );
+      add(pooler.host, 'proxy', (process, signal) => runProxy(config, pooler, process, signal));
+    }
+  }
+
+  /** Like src/cli/operations/switchover-child.ts, but without the dry runs before a move. */
+  async #switchover(host: Host, job: SwitchoverJob): Promise<string> {
+    if (job.kind === 'trial' || job.kind === 'rehearsal') return '';
+    const failure = await this.command(host, 'failover', (command) => moveForOperation(command, job));
+    return failure ?? 'pgcm failover has ended without a report';
+  }
+
+  #followEtcd(): void {
+    this.etcd.keys.onWrite.add((events) => {
+      for (const { type, kv } of events) {
+        const key = kv.key.toString();
+        if (type === 'PUT' && key.startsWith(operationKeys.operations)) {
+          const operation = operationRecord.parse(kv.value, key);
+          this.operations.set(operation.id, operation);
+        } else if (type === 'PUT' && key === keys.entitlement) {
+          this.record = entitlement.parse(kv.value, key);
+          const { primary, timeline, entitled, claim } = this.record;
+          const claimed = claim === undefined ? '' : `, ${claim.member} claims timeline ${claim.timeline}`;
+          this.world.note(
+            `record: ${primary} on timeline ${timeline}, entitled ${[...entitled.keys()].join(' ')}${claimed}`,
+          );
+        } else if (key === this.config['etcd-postgres-master-key'])
+          this.world.note(`route: ${kv.value.toString()}`);
+      }
+    });
+  }
+}

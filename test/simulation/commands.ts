@@ -1,0 +1,140 @@
+// `pgcm create`, `pgcm failover` and the request of an operation, assembled as in src/cli/.
+import { randomBytes, randomUUID } from 'node:crypto';
+import { switchoverOptions } from '../../src/cli/failover.js';
+import {
+  apiEndpoints,
+  coordinationStore,
+  entitlementStore,
+  etcdOptions,
+  pauseRequests,
+  proxyRegistry,
+  routeStore,
+  topologyStore,
+} from '../../src/cli/parts.js';
+import type { Config } from '../../src/config/options.js';
+import type { Log } from '../../src/domain/log.js';
+import { newOperation, NO_REPORT, type Request, type SwitchoverJob } from '../../src/domain/operation.js';
+import { EMPTY_SPEC, type Spec } from '../../src/domain/spec.js';
+import type { SwitchoverPlan, SwitchoverReport } from '../../src/domain/switchover.js';
+import { etcdAlarms } from '../../src/etcd/alarms.js';
+import type { Etcd } from '../../src/etcd/client/client.js';
+import { EtcdHistoryStore } from '../../src/etcd/stores/history-store.js';
+import { EtcdLockView } from '../../src/etcd/stores/lock-view.js';
+import { EtcdFailoverLock } from '../../src/etcd/stores/lock.js';
+import { EtcdOperationStore } from '../../src/etcd/stores/operation-store.js';
+import { createCluster } from '../../src/member/control/create.js';
+import { failureOf, idInAttempt, resultOfAttempt } from '../../src/switchover/attempt-of-operation.js';
+import { newContext, type SwitchoverContext } from '../../src/switchover/context.js';
+import { dryRun } from '../../src/switchover/dry-run.js';
+import { switchoverSteps } from '../../src/switchover/switchover.js';
+import { switchOverOrBack } from '../../src/switchover/way-back.js';
+import { probeHost } from '../../src/util/probe-host.js';
+import { nodeApi } from './fakes/api.js';
+import { connectEtcd } from './fakes/etcd-client.js';
+import { FakeServer, type Installation } from './fakes/postgres-server.js';
+import { absent } from './left-out.js';
+import { logOf } from './world/unit.js';
+import type { Process } from './world/world.js';
+
+/** What a command has when it starts. */
+export interface Started {
+  readonly config: Config;
+  readonly process: Process;
+  readonly etcd: Etcd;
+  readonly log: Log;
+  readonly signal: AbortSignal;
+}
+
+export function started(config: Config, process: Process, signal: AbortSignal): Started {
+  const log = logOf(process);
+  return {
+    config,
+    process,
+    log,
+    signal,
+    etcd: connectEtcd(process.world, etcdOptions(config, undefined), log),
+  };
+}
+
+export async function create(
+  { config, process, etcd, log, signal }: Started,
+  own: Installation,
+): Promise<void> {
+  const login = { world: process.world, address: own.host.address, timeout: config['postgres-timeout'] };
+  const options = {
+    ...{ member: own.host.name, dataDirectory: '/data', server: new FakeServer(own, login) },
+    store: entitlementStore(etcd, config, log),
+    coordination: await coordinationStore(etcd, config, log).read(signal),
+    local: absent('the takeover of a running server'),
+    say: (text: string) => process.note(text),
+  };
+  await createCluster(options, signal);
+}
+
+export async function switchOver(
+  command: Started,
+  to: string,
+  id: string = randomUUID(),
+): Promise<SwitchoverReport> {
+  const interruption = { signal: command.signal, of: () => ({ name: 'SIGINT', status: 130 }) };
+  return switchOverOrBack(await contextOf(command, to, id), interruption, switchoverSteps);
+}
+
+export async function planSwitchover(command: Started, to: string): Promise<SwitchoverPlan> {
+  return dryRun(await contextOf(command, to, randomUUID()), switchoverSteps, command.signal);
+}
+
+/** The process that the planner starts to move the primary. @returns why it has failed, or '' */
+export async function moveForOperation(
+  command: Started,
+  { kind, to, attempt = '' }: Extract<SwitchoverJob, { kind: 'move' | 'result' }>,
+): Promise<string> {
+  const { config, etcd, signal } = command;
+  const lockView = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
+  const begin = (): Promise<SwitchoverReport> =>
+    switchOver(command, to, idInAttempt(attempt, randomUUID().slice(0, 8)));
+  const sources = { lockView, history: new EtcdHistoryStore(etcd) };
+  const report = await resultOfAttempt(sources, attempt, kind === 'move' ? begin : undefined, signal);
+  return report === undefined ? NO_REPORT : failureOf(report);
+}
+
+async function contextOf(command: Started, to: string, id: string): Promise<SwitchoverContext> {
+  const { config, process, etcd, log, signal } = command;
+  const masterKey = config['etcd-postgres-master-key'];
+  const followed = { ...config, 'etcd-stream-poll-interval': 2_000 };
+  return newContext(
+    {
+      apis: (await apiEndpoints(config, etcd, log, signal)).map((endpoint) =>
+        nodeApi(process.world, endpoint),
+      ),
+      ...{ probeHost, log, ofCaller: [] },
+      lock: new EtcdFailoverLock(etcd, masterKey, log),
+      lockView: new EtcdLockView(etcd, masterKey),
+      routes: routeStore(etcd, followed, log),
+      requests: pauseRequests(etcd, followed, log),
+      proxies: proxyRegistry(etcd, followed, log),
+      topology: topologyStore(etcd, followed, log),
+      history: new EtcdHistoryStore(etcd),
+      coordination: coordinationStore(etcd, config, log),
+      alarms: etcdAlarms(etcd),
+    },
+    switchoverOptions({ ...config, to }),
+    { id, host: process.host.name, pid: 1, since: new Date().toISOString() },
+  );
+}
+
+export type Wish = Pick<Request, 'kind' | 'summary' | 'flags'> & { readonly change?: (spec: Spec) => Spec };
+
+/** Stores the request, and ends. The members carry the operation out. @returns its id */
+export async function request(
+  { config, etcd, log, signal }: Started,
+  { change, ...wish }: Wish,
+): Promise<string> {
+  const { spec = EMPTY_SPEC } = await coordinationStore(etcd, config, log).read(signal);
+  const operation = newOperation({
+    ...{ ...wish, members: [], proposal: change?.(spec), at: undefined },
+    ...{ id: randomBytes(4).toString('hex'), by: 'root', requestedAt: new Date().toISOString() },
+  });
+  await new EtcdOperationStore(etcd).request(operation, signal);
+  return operation.id;
+}

@@ -1,0 +1,325 @@
+// pgcm's interfaces to a running PostgreSQL, on connections to the fake.
+import type { Address } from '../../../src/domain/address.js';
+import { slotOf } from '../../../src/domain/entitlement.js';
+import { describeError, hasCode, PgcmError } from '../../../src/domain/errors.js';
+import type { WalSender } from '../../../src/domain/inspection.js';
+import type { LocalRoles, LoginOutcome, LoginProbes } from '../../../src/domain/local-role.js';
+import type { Postgres } from '../../../src/domain/postgres.js';
+import type {
+  ReplicationControl,
+  ReplicationSession,
+  ReplicationSnapshot,
+  TestRow,
+} from '../../../src/domain/replication.js';
+import type { PrimaryProbe, RouteProbe } from '../../../src/domain/route-probe.js';
+import type { AdmissionProbes, LocalClients } from '../../../src/domain/serving.js';
+import { standbysNeededBy } from '../../../src/domain/synchronous-names.js';
+import { until } from '../../../src/util/until.js';
+import { listens } from '../../../src/util/listens.js';
+import { Wire } from '../world/network.js';
+import type { World } from '../world/world.js';
+import {
+  NotAccepting,
+  placeOf,
+  positionOf,
+  POSTGRES_PORT,
+  STATUS_INTERVAL,
+  type Backend,
+  type Postmaster,
+} from './postgres.js';
+
+/** It runs in PostgreSQL. */
+type Query<T> = (server: Postmaster, backend: Backend) => T | Promise<T>;
+
+/** How long pgcm lets another session keep the advisory lock. */
+const LOCK_HOLDER_GRACE = 2_000;
+
+export class Session {
+  readonly wire: Wire<Postmaster>;
+  readonly #timeout: number;
+  readonly #isProbe: boolean;
+  #hasAnswered = false;
+
+  /** @param onEnd called if the server ends a session that has worked */
+  constructor({ world, address, timeout, isProbe = false }: Login, onEnd?: () => void) {
+    this.wire = new Wire(world, address, POSTGRES_PORT);
+    this.#timeout = timeout;
+    this.#isProbe = isProbe;
+    this.wire.onEnd = () => this.#hasAnswered && onEnd?.();
+  }
+
+  async query<T>(work: Query<T>, signal: AbortSignal, limit = this.#timeout): Promise<T> {
+    const { wire } = this;
+    try {
+      const result = await wire.ask(
+        (server) => work(server, server.backendOf(wire, this.#isProbe)),
+        limit,
+        signal,
+      );
+      this.#hasAnswered = true;
+      return result;
+    } catch (error) {
+      wire.close();
+      throw error;
+    }
+  }
+}
+
+export interface Login {
+  readonly world: World;
+  readonly address: string;
+  readonly timeout: number;
+  readonly isProbe?: boolean;
+}
+
+/** A query on a new connection. */
+export function askOnce<T>(login: Login, work: Query<T>, signal: AbortSignal, limit?: number): Promise<T> {
+  const session = new Session(login);
+  return session.query(work, signal, limit).finally(session.wire.close);
+}
+
+/** Queries on a connection that stays open, and is opened again if necessary. */
+export function kept(login: Login, onEnd?: () => void): Session['query'] {
+  let session: Session | undefined;
+  return (work, signal, limit) => {
+    if (session?.wire.isOpen !== true) session = new Session(login, onEnd);
+    return session.query(work, signal, limit);
+  };
+}
+
+const receives = ({ receiver }: Postmaster): boolean => receiver?.isStreaming === true;
+const timelineOf = ({ inRecovery, data }: Postmaster): number => (inRecovery ? 0 : data.last.timeline);
+
+export function localRoles(login: Login, onEnd: () => void): LocalRoles {
+  const [role, disk] = [kept(login, onEnd), kept(login)];
+  return {
+    async read(signal) {
+      try {
+        return await role((server) => {
+          const { inRecovery, data } = server;
+          return {
+            ...{ kind: 'answered' as const, system: data.system, inRecovery, timeline: timelineOf(server) },
+            ...{ position: positionOf(data.last.end), receives: receives(server), clockAhead: 0 },
+            received: receives(server) ? data.last.timeline : 0,
+          };
+        }, signal);
+      } catch (error) {
+        if (signal.aborted) throw error;
+        return error instanceof NotAccepting ? { kind: 'starting' } : { kind: 'silent', error };
+      }
+    },
+    flush: (limit, signal) => disk(() => undefined, signal, limit),
+    standbys: (signal) =>
+      role(({ names, senders }) => {
+        const streaming = [...senders].filter(({ state }) => state === 'streaming');
+        return { names, streaming: streaming.map(({ receiver }) => receiver.name) };
+      }, signal),
+    close: () => undefined,
+  };
+}
+
+export function loginProbes(login: Login): LoginProbes {
+  const attempt = (limit: number, signal: AbortSignal): Promise<LoginOutcome> =>
+    askOnce(login, (): LoginOutcome => 'accepted', signal, limit).catch((error: unknown) => {
+      if (signal.aborted) throw error;
+      return hasCode(error, 'timed-out') ? 'hangs' : 'down';
+    });
+  return { login: attempt, isFrozen: async (limit, signal) => (await attempt(limit, signal)) === 'hangs' };
+}
+
+function sendersOf(server: Postmaster): readonly WalSender[] {
+  const needed = standbysNeededBy(server.names);
+  return [...server.senders].map((sender) => ({
+    ...{ name: sender.receiver.name, address: sender.receiver.wire.client.host.address, state: sender.state },
+    syncState: placeOf(sender) === 0 ? 'async' : placeOf(sender) <= needed ? 'sync' : 'potential',
+    lag: sender.flushed === undefined ? undefined : Number(positionOf(server.data.last.end - sender.flushed)),
+    stale: undefined,
+  }));
+}
+
+export function localPostgres(login: Login, onEnd: () => void): Postgres {
+  const ask = kept(login, onEnd);
+  return {
+    state: (signal) => ask(({ inRecovery }) => ({ inRecovery }), signal),
+    probe: (signal) =>
+      ask(
+        ({ inRecovery, takesWrites, data }) => ({ inRecovery, takesWrites, timeline: data.last.timeline }),
+        signal,
+      ),
+    replication: (signal) => ask((server) => ({ receiving: receives(server), lag: 0 }), signal),
+    senders: (signal) => ask(sendersOf, signal),
+    inspect: (signal) =>
+      askOnce(
+        login,
+        (server) => ({
+          ...{ systemIdentifier: server.data.system, inRecovery: server.inRecovery, transactions: [] },
+          ...{ timeline: server.data.last.timeline, receiving: receives(server), senders: sendersOf(server) },
+        }),
+        signal,
+      ),
+    checkpoint: (signal) =>
+      askOnce(login, ({ process }) => process.sleep(login.world.span(10, 1_000)), signal, Infinity),
+    terminate: () => Promise.resolve([]),
+    dataDirectory: (signal) => ask(() => '/data', signal),
+  };
+}
+
+function snapshotOf({ inRecovery, names, data, senders }: Postmaster): ReplicationSnapshot {
+  if (inRecovery) throw new PgcmError('refused', 'recovery is in progress');
+  const walsenders = [...senders].map((sender) => {
+    const { pid, state, receiver, sent, flushed, repliedAt } = sender;
+    return {
+      ...{ pid, started: '', name: receiver.name, address: receiver.wire.client.host.address, state },
+      ...{ slot: slotOf(receiver.name), place: placeOf(sender), reply: String(repliedAt) },
+      ...{ sent: positionOf(sent), flushed: flushed === undefined ? undefined : positionOf(flushed) },
+    };
+  });
+  return { names, flushed: positionOf(data.last.end), statusInterval: STATUS_INTERVAL, walsenders };
+}
+
+export function replicationControl(login: Login): ReplicationControl {
+  return {
+    keepReady: () => undefined,
+    connect: (signal) => replicationSession(login, signal),
+    lookAnew: (signal) => askOnce(login, snapshotOf, signal),
+    testRow: (signal) => testRow(login, signal),
+  };
+}
+
+async function replicationSession(login: Login, first: AbortSignal): Promise<ReplicationSession> {
+  let isEnded = false;
+  const session = new Session(login, () => (isEnded = true));
+  const among = ({ backends }: Postmaster, pids: readonly number[]): readonly Backend[] =>
+    [...backends.values()].filter(({ pid, waiting }) => pids.includes(pid) && waiting !== undefined);
+  return {
+    identity: await session.query(
+      (server) => ({
+        inRecovery: server.inRecovery,
+        system: server.data.system,
+        timeline: timelineOf(server),
+      }),
+      first,
+    ),
+    get ended() {
+      return isEnded;
+    },
+    async lock(signal) {
+      const patientUntil = login.world.now + LOCK_HOLDER_GRACE;
+      const take: Query<boolean> = (server, backend) => {
+        if (server.locker !== undefined && login.world.now > patientUntil) server.terminate(server.locker);
+        return (server.locker ??= backend) === backend;
+      };
+      await until(() => session.query(take, signal), { what: 'taking the lock', every: 50 }, signal);
+    },
+    look: (signal) => session.query(snapshotOf, signal),
+    async setNames(names, signal) {
+      await session.query(({ data }) => (data.names = names), signal);
+      await session.query((server) => {
+        server.process.note(`synchronous_standby_names = '${names.replace(/(pgcm_barrier, )+/, '..., ')}'`);
+        server.reload();
+      }, signal);
+    },
+    keepGate: () => Promise.resolve(),
+    waiting: (pids, signal) =>
+      session.query((server) => new Set(among(server, pids).map(({ pid }) => pid)), signal),
+    writeRecord: (signal) => session.query((server) => void server.write(), signal),
+    end: ({ pid }, signal) =>
+      session.query(
+        (server) => [...server.senders].some((one) => one.pid === pid && server.endSender(one)),
+        signal,
+      ),
+    cancel: (pids, signal) =>
+      session.query(
+        (server) => among(server, pids).forEach((backend) => server.release(backend, false)),
+        signal,
+      ),
+    close: session.wire.close,
+  };
+}
+
+async function testRow(login: Login, first: AbortSignal): Promise<TestRow> {
+  const session = new Session(login);
+  const row = {
+    pid: await session.query((_, { pid }) => pid, first),
+    acknowledged: true,
+    async commit(signal: AbortSignal): Promise<void> {
+      await session.query(() => undefined, signal);
+      row.acknowledged = false;
+      const onAnswer = (): void => void (row.acknowledged = true);
+      const never = new AbortController().signal;
+      session.query((server, backend) => server.commit(backend), never, Infinity).then(onAnswer, onAnswer);
+    },
+    close: session.wire.close,
+  };
+  return row;
+}
+
+export function localClients(login: Login): LocalClients {
+  const remote = ({ backends, host }: Postmaster): readonly Backend[] =>
+    [...backends.values()].filter(({ wire }) => wire.client.host !== host);
+  return {
+    hasNewLogin: (within, signal) =>
+      askOnce(
+        login,
+        (server) => remote(server).some(({ since }) => login.world.now - since < within),
+        signal,
+      ),
+    endProbes: (signal) =>
+      askOnce(
+        login,
+        (server) => remote(server).forEach((one) => one.isProbe && server.terminate(one)),
+        signal,
+      ),
+    waitingCommits: (signal) =>
+      askOnce(
+        login,
+        ({ backends }) =>
+          [...backends.values()].flatMap(({ pid, waiting }) =>
+            waiting ? `${pid} ${waiting.record.end}` : [],
+          ),
+        signal,
+      ),
+  };
+}
+
+export function admissionProbes(login: Login): AdmissionProbes {
+  return {
+    whyClosed: async ({ address, port }, _logsIn, signal) =>
+      (await listens(address, port, 1_000, signal))
+        ? undefined
+        : `port ${port} of ${address} accepts no connection`,
+    admits: async ({ address }, signal) =>
+      (await loginProbes({ ...login, address }).login(login.timeout, signal)) === 'accepted',
+  };
+}
+
+/** The probe of a proxy. `find` keeps its connection, so that it notices at once when PostgreSQL dies. */
+export function routeProbe(
+  world: World,
+  timeout: number,
+  onEnd?: (address: Address) => void,
+): RouteProbe & PrimaryProbe {
+  let open: { readonly address: Address; readonly session: Session } | undefined;
+  const isPrimary: Query<boolean> = ({ inRecovery }) => !inRecovery;
+  return {
+    takesWrites: (address, signal) => askOnce({ world, address, timeout }, isPrimary, signal),
+    async find(address, signal) {
+      if (open?.address !== address || !open.session.wire.isOpen) {
+        open?.session.wire.close();
+        open = {
+          address,
+          session: new Session({ world, address, timeout, isProbe: true }, () => onEnd?.(address)),
+        };
+      }
+      try {
+        if (await open.session.query(isPrimary, signal)) return { kind: 'writes' };
+        return { kind: 'read-only', why: `PostgreSQL at ${address} accepts no writes` };
+      } catch (error) {
+        if (signal.aborted) throw error;
+        const kind =
+          error instanceof NotAccepting ? 'rejects' : hasCode(error, 'timed-out') ? 'silent' : 'gone';
+        return { kind, why: describeError(error) };
+      }
+    },
+  };
+}

@@ -1,0 +1,82 @@
+// npm run simulate
+import { register } from 'node:module';
+import { readArguments, runProgram, UsageError, wholeNumber } from '../../bench/program.js';
+import { plantNamed } from '../torture/plants.js';
+import type { Run } from './simulate.js';
+
+const help = `Usage: npm run simulate -- [--seed S] [--minutes N | --seeds N] [--plant NAME] [--log]
+
+Runs pgcm's members, proxies, switchovers and operations in one process, on simulated time, under random faults.
+Each seed is one run with a new cluster. The same seed gives the same run.
+
+  --seed S       the first seed. The default is a random one
+  --minutes N    go on with the next seeds for this many real minutes
+  --seeds N      run this many seeds. The default is 1, or no limit with --minutes
+  --plant NAME   put a bug of the torture test into pgcm
+  --log          print the whole log of each run. A failure prints only the faults and the last lines
+
+Exit status: 0 if nothing was found, 1 after a failure, 2 if the command line is wrong.
+`;
+
+const LAST_LINES = 60;
+
+async function main(signal: AbortSignal): Promise<number> {
+  const text = { type: 'string' } as const;
+  const { values, positionals } = readArguments({
+    options: {
+      seed: text,
+      seeds: text,
+      minutes: text,
+      plant: text,
+      log: { type: 'boolean' },
+      help: { type: 'boolean', short: 'h' },
+    },
+  });
+  if (values.help === true) return print(help);
+  if (positionals.length > 0)
+    throw new UsageError(`unexpected argument '${positionals.join(' ')}' (see --help)`);
+  const first =
+    values.seed === undefined ? Math.floor(Math.random() * 900_000) : wholeNumber('seed', values.seed, 0);
+  const minutes = values.minutes === undefined ? Infinity : wholeNumber('minutes', values.minutes, 1);
+  const most =
+    values.seeds === undefined && minutes < Infinity
+      ? Infinity
+      : wholeNumber('seeds', values.seeds ?? '1', 1);
+  if (values.plant !== undefined)
+    register('./plant-hooks.js', import.meta.url, { data: plantNamed(values.plant, 'native').edits });
+  const { simulate } = await import('./simulate.js');
+
+  const [end, before] = [performance.now() + minutes * 60_000, process.cpuUsage()];
+  const total = { seeds: 0, seconds: 0, events: 0, faults: 0, commits: 0 };
+  while (total.seeds < most && performance.now() < end && !signal.aborted) {
+    const run = await simulate(first + total.seeds);
+    if (values.log === true) print(`${run.log.join('\n')}\n`);
+    if (run.failure !== undefined) {
+      const again = `npm run simulate -- --seed ${run.seed}${values.plant === undefined ? '' : ` --plant ${values.plant}`} --log`;
+      print(
+        `${values.log === true ? '' : leadUp(run)}\nseed ${run.seed} has failed at ${run.seconds.toFixed(4)} s: ${run.failure.stack ?? ''}\nTo see its whole log: ${again}\n`,
+      );
+      return 1;
+    }
+    total.seeds += 1;
+    for (const name of ['seconds', 'events', 'faults', 'commits'] as const) total[name] += run[name];
+  }
+  const { user, system } = process.cpuUsage(before);
+  return print(
+    `seeds ${first} to ${first + total.seeds - 1} have passed: ${Math.round(total.seconds)} simulated seconds, ${total.events} events, ` +
+      `${total.faults} faults, ${total.commits} commits; ${Math.round((total.seconds * 1e6) / (user + system))} simulated seconds in a second of CPU time\n`,
+  );
+}
+
+/** Each fault and command, and all of the last lines. */
+function leadUp({ log }: Run): string {
+  const earlier = log.slice(0, -LAST_LINES).filter((line) => /^\s*\S+ [A-Z]{3}/.test(line));
+  return `${[...earlier, '...', ...log.slice(-LAST_LINES)].join('\n')}\n`;
+}
+
+function print(text: string): 0 {
+  process.stdout.write(text);
+  return 0;
+}
+
+process.exitCode = await runProgram('simulate', main);

@@ -1,0 +1,226 @@
+// Hosts and processes that share one thread, one clock and one source of random numbers.
+import { parseAddress, type Address } from '../../../src/domain/address.js';
+import { pick, Random } from '../../torture/random.js';
+import { Agenda, Timer } from './agenda.js';
+import { simulateGlobals } from './globals.js';
+
+const realSetImmediate = setImmediate;
+
+/** Node.js settles all promises between two immediates. Queueing many at once saves turns of its event loop. */
+const EVENTS_IN_A_TURN = 500;
+/** So many events at one instant can only be a busy loop. */
+const MOST_EVENTS_AT_ONCE = 100_000;
+
+export interface Listener {
+  readonly process: Process;
+  readonly service: unknown;
+}
+
+export class Host {
+  readonly name: string;
+  readonly address: Address;
+  readonly processes = new Set<Process>();
+  readonly listeners = new Map<number, Listener>();
+  /** The hosts to which the link is cut. */
+  readonly cutFrom = new Set<Host>();
+  /** The longest extra delay of a packet from or to this host. */
+  delay = 0;
+  /** How far the wall clock is wrong. */
+  clockError = 0;
+  isUp = true;
+  /** Counts the power losses. */
+  boots = 0;
+
+  constructor(name: string, address: Address) {
+    this.name = name;
+    this.address = address;
+  }
+
+  reaches(other: Host): boolean {
+    return this.isUp && other.isUp && !this.cutFrom.has(other) && !other.cutFrom.has(this);
+  }
+
+  powerOff(): void {
+    this.isUp = false;
+    this.boots += 1;
+    for (const process of this.processes) process.kill();
+  }
+}
+
+/**
+ * Code belongs to the process whose event has started it, and so do its timers and connections. That holds only while
+ * no process settles a promise of another. So processes talk through the network alone.
+ */
+export class Process {
+  readonly world: World;
+  readonly host: Host;
+  readonly name: string;
+  /** These run in the process that ends this one. */
+  readonly onExit = new Set<() => void>();
+  state: 'running' | 'frozen' | 'dead' = 'running';
+  #overdue: Timer[] = [];
+  #unread: Timer[] = [];
+
+  constructor(world: World, host: Host, name: string) {
+    this.world = world;
+    this.host = host;
+    this.name = name;
+    host.processes.add(this);
+  }
+
+  after(ms: number, work: () => void): Timer {
+    return this.world.agenda.add(new Timer(this, work), this.world.now + ms);
+  }
+
+  every(ms: number, work: () => void): void {
+    this.after(ms, () => {
+      this.every(ms, work);
+      work();
+    });
+  }
+
+  /** Only this process may await the result. */
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.after(ms, resolve));
+  }
+
+  listen(port: number, service: unknown): void {
+    this.host.listeners.set(port, { process: this, service });
+    this.onExit.add(() => this.host.listeners.delete(port));
+  }
+
+  note(text: string): void {
+    this.world.note(`${this.host.name} ${this.name}: ${text}`);
+  }
+
+  /** Gives the rest of the current event to this process. */
+  receive(work: () => void): void {
+    if (this.state === 'frozen') this.#unread.push(new Timer(this, work));
+    if (this.state !== 'running') return;
+    this.world.current = this;
+    work();
+  }
+
+  fire(timer: Timer): void {
+    if (this.state === 'frozen') this.#overdue.push(timer);
+    else if (timer.work !== undefined) this.receive(timer.work);
+  }
+
+  freeze(): void {
+    if (this.state === 'running') this.state = 'frozen';
+  }
+
+  /** As in Node.js, the overdue timers fire before the process reads what has arrived meanwhile. */
+  thaw(): void {
+    if (this.state !== 'frozen') return;
+    this.state = 'running';
+    for (const timer of [...this.#overdue, ...this.#unread]) this.world.agenda.add(timer, this.world.now);
+    [this.#overdue, this.#unread] = [[], []];
+  }
+
+  kill(): void {
+    if (this.state === 'dead') return;
+    this.state = 'dead';
+    this.host.processes.delete(this);
+    for (const work of this.onExit) work();
+  }
+}
+
+export class World {
+  readonly random: Random;
+  readonly agenda = new Agenda();
+  readonly log: string[] = [];
+  readonly hosts = new Map<string, Host>();
+  /** Moves packets, causes the faults and runs the checks. Nothing disturbs this process. */
+  readonly fate: Process;
+  current: Process;
+  /** The monotonic clock. As in a real process, it does not begin at 0, which code may use for "never". */
+  now = 100_000;
+  events = 0;
+  /** Throws if something is wrong. */
+  afterEvent: () => void = () => undefined;
+  readonly #began = this.now;
+
+  constructor(seed: number) {
+    this.random = new Random(seed);
+    this.current = this.fate = new Process(this, this.addHost('fate'), 'fate');
+  }
+
+  get seconds(): number {
+    return (this.now - this.#began) / 1_000;
+  }
+
+  addHost(name: string): Host {
+    const host = new Host(name, parseAddress(`10.77.0.${10 + this.hosts.size}`));
+    this.hosts.set(host.address, host);
+    return host;
+  }
+
+  note(text: string): void {
+    this.log.push(`${this.seconds.toFixed(4).padStart(9)} ${text}`);
+  }
+
+  chance(share: number): boolean {
+    return this.random.next() < share;
+  }
+
+  /** A number in this range. Each order of magnitude is equally likely. */
+  span(least: number, most: number): number {
+    return least * (most / least) ** this.random.next();
+  }
+
+  oneOf<T>(items: readonly T[]): T {
+    const item = pick(this.random.next(), items);
+    if (item === undefined) throw new RangeError('there is nothing to choose from');
+    return item;
+  }
+
+  /** Runs `story` in the process `fate`. An exception that no simulated process catches ends the story too. */
+  async run<T>(story: () => Promise<T>): Promise<T> {
+    let isOver = false;
+    let fail: (error: unknown) => void = () => undefined;
+    const ended = new Promise<T>((resolve, reject) => {
+      fail = (error) => {
+        isOver = true;
+        reject(error instanceof Error ? error : new Error(String(error)));
+      };
+      this.fate.after(0, () => void story().then(resolve, fail));
+    });
+    let [instant, atOnce] = [this.now, 0];
+    const step = (): void => {
+      if (isOver) return;
+      try {
+        this.#step();
+        [instant, atOnce] = [this.now, instant === this.now ? atOnce + 1 : 0];
+        if (atOnce > MOST_EVENTS_AT_ONCE) throw new Error(`${this.current.name} is in a busy loop`);
+      } catch (error) {
+        fail(error);
+      }
+    };
+    const turn = (): void => {
+      this.current = this.fate;
+      if (isOver) return;
+      for (let count = 0; count < EVENTS_IN_A_TURN; count += 1) realSetImmediate(step);
+      realSetImmediate(turn);
+    };
+    const restore = simulateGlobals(this);
+    process.on('unhandledRejection', fail);
+    turn();
+    try {
+      return await ended;
+    } finally {
+      isOver = true;
+      process.off('unhandledRejection', fail);
+      restore();
+    }
+  }
+
+  #step(): void {
+    this.afterEvent();
+    const timer = this.agenda.next();
+    if (timer === undefined) throw new Error('everything waits, and no timer is left');
+    this.now = timer.at;
+    this.events += 1;
+    timer.process.fire(timer);
+  }
+}

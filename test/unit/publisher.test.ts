@@ -4,7 +4,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { monotonic } from '../../src/util/clock.js';
 import { ClusterWatch } from '../../src/member/observing/cluster-watch.js';
-import { Publisher } from '../../src/member/publishing/publisher.js';
+import { Publisher, type RouteWriter } from '../../src/member/publishing/publisher.js';
 import { FakeLog } from '../fakes/log.js';
 import { PolledManager, healthyTopology, member } from '../fakes/manager.js';
 import { FakeRoutes } from '../fakes/routes.js';
@@ -29,6 +29,7 @@ describe('the publisher of the route', () => {
   let record: { exists: boolean; claimedByUs: boolean; confirmsUs: boolean };
   let role: { promotedSince: number | undefined; settle: () => void };
   let observed: string[];
+  let write: RouteWriter['write'];
   let pollInterval: number;
   let stop: AbortController;
   let running: Promise<void>;
@@ -44,7 +45,7 @@ describe('the publisher of the route', () => {
       cluster,
       routes,
       writer: {
-        write: ({ address, expected }) => routes.publish(address, expected),
+        write: (...given) => write(...given),
         observe: ({ wanted }) => observed.push(wanted.kind),
       },
       role,
@@ -70,6 +71,7 @@ describe('the publisher of the route', () => {
     role = { promotedSince: undefined, settle: () => (role.promotedSince = undefined) };
     record = { exists: false, claimedByUs: false, confirmsUs: false };
     observed = [];
+    write = ({ address, expected }) => routes.publish(address, expected);
     pollInterval = 20;
     stop = new AbortController();
   });
@@ -96,6 +98,14 @@ describe('the publisher of the route', () => {
     await eventually(() => manager.looks > looks + 5);
     assert.equal(published(), '10.77.0.13', 'a standby must not correct the route this early');
     await eventually(() => published() === '10.77.0.11');
+  });
+
+  it('suggests a restore only if the store keeps refusing for longer than a view can lag', async () => {
+    write = () => Promise.resolve({ kind: 'refused', why: 'the published topology is later' });
+    start('pg01');
+    await stays(() => log.of(events.publishError).length === 0, 9_000);
+    await eventually(() => log.of(events.publishError).length > 0);
+    assert.match(String(log.of(events.publishError)[0]?.['error']), /is later\. If you have restored/);
   });
 
   it('publishes the route again if its key was deleted by hand', async () => {

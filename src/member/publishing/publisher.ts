@@ -65,6 +65,12 @@ type Look = ViewAttempt & {
   readonly before: RouteReading | undefined;
 };
 
+/**
+ * After a promotion, a view may still show the old primary for this long. The store refuses such a view. Only a longer
+ * refusal is a problem for the administrator.
+ */
+const VIEW_MAY_LAG: Milliseconds = 10_000;
+
 /** Writes the address of the primary to etcd. The cluster manager decides which member is the primary. */
 export class Publisher implements Service {
   readonly name = 'publisher';
@@ -85,10 +91,7 @@ export class Publisher implements Service {
   readonly #changeCount = new Latest(0);
   /** True if PostgreSQL has changed its role and the route might not reflect this yet. */
   #isUrgent = false;
-  /**
-   * Set while this process waits for another node (the primary) to correct the route. `since` is the time at which
-   * this process noticed the wrong route.
-   */
+  /** Set while the route differs from this process's view. `since` is the time at which it noticed that. */
   #routeMismatch:
     | { readonly name: string; readonly revision: bigint; readonly since: Milliseconds }
     | undefined;
@@ -275,7 +278,8 @@ export class Publisher implements Service {
       return true;
     }
     const expected = revisionOf(before);
-    if (!this.#mayWrite(name, expected)) return false;
+    const wrongFor = this.#wrongFor(name, expected);
+    if (!this.#mayWrite(name, wrongFor)) return false;
     const age = Math.round(monotonic() - began);
     const outcome = await runWithDeadline(
       `writing ${routes.key}`,
@@ -283,13 +287,13 @@ export class Publisher implements Service {
       signal,
       (on) => writer.write({ address, expected }, decision, on),
     );
-    if (outcome.kind === 'refused') {
+    if (outcome.kind === 'refused' && wrongFor >= VIEW_MAY_LAG) {
       throw new PgcmError(
         'conflict',
         `${outcome.why}. If you have restored this cluster to an earlier state, delete the key /pgcm/topology (below etcd-namespace) in etcd`,
       );
     }
-    if (outcome.kind === 'changed') {
+    if (outcome.kind !== 'published') {
       await this.#readAgain(before, signal);
       return false;
     }
@@ -344,13 +348,18 @@ export class Publisher implements Service {
    * - Outside the database hosts (remote mode), it writes immediately. If several such processes write at the same
    *   time, etcd accepts only the first write.
    */
-  #mayWrite(name: string, revision: bigint): boolean {
-    if (name === this.#localName || this.#options.manager.remote !== undefined) return true;
+  #mayWrite(name: string, wrongFor: Milliseconds): boolean {
+    const isImmediate = name === this.#localName || this.#options.manager.remote !== undefined;
+    return isImmediate || wrongFor >= PRIMARY_HEAD_START;
+  }
+
+  /** For how long this process has wanted to replace this revision of the route with the member `name`. */
+  #wrongFor(name: string, revision: bigint): Milliseconds {
     const now = monotonic();
     if (this.#routeMismatch?.name !== name || this.#routeMismatch.revision !== revision) {
       this.#routeMismatch = { name, revision, since: now };
     }
-    return now - this.#routeMismatch.since >= PRIMARY_HEAD_START;
+    return now - this.#routeMismatch.since;
   }
 
   #logPrimary(name: string): void {

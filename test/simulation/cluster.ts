@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import type { Config } from '../../src/config/options.js';
 import type { Entitlement } from '../../src/domain/entitlement.js';
 import { describeError, PgcmError } from '../../src/domain/errors.js';
@@ -84,6 +85,7 @@ export class Cluster {
       new AbortController(),
     ];
     let result: T | undefined;
+    setMaxListeners(0, interrupt.signal);
     this.commands.set(process, interrupt);
     const run = async (): Promise<void> => {
       try {

@@ -99,7 +99,9 @@ describe('the simulated etcd', () => {
     Promise.resolve({
       ...{ lock: lock(), view: new EtcdLockView(etcd, master), mandates: new EtcdMandateCheck(etcd, master) },
       original: () => putLock(120, ''),
-      dead: async (holder) => void (await putLock(6, lockHolder.serialise(holder))),
+      dead: async (holder) => {
+        await putLock(6, lockHolder.serialise(holder));
+      },
     }),
   );
 });

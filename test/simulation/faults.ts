@@ -1,6 +1,7 @@
 // The faults, and what an administrator does meanwhile.
 import { withMember, type Spec } from '../../src/domain/spec.js';
 import { keys, movesPrefix } from '../../src/etcd/stores/keys.js';
+import { Interrupted } from '../../src/util/interrupt.js';
 import type { Cluster } from './cluster.js';
 import { request, switchOver, type Wish } from './commands.js';
 import { AT_START } from './fakes/postgres-server.js';
@@ -14,10 +15,11 @@ interface Begun {
 /** Returns undefined if there is no victim. */
 type Fault = (cluster: Cluster) => Begun | undefined;
 
-/** A host, and more often one that commits depend on. */
+/** A host, and more often one that commits depend on, or that is being promoted. */
 function hostOf({ world, hosts, record }: Cluster): Host {
   const needed = hosts.filter(({ name }) => record?.entitled.has(name));
-  return world.oneOf([...hosts, ...needed]);
+  const claiming = hosts.find(({ name }) => name === record?.claim?.member);
+  return claiming !== undefined && world.chance(0.6) ? claiming : world.oneOf([...hosts, ...needed]);
 }
 
 function processOf({ world }: Cluster, host: Host, names: readonly string[]): Process | undefined {
@@ -58,6 +60,16 @@ const etcdTrouble =
     };
   };
 
+const disturbCommand: Fault = ({ world, commands }) => {
+  if (commands.size === 0) return undefined;
+  const [process, interrupt] = world.oneOf([...commands]);
+  const signal = world.oneOf(['SIGKILL', 'SIGSTOP', 'SIGINT']);
+  if (signal === 'SIGKILL') process.kill();
+  else if (signal === 'SIGSTOP') process.freeze();
+  else process.after(0, () => interrupt.abort(new Interrupted('SIGINT')));
+  return { victim: `${signal} for ${process.name} on ${process.host.name}`, end: () => process.thaw() };
+};
+
 const faults: Readonly<Record<string, Fault>> = {
   'power loss': (cluster) => {
     const host = hostOf(cluster);
@@ -90,15 +102,7 @@ const faults: Readonly<Record<string, Fault>> = {
     unit.restart();
     return unit.process && { victim: `${unit.name} on ${unit.host.name}`, end: () => undefined };
   },
-  'disturbed command': ({ world, commands }) => {
-    if (commands.size === 0) return undefined;
-    const [process, interrupt] = world.oneOf([...commands]);
-    const signal = world.oneOf(['SIGKILL', 'SIGSTOP', 'SIGINT']);
-    if (signal === 'SIGKILL') process.kill();
-    else if (signal === 'SIGSTOP') process.freeze();
-    else process.after(0, () => interrupt.abort(new Error(signal)));
-    return { victim: `${signal} for ${process.name} on ${process.host.name}`, end: () => process.thaw() };
-  },
+  'disturbed command': disturbCommand,
   'cut cable': (cluster) => {
     const host = hostOf(cluster);
     return cut(
@@ -165,10 +169,19 @@ export class Storm {
 
   async run(duration: number): Promise<void> {
     const { world, etcd } = this.#cluster;
-    const aims = world.oneOf([0, 0.1, 0.3]);
+    const [aims, hatesCommands] = [world.oneOf([0, 0.1, 0.3]), world.chance(0.4)];
+    const soon = (share: number, work: () => void): void => {
+      if (world.chance(share)) world.fate.after(world.span(0.1, 200), work);
+    };
     etcd.keys.onWrite.add((events) => {
-      const isDelicate = events.some(({ kv }) => DELICATE.some((key) => kv.key.toString().startsWith(key)));
-      if (isDelicate && world.chance(aims)) world.fate.after(world.span(0.1, 200), () => this.#strike());
+      const wrote = (prefix: string): boolean =>
+        events.some(({ type, kv }) => type === 'PUT' && kv.key.toString().startsWith(prefix));
+      if (!DELICATE.some(wrote)) return;
+      soon(aims, () => this.#strike());
+      // The end of a fault can be as untimely as its beginning.
+      soon(aims, () => [...this.#lasting].at(-1)?.());
+      if (hatesCommands && !wrote(keys.entitlement))
+        soon(0.3, () => this.#strike(['disturbed command', disturbCommand]));
     });
     this.#repeat(world.span(2_000, 12_000), () => this.#strike());
     if (world.chance(0.7)) this.#repeat(world.span(5_000, 20_000), () => this.#administer());
@@ -187,10 +200,9 @@ export class Storm {
     });
   }
 
-  #strike(): void {
+  #strike([name, fault] = this.#cluster.world.oneOf(this.#kinds)): void {
     if (this.#isOver) return;
     const { world } = this.#cluster;
-    const [name, fault] = world.oneOf(this.#kinds);
     const begun = fault(this.#cluster);
     if (begun === undefined) return;
     this.faults += 1;

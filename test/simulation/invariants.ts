@@ -1,8 +1,11 @@
 // What must be true after every event, and once the faults have ended.
+import { switchoverReport } from '../../src/etcd/stores/history-store.js';
 import { keys, movesPrefix } from '../../src/etcd/stores/keys.js';
+import { exitStatus } from '../../src/switchover/outcome.js';
 import { nameOf } from './clients.js';
 import type { Cluster } from './cluster.js';
 import { PROXY_PORT } from './fakes/api.js';
+import type { StoredKey } from './fakes/etcd-keys.js';
 import { BOUNCER_PORT, type Pooler } from './fakes/pgbouncer.js';
 import type { Host } from './world/world.js';
 
@@ -25,6 +28,9 @@ export class Invariants {
   readonly #timelines = new Map<string, number>();
   /** When a fault last hit the proxy or the PgBouncer of a host. */
   readonly #disturbedAt = new Map<Host, number>();
+  /** The switchovers that have requested a move. */
+  readonly #moves = new Set<string>();
+  #linesRead = 0;
   #routed = 0;
   #broken: string | undefined;
   /** When a command last ran, or etcd last restarted its leases. */
@@ -33,8 +39,11 @@ export class Invariants {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    cluster.etcd.keys.onWrite.add(() => this.#checkRoute());
-    cluster.world.fate.every(1_000, () => (this.#broken ??= this.#leftover()));
+    cluster.etcd.keys.onWrite.add((events) => {
+      this.#checkRoute();
+      for (const { type, kv } of events) if (type === 'PUT') this.#checkReport(kv);
+    });
+    cluster.world.fate.every(1_000, () => (this.#broken ??= this.#leftover() ?? this.#falseAlarm()));
   }
 
   /** @throws Violation */
@@ -68,6 +77,26 @@ export class Invariants {
     if (record !== undefined && route === primary?.host.address) this.#routed = record.timeline;
   }
 
+  /** The exit status of a switchover says whether it has moved the primary. */
+  #checkReport({ key: name, value }: StoredKey): void {
+    const key = name.toString();
+    if (key.startsWith(movesPrefix)) this.#moves.add(key.slice(movesPrefix.length));
+    if (!key.startsWith(keys.history)) return;
+    const { id, status } = switchoverReport.parse(value, key);
+    if ((status === exitStatus.refused || status === exitStatus['rolled-back']) && this.#moves.has(id))
+      this.#broken ??= `switchover ${id} has ended with status ${status}, but has requested a move`;
+    if (status === exitStatus.done && !this.#moves.has(id))
+      this.#broken ??= `switchover ${id} has ended with status 0, but has requested no move`;
+  }
+
+  /** Nobody restores anything in the simulation. Advice for that case would make an administrator do harm. */
+  #falseAlarm(): string | undefined {
+    const { log } = this.#cluster.world;
+    const line = log.slice(this.#linesRead).find((one) => /pgcm adopt|restored/.test(one));
+    this.#linesRead = log.length;
+    return line && `pgcm suspects a restore that never happened: ${line.trim()}`;
+  }
+
   #badPause(): string | undefined {
     const { world, poolers, config } = this.#cluster;
     const { now } = world;
@@ -83,7 +112,10 @@ export class Invariants {
       } else if (since !== undefined) {
         this.#pauses.delete(pooler);
         const mayHaveExpired = now - since > Math.min(config['pause-expiry'], HOLD_TIMEOUT) - REACTION;
-        const isExcused = mayHaveExpired || calmFor < now - since + REACTION;
+        // A PAUSE that still waits for a transaction is taken back if it fails.
+        const hasFailed =
+          (bouncer?.openTransactions ?? 0) > 0 && now - since < config['pause-timeout'] + REACTION;
+        const isExcused = mayHaveExpired || hasFailed || calmFor < now - since + REACTION;
         if (!isExcused && now - (this.#wroteAt.get(file.host ?? '') ?? 0) > REACTION)
           return `PgBouncer on ${host.name} was resumed towards ${file.host ?? 'no host'}, which takes no writes`;
       }

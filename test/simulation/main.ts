@@ -1,7 +1,7 @@
 // npm run simulate
 import { register } from 'node:module';
-import { readArguments, runProgram, UsageError, wholeNumber } from '../../bench/program.js';
-import { plantNamed } from '../torture/plants.js';
+import { oneOf, readArguments, runProgram, UsageError, wholeNumber } from '../../bench/program.js';
+import { plants } from './plants.js';
 import type { Run } from './simulate.js';
 
 const help = `Usage: npm run simulate -- [--seed S] [--minutes N | --seeds N] [--plant NAME] [--log]
@@ -12,7 +12,7 @@ Each seed is one run with a new cluster. The same seed gives the same run.
   --seed S       the first seed. The default is a random one
   --minutes N    go on with the next seeds for this many real minutes
   --seeds N      run this many seeds. The default is 1, or no limit with --minutes
-  --plant NAME   put a bug of the torture test into pgcm
+  --plant NAME   put a bug of test/simulation/plants.ts into pgcm
   --log          print the whole log of each run. A failure prints only the faults and the last lines
 
 Exit status: 0 if nothing was found, 1 after a failure, 2 if the command line is wrong.
@@ -43,7 +43,9 @@ async function main(signal: AbortSignal): Promise<number> {
       ? Infinity
       : wholeNumber('seeds', values.seeds ?? '1', 1);
   if (values.plant !== undefined)
-    register('./plant-hooks.js', import.meta.url, { data: plantNamed(values.plant, 'native').edits });
+    register('./plant-hooks.js', import.meta.url, {
+      data: plants.get(oneOf('plant', values.plant, [...plants.keys()])),
+    });
   const { simulate } = await import('./simulate.js');
 
   const [end, before] = [performance.now() + minutes * 60_000, process.cpuUsage()];

@@ -1,4 +1,4 @@
-// Module hooks that put a bug of the torture test into pgcm while Node.js loads it.
+// Module hooks that put a planted bug into pgcm while Node.js loads it.
 import type { InitializeHook, LoadHook } from 'node:module';
 import { edited, type Edit } from '../torture/plants.js';
 

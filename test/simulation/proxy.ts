@@ -53,7 +53,10 @@ export async function runProxy(
       isHostSilent: (address, on) => patient.isHostSilent(address, on),
       interval: config['probe-interval'],
       timeout: config['hold-timeout'],
-      cut: (address) => Promise.resolve(pooler.cut(address)),
+      cut: (address) => {
+        pooler.cut(address);
+        return Promise.resolve();
+      },
     },
     log,
     timeout: config['pgbouncer-timeout'],

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { edited } from '../torture/plants.js';
+import { plants } from './plants.js';
 
 const program = fileURLToPath(new URL('main.js', import.meta.url));
 
@@ -21,6 +24,16 @@ describe('the simulation', () => {
     const log = last.output.slice(0, last.output.indexOf('seeds 4 to 4 have passed'));
     assert.match(log, /FAULT [^]* THE FAULTS HAVE ENDED[^]* failover\.end /);
     assert.ok(all.output.includes(log));
+  });
+
+  it('gives no advice about a restore when a view lags behind a promotion', () => {
+    const { status, output } = simulate('--seed=40');
+    assert.equal(status, 0, output);
+  });
+
+  it('has planted bugs that still fit the code', () => {
+    for (const edit of [...plants.values()].flat())
+      edited(readFileSync(new URL(`../../../${edit.file}`, import.meta.url), 'utf8'), edit);
   });
 
   // Any change to pgcm changes what a seed does. So these tests search, and stop at the first find.

@@ -51,17 +51,17 @@ async function defaults(): Promise<Config> {
 async function heal(cluster: Cluster): Promise<void> {
   const { world, ledger } = cluster;
   const end = world.now + HEALING;
-  for (
-    let wellSince = world.now, { errors } = ledger;
-    world.now - wellSince < STEADY;
-    errors = ledger.errors
-  ) {
+  for (let well = { since: world.now, errors: ledger.errors, commits: ledger.commits }; ;) {
     await world.fate.sleep(250);
-    const why = whyUnwell(cluster) ?? (errors < ledger.errors ? 'clients have errors' : undefined);
+    const isSteady = world.now - well.since >= STEADY;
+    let why = whyUnwell(cluster);
+    if (ledger.errors > well.errors) why ??= 'clients have errors';
+    if (isSteady && ledger.commits === well.commits) why ??= 'no commit is acknowledged';
+    if (why === undefined && isSteady) break;
     if (why === undefined) continue;
     if (world.now > end)
       throw new Violation(`the cluster has not healed within ${HEALING / 1_000} s: ${why}`);
-    wellSince = world.now;
+    well = { since: world.now, errors: ledger.errors, commits: ledger.commits };
   }
   world.note('THE CLUSTER IS WHOLE');
 }

@@ -126,7 +126,10 @@ export class EtcdMember {
       case 'leaseGrant':
         return this.#write(() => ({ ID, TTL: keys.grant(ID, TTL, world.now) }));
       case 'leaseRevoke':
-        return this.#write(() => void keys.revoke(ID));
+        return this.#write(() => {
+          keys.revoke(ID);
+          return {};
+        });
       case 'leaseKeepAlive':
         return this.#read(() => ({ ID, TTL: keys.renew(ID, world.now) }));
       case 'leaseTimeToLive':
@@ -146,17 +149,20 @@ export class EtcdMember {
           members: hosts.map((host) => ({ ID: host.name, name: host.name, clientURLs: [urlOf(host)] })),
         };
       case 'moveLeader':
-        return this.#write(
-          () => void this.#etcd.elect(hosts.find(({ name }) => name === targetID) ?? this.process.host),
-        );
+        return this.#write(() => {
+          this.#etcd.elect(hosts.find(({ name }) => name === targetID) ?? this.process.host);
+          return {};
+        });
       default:
         throw etcdError(status.UNIMPLEMENTED, `the simulated etcd has no method ${method}`);
     }
   }
 
   watch(stream: Stream, { create_request: range, cancel_request: cancel }: WatchMessage): void {
-    if (!this.#streams.has(stream) && this.#isLeaderless)
-      return stream.error(etcdError(status.UNAVAILABLE, 'no leader'));
+    if (!this.#streams.has(stream) && this.#isLeaderless) {
+      stream.error(etcdError(status.UNAVAILABLE, 'no leader'));
+      return;
+    }
     const watches = this.#streams.get(stream) ?? new Map<string, Watch>();
     this.#streams.set(stream, watches);
     stream.wire.onHangUp = () => this.#streams.delete(stream);
@@ -229,13 +235,13 @@ export class EtcdMember {
   }
 
   /** A write is lost if it goes to a leader that has just failed. It is applied even if its client has given up. */
-  async #write(work: () => object | undefined): Promise<object> {
+  async #write(work: () => object): Promise<object> {
     const { world, host } = this.process;
     const { trouble } = this.#etcd;
     await this.#until(() => !this.#isLeaderless);
     await this.process.sleep(world.chance(trouble.late) ? world.span(100, 8_000) : this.#hop());
     if (!this.#etcd.hasLeader(host)) await this.#until(() => false);
-    const answer = await this.#answer(work() ?? {});
+    const answer = await this.#answer(work());
     if (world.chance(trouble.unanswered)) await this.#until(() => false, world.span(10, REQUEST_LIMIT));
     return answer;
   }

@@ -198,7 +198,9 @@ export class FakeServer implements Server, OldPrimary {
     const from = duty.role === 'standby' ? duty.from : undefined;
     return askOnce(
       this.#login,
-      (server) => void (from && server.inRecovery && server.follow(from.address)),
+      (server) => {
+        if (from !== undefined && server.inRecovery) server.follow(from.address);
+      },
       signal,
     );
   }

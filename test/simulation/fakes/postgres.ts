@@ -269,7 +269,10 @@ export class Postmaster {
       : last.end;
     const isSlotInUse = [...this.senders].some((other) => other.receiver.name === receiver.name);
     const isAhead = hasDiverged && last.timeline >= data.last.timeline;
-    if (this.state !== 'running' || isSlotInUse || isAhead || sent === undefined) return receiver.wire.end();
+    if (this.state !== 'running' || isSlotInUse || isAhead || sent === undefined) {
+      receiver.wire.end();
+      return;
+    }
     const sender: Sender = {
       ...{ pid: (this.#pids += 1), receiver, sent, hasDiverged, names: this.names },
       ...{ state: 'catchup', flushed: undefined, repliedAt: process.world.now },

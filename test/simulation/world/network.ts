@@ -96,7 +96,10 @@ export class Wire<S> {
         this.#server?.process.onExit.add(this.end);
       }
       const server = this.#server;
-      if (server === undefined || this.#ending !== undefined) return this.end();
+      if (server === undefined || this.#ending !== undefined) {
+        this.end();
+        return;
+      }
       server.process.receive(() => {
         if (this.#ending === undefined) work(server.service as S);
       });

@@ -1,5 +1,7 @@
+import { setMaxListeners } from 'node:events';
 import { events, type EventName } from '../../../src/domain/events.js';
 import type { Fields, Log } from '../../../src/domain/log.js';
+import { Interrupted } from '../../../src/util/interrupt.js';
 import { Process, type Host, type World } from './world.js';
 
 /** @returns the exit status */
@@ -31,6 +33,7 @@ export class Unit {
   start(): void {
     if (!this.host.isUp || this.process !== undefined) return;
     const [process, stop] = [new Process(this.#world, this.host, this.name), new AbortController()];
+    setMaxListeners(0, stop.signal);
     this.#run = { process, stop };
     const onExit = (status: number): void => {
       // No fault of the simulation is a reason for a daemon to give up.
@@ -45,7 +48,7 @@ export class Unit {
   /** Sends SIGTERM, and starts the service again when it has ended. */
   restart(): void {
     const run = this.#run;
-    run?.process.after(0, () => run.stop.abort(new Error('SIGTERM')));
+    run?.process.after(0, () => run.stop.abort(new Interrupted('SIGTERM')));
   }
 }
 

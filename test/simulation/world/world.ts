@@ -204,13 +204,16 @@ export class World {
       realSetImmediate(turn);
     };
     const restore = simulateGlobals(this);
-    process.on('unhandledRejection', fail);
+    const onWarning = (warning: Error): void => {
+      if (warning.name === 'MaxListenersExceededWarning') fail(warning);
+    };
+    process.on('unhandledRejection', fail).on('warning', onWarning);
     turn();
     try {
       return await ended;
     } finally {
       isOver = true;
-      process.off('unhandledRejection', fail);
+      process.off('unhandledRejection', fail).off('warning', onWarning);
       restore();
     }
   }

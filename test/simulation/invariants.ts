@@ -18,10 +18,15 @@ const HOLD_TIMEOUT = 30_000;
 const REACTION = 3_000;
 const LONGEST_LEFTOVER = 60_000;
 
+interface Pause {
+  readonly since: number;
+  /** The timeline of the primary to which PgBouncer pointed then. */
+  readonly timeline: number;
+}
+
 export class Invariants {
   readonly #cluster: Cluster;
-  /** Since when each PgBouncer is paused. */
-  readonly #pauses = new Map<Pooler, number>();
+  readonly #pauses = new Map<Pooler, Pause>();
   /** When the PostgreSQL at each address last took writes. */
   readonly #wroteAt = new Map<string, number>();
   /** The last timeline on which each address has taken writes. */
@@ -99,28 +104,42 @@ export class Invariants {
 
   #badPause(): string | undefined {
     const { world, poolers, config } = this.#cluster;
-    const { now } = world;
     for (const pooler of poolers) {
-      const { bouncer, host, config: file } = pooler;
-      if (isDisturbed(host, this.#cluster)) this.#disturbedAt.set(host, now);
-      const since = this.#pauses.get(pooler);
-      const calmFor = now - (this.#disturbedAt.get(host) ?? 0);
-      if (bouncer?.paused === true) {
-        if (since === undefined) this.#pauses.set(pooler, now);
-        else if (Math.min(now - since, calmFor) > config['pause-expiry'] + HOLD_TIMEOUT + REACTION)
+      const { bouncer, host } = pooler;
+      if (isDisturbed(host, this.#cluster)) this.#disturbedAt.set(host, world.now);
+      const pause = this.#pauses.get(pooler);
+      if (pause === undefined) {
+        if (bouncer?.paused === true)
+          this.#pauses.set(pooler, { since: world.now, timeline: this.#timelineOf(pooler) });
+      } else if (bouncer?.paused === true) {
+        const since = Math.max(pause.since, this.#disturbedAt.get(host) ?? 0);
+        if (world.now - since > config['pause-expiry'] + HOLD_TIMEOUT + REACTION)
           return `PgBouncer on ${host.name} is still paused, although each pause and hold must have expired`;
-      } else if (since !== undefined) {
+      } else {
         this.#pauses.delete(pooler);
-        const mayHaveExpired = now - since > Math.min(config['pause-expiry'], HOLD_TIMEOUT) - REACTION;
-        // A PAUSE that still waits for a transaction is taken back if it fails.
-        const hasFailed =
-          (bouncer?.openTransactions ?? 0) > 0 && now - since < config['pause-timeout'] + REACTION;
-        const isExcused = mayHaveExpired || hasFailed || calmFor < now - since + REACTION;
-        if (!isExcused && now - (this.#wroteAt.get(file.host ?? '') ?? 0) > REACTION)
-          return `PgBouncer on ${host.name} was resumed towards ${file.host ?? 'no host'}, which takes no writes`;
+        if (!this.#mayResume(pooler, pause))
+          return `PgBouncer on ${host.name} was resumed towards ${pooler.config.host ?? 'no host'}, which takes no writes`;
       }
     }
     return undefined;
+  }
+
+  #mayResume(pooler: Pooler, { since, timeline }: Pause): boolean {
+    const { world, config } = this.#cluster;
+    const age = world.now - since;
+    return (
+      world.now - (this.#wroteAt.get(pooler.config.host ?? '') ?? 0) <= REACTION ||
+      age > Math.min(config['pause-expiry'], HOLD_TIMEOUT) - REACTION ||
+      // A PAUSE that still waits for a transaction is taken back if it fails.
+      ((pooler.bouncer?.openTransactions ?? 0) > 0 && age < config['pause-timeout'] + REACTION) ||
+      // A proxy trusts a new route without a probe, although that primary may have been lost since.
+      this.#timelineOf(pooler) > timeline ||
+      (this.#disturbedAt.get(pooler.host) ?? 0) > since - REACTION
+    );
+  }
+
+  #timelineOf({ config }: Pooler): number {
+    return this.#timelines.get(config.host ?? '') ?? 0;
   }
 
   #leftover(): string | undefined {

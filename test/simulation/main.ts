@@ -70,8 +70,9 @@ async function main(signal: AbortSignal): Promise<number> {
   );
 }
 
-/** Each fault and command, and all of the last lines. */
-function leadUp({ log }: Run): string {
+/** Each fault and command, and the last lines. Without etcd, every watch and lease complains, which says little. */
+function leadUp(run: Run): string {
+  const log = run.log.filter((line) => !/: (poll|etcd\.registration)\.error /.test(line));
   const earlier = log.slice(0, -LAST_LINES).filter((line) => /^\s*\S+ [A-Z]{3}/.test(line));
   return `${[...earlier, '...', ...log.slice(-LAST_LINES)].join('\n')}\n`;
 }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { inspect } from 'node:util';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { LostCommits } from '../../src/domain/replication/recovery.js';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
@@ -110,7 +111,8 @@ describe('the WAL of a survivor, and of a host that returns', () => {
     await cluster.isIdle(one);
     await one.member.ask('INSERT INTO t VALUES (1)');
     const found = await lookAtData(two.member.options, never);
-    assert.deepEqual([found.archive, found.hasOtherBranch], ['later', false]);
+    const facts = inspect({ found, archive: cluster.archive.names() }, { depth: 4 });
+    assert.deepEqual([found.archive, found.hasOtherBranch], ['later', false], facts);
     const kept = await seal(two, true);
     assert.equal(kept.lineage.at(-1)?.timeline, 4);
     assert.equal((await lostOn(one, kept)).count, 1);

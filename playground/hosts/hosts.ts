@@ -146,6 +146,11 @@ export class Hosts {
     await this.control(host, 'off');
   }
 
+  /** Deletes the disk of a host that is off. All disks share one file system in memory. */
+  async discard(host: string): Promise<void> {
+    await this.control(host, 'discard');
+  }
+
   /** Boots a powered-off host from its existing disk. */
   async start(host: string): Promise<void> {
     await this.control(host, 'start');

@@ -13,6 +13,7 @@
 #   fetch PATH FILE  copy a file of the host to this machine
 #   kill             cut the power
 #   off              shut down
+#   discard          delete the disk of the host, which must be off
 #   shut-down-for-reboot  begin a reboot, and wait until the host is off. `start` completes it
 #   cut, heal        unplug the network cable, and plug it in again
 set -eu
@@ -95,6 +96,7 @@ copy) cp "$1" "/proc/$(leader)/root/$2" ;;
 fetch) cp "/proc/$(leader)/root/$1" "$2" ;;
 kill) card down && kill -KILL "$(leader)" && ended ;;
 off) kill "$(cat "$own/pid")" && ended && card down ;;
+discard) umount "$own/root" && rm -r --one-file-system "$own/upper" ;;
 shut-down-for-reboot) on_host systemctl start --no-block --job-mode=replace-irreversibly reboot.target && ended && card down ;;
 cut) ip link set "$host" down ;;
 heal) ip link set "$host" up ;;

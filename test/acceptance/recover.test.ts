@@ -66,7 +66,10 @@ describe('pgcm recover on installed hosts', () => {
   }
 
   async function replaceAndSwitchOver(survivor: string, names: readonly string[]): Promise<void> {
-    for (const name of [...machines.keys()]) if (name !== survivor) machines.delete(name);
+    for (const name of [...machines.keys()].filter((one) => one !== survivor)) {
+      await hosts.discard(on(name));
+      machines.delete(name);
+    }
     await addHosts(survivor, names);
     await untilWell(hosts, 'app1');
     await sql(hosts, 'app1', 'drop table if exists written_on_app1');

@@ -58,7 +58,9 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   const surplus = extra
     .filter((word) => !own.includes(word))
     .map((word) =>
-      secrets.has(word) ? `unexpected argument ${NOT_SHOWN}` : `${quote(word)}: unexpected argument`,
+      secrets.has(word)
+        ? `unexpected argument ${NOT_SHOWN}`
+        : `${quote(word)}: unexpected argument${flags.has('lost') ? '. Separate the names after --lost with commas' : ''}`,
     );
   const found = [...(problem === undefined ? [] : [problem]), ...problems, ...surplus];
   if (topic === 'version' && found.length === 0) return { kind: 'version' };

@@ -30,6 +30,7 @@ import { EtcdHostReports } from '../adapters/etcd/stores/hosts/host-reports.js';
 import { followingRecoveries, installedNotices } from '../operations/recovery/installed.js';
 import type { Notices } from '../operations/recovery/notices.js';
 import { authorityEnd } from '../util/crypto/chains.js';
+import { withStoredMembers } from '../operations/recovery/etcd-members.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
 
@@ -71,7 +72,11 @@ export async function openEtcd(
 ): Promise<Etcd> {
   const given = etcdOptions(config, tls ?? (await certificates('etcd', config, log)));
   if (!isOwnEtcd(config)) return createEtcd(given, log);
-  return followingRecoveries(given, known ?? (await installedNotices(log)), log);
+  return followingRecoveries(
+    await withStoredMembers(given, known !== undefined),
+    known ?? (await installedNotices(log)),
+    log,
+  );
 }
 
 /** Whether `pgcm init` has created this etcd. */

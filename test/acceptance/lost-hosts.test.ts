@@ -90,6 +90,7 @@ describe('hosts that return after pgcm recover', () => {
     await Promise.all(lost.map((name) => hosts.kill(name)));
     await hosts.check(survivor, `pgcm recover --lost ${lost.join()}`, patient);
     await untilWritten(hosts);
+    await hosts.check('app1', 'systemctl start pgcm-renew; systemctl disable --now pgcm-renew.timer');
     await block(hosts, survivor, 'add', [...lost, 'app1']);
     await hosts.kill('app1');
     await Promise.all(lost.map((name) => hosts.start(name)));
@@ -129,5 +130,16 @@ describe('hosts that return after pgcm recover', () => {
     await untilStatus(hosts, 'app1', new RegExp(`${old} has 11 commits that the cluster lacks`));
     assert.equal(await untilWritten(hosts), readmeHosts[survivor]);
     await rejoin(hosts, lost);
+
+    // The configuration of the application host names only the survivor, and yet it does not depend on it.
+    assert.doesNotMatch(
+      await hosts.check('app1', 'cat /etc/pgcm/config.toml'),
+      new RegExp(readmeHosts[sync]),
+    );
+    const stored = lost.map((name) => `grep -qF ${readmeHosts[name]} /var/lib/pgcm-proxy/etcd-members.json`);
+    await hosts.check('app1', `until ${stored.join(' && ')}; do sleep 0.5; done`, { timeoutMs: 30_000 });
+    await Promise.all([hosts.kill(survivor), hosts.kill('app1')]);
+    await hosts.start('app1');
+    assert.notEqual(await untilWritten(hosts), readmeHosts[survivor]);
   });
 });

@@ -119,6 +119,9 @@ describe('pgcm recover on installed hosts', () => {
     };
     await killedIn('find the end', 0.7);
     for (const seconds of [0, 1, 2]) await killedIn('start a new etcd', seconds);
+    const said = await statusOn(hosts, on(primary));
+    assert.match(said, /pgcm recover has not finished on this host/);
+    assert.doesNotMatch(said, /pgcm create/);
     await killedIn('promote', 0.2);
     assert.match(await hosts.check(on(primary), 'pgcm recover', patient), /An earlier run has confirmed/);
     await writers.stopAndCheck('allowed');

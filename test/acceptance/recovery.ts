@@ -59,8 +59,6 @@ export async function block(
 
 export async function rejoin(hosts: Hosts, names: readonly ReadmeHost[]): Promise<void> {
   await Promise.all(names.map((name) => hosts.check(name, 'pgcm rejoin --yes', patient)));
-  // Its timer would tell the application host of the new members of etcd within 5 minutes.
-  await hosts.check('app1', 'systemctl start pgcm-renew');
   assert.doesNotMatch(await untilWell(hosts, 'app1'), /declared lost/);
 }
 

@@ -167,9 +167,12 @@ describe('the daemons', () => {
     assert.equal(reads, 0);
     await sleep(1_500);
     assert.deepEqual([reads, (await readEtcdCopy(file))?.keys], [1, keys]);
+    keys = [...keys, ['/pgcm/history/1', 'unwatched']];
+    await sleep(60_000);
+    assert.deepEqual([reads, (await readEtcdCopy(file))?.keys], [2, keys]);
     keys = [];
     keeper.wake();
     await sleep(1_500);
-    assert.deepEqual([reads, readFileSync(file, 'utf8').includes('first')], [2, true]);
+    assert.deepEqual([reads, readFileSync(file, 'utf8').includes('first')], [3, true]);
   });
 });

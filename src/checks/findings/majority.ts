@@ -28,7 +28,9 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   const isFatal = losesMajority(facts);
   const loss = `If the host of the primary ${primary} is lost, etcd has no majority, and there is no failover`;
   const silent = voters.filter(({ works }) => !works);
-  if (silent.length > 0) return silent.map((voter) => silentVoter(voter, isFatal ? `. ${loss}` : ''));
+  const hasMajority = 2 * silent.length < voters.length;
+  if (silent.length > 0)
+    return silent.map((voter) => silentVoter(voter, isFatal ? `. ${loss}` : '', hasMajority));
   const count = voters.length === 1 ? 'only one voting member' : `only ${voters.length} voting members`;
   const runsPostgres = (valueOf(facts.coordination)?.reports ?? []).length > 0;
   const wayOut = runsPostgres
@@ -46,12 +48,15 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-function silentVoter({ name, hosts }: Voter, consequence: string): Finding {
+function silentVoter({ name, hosts }: Voter, consequence: string, hasMajority: boolean): Finding {
+  const otherwise = hasMajority
+    ? 'If it has lost its data or has a new address, run there: pgcm repair-etcd'
+    : 'If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';
   const text = `this member of etcd (${hosts.join(', ')}) does not answer, or has lost the others${consequence}`;
   return forbids(
     'etcd-member-down',
     name,
     text,
-    'start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd. If it has lost its data or has a new address, run there: pgcm repair-etcd',
+    `start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd. ${otherwise}`,
   );
 }

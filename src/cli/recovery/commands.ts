@@ -23,8 +23,10 @@ export async function refusing(stderr: CommandOutput, work: () => Promise<void>)
 }
 
 /** Once something has changed, a refusal is a failure. */
-export function unfinished(command: string): (error: unknown) => never {
+export function unfinished(command: string, stderr: CommandOutput): (error: unknown) => never {
   return (error) => {
+    if (hasCode(error, 'aborted'))
+      stderr.write(`pgcm: the work is not finished. To go on, run pgcm ${command} again\n`);
     if (!(error instanceof PgcmError) || error.code === 'aborted') throw error;
     throw new PgcmError('unavailable', `${error.message}. To go on, run pgcm ${command} again`, {
       cause: error.cause,

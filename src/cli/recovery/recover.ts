@@ -17,10 +17,12 @@ import { requireRoot, showPlan } from '../setup/setup.js';
 export const run: Command<'recover'> = async (context) => {
   const { config, flags, signal, stderr } = context;
   requireRoot('recover');
-  if (config['cluster-manager'] !== 'native' || config['postgres-data-dir'] === '')
+  if (config['cluster-manager'] !== 'native')
+    throw new PgcmError('usage', 'pgcm recover is for a native cluster');
+  if (config['postgres-data-dir'] === '')
     throw new PgcmError(
       'usage',
-      'pgcm recover is for a native cluster. Run it on a database host that has survived',
+      'this host has no database. Run pgcm recover on a database host that has survived',
     );
   const { stateDirectory } = serverOptions(config);
   // An etcd without a majority is expected here, and would fill the screen with warnings.
@@ -78,7 +80,7 @@ async function recover(context: CommandContext<'recover'>, given: Recovering): P
     showPlan(steps, stdout);
     return;
   }
-  await runSteps(steps, stdout).catch(unfinished('recover'));
+  await runSteps(steps, stdout).catch(unfinished('recover', context.stderr));
   stdout.write(`\n${(await nextSteps(given, member, planned())).join('\n')}\n`);
 }
 

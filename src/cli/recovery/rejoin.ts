@@ -43,7 +43,7 @@ export const run: Command<'rejoin'> = async (context) => {
     if (lost === undefined && !(await system.exists(places.rejoining)))
       throw new PgcmError(
         'refused',
-        `${host.name} has not heard that pgcm recover declared it lost. To copy the data of a member anew, run: pgcm rebuild ${host.name}`,
+        `${host.name} has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To copy the data of a member anew, run: pgcm rebuild ${host.name}`,
       );
     const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
     const admission = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
@@ -107,7 +107,7 @@ export const run: Command<'rejoin'> = async (context) => {
     const isConfirmed =
       lost === undefined || (found && isHarmless(found)) || (config.yes && flags?.has('yes'));
     if (isConfirmed !== true) await requireYes(context);
-    await runSteps(steps, stdout).catch(unfinished('rejoin'));
+    await runSteps(steps, stdout).catch(unfinished('rejoin', stderr));
     stdout.write(`\n${host.name} is a standby of the cluster.\n`);
   };
   return refusing(stderr, rejoin).finally(() => etcd.close());

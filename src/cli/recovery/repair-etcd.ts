@@ -49,7 +49,7 @@ export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) 
         stdout.write(`There is nothing to repair on ${host.name}. For the other hosts, see: pgcm status\n`);
       else if (config['dry-run']) showPlan(steps, stdout);
       else {
-        await runSteps(steps, stdout).catch(unfinished('repair-etcd'));
+        await runSteps(steps, stdout).catch(unfinished('repair-etcd', stderr));
         stdout.write(`\n${await survivalNote(etcd, false, signal)}\n`);
       }
     } finally {

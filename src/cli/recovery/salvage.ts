@@ -24,11 +24,11 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
     stdout.write(`${describeLostCommits(await accountFor(options, lost, signal))}.\n`);
     const server = await openReadOnly(options, signal);
     const address = `-h ${shellWord(server.folder)} -p ${server.local.port}`;
-    const as = 'runuser -u postgres --';
+    const as = 'runuser -u postgres -- env -C /';
     stdout.write(`A read-only server has the data of ${lost.name}. The cluster is unchanged.
 
 Connect:      ${as} psql ${address} DATABASE
-Get a table:  ${as} pg_dump ${address} -t TABLE DATABASE
+Get the rows: ${as} pg_dump ${address} -a --inserts --on-conflict-do-nothing -t TABLE DATABASE
 Afterwards:   pgcm rejoin
 `);
   });

@@ -155,7 +155,7 @@ export function finishingSteps(
         // A new host may have joined since an earlier run.
         for (const lost of plan.lost.filter((one) => !members.some((member) => member.name === one)))
           await forget({ name: lost, etcd, isExternalEtcd: !isOwnEtcd(config), log, signal });
-        const { at, count } = noticeIn(plan.notice);
+        const [{ count }, at] = [noticeIn(plan.notice), new Date().toISOString()];
         const text = `${name} has become the primary in a recovery${plan.lost.length > 0 ? `, without ${plan.lost.join(', ')}` : ''}`;
         const entry = { id: `recovery-${count}`, at, kind: 'recover', by: `root@${name}`, text };
         await new EtcdJournal(etcd).add({ ...entry, elapsed: undefined, outcome: undefined }, signal);

@@ -10,7 +10,11 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
-import { adviceAfterReturn, describeLostCommits } from '../../domain/replication/recovery.js';
+import {
+  adviceAfterReturn,
+  describeLostCommits,
+  type LostCommits,
+} from '../../domain/replication/recovery.js';
 import { readReturned } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -72,7 +76,17 @@ export class StatusReader {
     ]);
     this.#endpoints = endpoints;
     this.#events = eventsOf(found.history, entries) ?? this.#events;
-    return { status: { ...found, notes: [...found.notes, ...notices, ...returned] }, events: this.#events };
+    const aboutReturned = returned.map((one) => {
+      const advice = adviceAfterReturn(
+        one,
+        found.members.some(({ name }) => name === one.name),
+      );
+      return `A host that was declared lost has returned: ${describeLostCommits(one)}. ${advice}`;
+    });
+    return {
+      status: { ...found, notes: [...found.notes, ...notices, ...aboutReturned] },
+      events: this.#events,
+    };
   }
 
   close(): void {
@@ -122,7 +136,7 @@ export class StatusReader {
     return valueOf(await ask((on) => journal.entries(on), 'etcd', this.#config['etcd-timeout'], signal));
   }
 
-  async #returned(signal: AbortSignal): Promise<readonly string[]> {
+  async #returned(signal: AbortSignal): Promise<readonly LostCommits[]> {
     if (this.#config['cluster-manager'] !== 'native') return [];
     const answer = await ask(
       (on) => readReturned(this.#etcd, on),
@@ -130,10 +144,7 @@ export class StatusReader {
       this.#config['etcd-timeout'],
       signal,
     );
-    return (valueOf(answer) ?? []).map(
-      (found) =>
-        `A host that was declared lost has returned: ${describeLostCommits(found)}. ${adviceAfterReturn(found)}`,
-    );
+    return valueOf(answer) ?? [];
   }
 
   #vipNotices(signal: AbortSignal): Promise<readonly string[]> {

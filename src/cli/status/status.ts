@@ -12,12 +12,14 @@ import { SETTLE_TIME, StatusReader } from './reader.js';
 import { print } from '../terminal/lines.js';
 import { showLive, type LiveContent } from '../terminal/live.js';
 import { statusJson } from '../text/json.js';
+import { exists } from '../../setup/join/join-files.js';
+import { places } from '../../setup/places.js';
 
 interface Result extends LiveContent {
   json(): string;
 }
 
-export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout }) => {
+export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout, stderr }) => {
   const { watch, verbose, json } = config;
   const { terminal } = stdout;
   if (watch && (json || terminal === undefined)) {
@@ -57,6 +59,10 @@ export const run: Command<'status'> = async ({ config, log: fullLog, signal, std
     const result = await look(signal);
     if (json) stdout.write(`${result.json()}\n`);
     else print(result.lines, stdout);
+    if (result.exitStatus !== 0 && (await exists(places.recovering)))
+      stderr.write(
+        '\npgcm recover has not finished on this host. Unless the lost hosts are back, run it again.\n',
+      );
     return result.exitStatus;
   } finally {
     reader.close();

@@ -77,8 +77,11 @@ export function describeLostCommits({ name, count, first, last, doubt }: LostCom
 
 export const isHarmless = ({ count, doubt }: LostCommits): boolean => count === 0 && doubt === '';
 
-export function adviceAfterReturn(found: LostCommits): string {
+/** @param isNameTaken whether a new host has the name of the one that has returned */
+export function adviceAfterReturn(found: LostCommits, isNameTaken = false): string {
+  const host = isNameTaken ? `that host, not on the new ${found.name}` : found.name;
+  const rejoin = isNameTaken ? 'pgcm rejoin --member-name NEW_NAME' : 'pgcm rejoin';
   return isHarmless(found)
-    ? `To add it to the cluster again, run on ${found.name}: pgcm rejoin`
-    : `To read its data, run on ${found.name}: pgcm salvage. To discard that data and add the host again: pgcm rejoin`;
+    ? `To add it to the cluster again, run on ${host}: ${rejoin}`
+    : `To read its data, run on ${host}: pgcm salvage. To discard that data and add the host again: ${rejoin}`;
 }

@@ -81,7 +81,20 @@ export class NativeControl implements ClusterControl {
   #view(hasQuorum: boolean): ClusterView {
     const { trusted, whyUntrusted, coordination = NO_MEMBERS } = this.#shared;
     const promoted = this.#isPromoted ? this.#options.self.name : undefined;
-    return viewOf({ record: trusted, whyNone: whyUntrusted, coordination, hasQuorum, promoted });
+    return viewOf({
+      record: trusted,
+      whyNone: whyUntrusted ?? this.#whyNoRecord(),
+      coordination,
+      hasQuorum,
+      promoted,
+    });
+  }
+
+  /** Undefined if the cluster has not been created yet. */
+  #whyNoRecord(): string | undefined {
+    const { record, seen } = this.#shared;
+    if (record === undefined) return 'etcd has not answered since pgcm supervise was started';
+    return seen === undefined ? undefined : 'etcd has no record of who may be promoted';
   }
 
   async inspect(signal: AbortSignal): Promise<ManagerInspection> {

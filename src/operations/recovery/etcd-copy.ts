@@ -72,6 +72,8 @@ const LONGEST_DELAY: Milliseconds = 5_000;
 const RETRY: Milliseconds = 5_000;
 /** For the history, which no member watches. */
 const INTERVAL: Milliseconds = 300_000;
+/** A switchover or a failover enters the history a moment after its last change. */
+const FOLLOW_UP: Milliseconds = 15_000;
 
 export interface CopyKeeperOptions {
   readonly copy: (signal: AbortSignal) => Promise<EtcdCopy>;
@@ -103,10 +105,10 @@ export class CopyKeeper implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let pause = INTERVAL; (await this.#wake.wait(pause, signal)) !== 'aborted';) {
+    for (let pause = INTERVAL, how; (how = await this.#wake.wait(pause, signal)) !== 'aborted';) {
       const end = monotonic() + LONGEST_DELAY;
       while ((await this.#wake.wait(QUIET, signal)) === 'changed' && monotonic() < end);
-      pause = (await this.#store(signal)) ? INTERVAL : RETRY;
+      pause = (await this.#store(signal)) ? (how === 'changed' ? FOLLOW_UP : INTERVAL) : RETRY;
     }
   }
 

@@ -1,4 +1,6 @@
-import { answers, killEtcd } from '../../setup/programs/etcd.js';
+import { hostname } from 'node:os';
+import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
+import { answers, killEtcd, reading } from '../../setup/programs/etcd.js';
 import { extraEndpoints } from '../../setup/programs/endpoints.js';
 import { turnOff } from '../../setup/leave/leave-host.js';
 import type { LeaveOptions } from '../../setup/leave/leave-options.js';
@@ -33,5 +35,9 @@ export async function standDownIfLost(given: Given, notices: Notices): Promise<b
   // Its proxy may have registered in the meantime, and would be missed for ever.
   const own = { ...given, name: lost.name };
   if (!(await isNameInUse(own))) await forget(own);
+  const registry = new EtcdProxyRegistry(etcd, reading, given.log);
+  const running = (await registry.list(signal)).proxies.map(({ id }) => id);
+  for (const { id, host } of await registry.seen(signal))
+    if (host === hostname() && !running.includes(id)) await registry.forget(id, signal);
   return true;
 }

@@ -74,7 +74,7 @@ function whyItHeals({
 }: RecoverySituation): string | undefined {
   if (hasMajority) {
     if (record.entitled.has(self))
-      return `the cluster needs no recovery: etcd has a majority, and ${self} has every acknowledged commit. See: pgcm status`;
+      return `the cluster needs no recovery: etcd has a majority, and ${self} is the primary or may be promoted. See: pgcm status`;
     const entitled = others.find((one) => record.entitled.has(one.name) && isAlive(one));
     return (
       entitled &&

@@ -30,13 +30,13 @@ export async function admitHost(
   await announceAccessChange(access.etcd, signal);
 }
 
-/** Makes the checks of `admitHost`, and changes nothing. */
+/** Makes the checks of `admitHost` for a host that returns, and changes nothing. Such a host replaces no other. */
 export async function requireAdmissible(
   access: EtcdAccess,
   host: HostAdmission,
   signal: AbortSignal,
 ): Promise<void> {
-  await requireWelcome(access, await hostStore(access).read(signal), host, false, signal);
+  await requireWelcome(access, await hostStore(access).read(signal), host, false, signal, false);
 }
 
 async function requireWelcome(
@@ -45,6 +45,7 @@ async function requireWelcome(
   host: HostAdmission,
   hasUsedToken: boolean,
   signal: AbortSignal,
+  mayReplace = true,
 ): Promise<void> {
   const { kind, name, key } = host;
   const identity = appIdentity(name, key);
@@ -71,9 +72,8 @@ async function requireWelcome(
     other === name
       ? `the cluster already has a host named ${name}`
       : `the name ${name} is too similar to that of the host ${other}`;
-  throw refused(
-    `${why}. Choose another name with --member-name. If the new host replaces ${other}, first run on a database host: pgcm remove ${other}`,
-  );
+  const replace = `. If the new host replaces ${other}, first run on a database host: pgcm remove ${other}`;
+  throw refused(`${why}. Choose another name with --member-name${mayReplace ? replace : ''}`);
 }
 
 /**

@@ -29,6 +29,7 @@ export type StateEntry =
   | 'upgrade-work' // the work folder of a major upgrade
   | 'recovery.json' // the newest notice of a recovery
   | 'members.json' // the members that this host asks for such a notice
+  | 'etcd-members.json' // on an application host, the members of etcd
   | 'etcd-copy.json' // the keys from which pgcm recover starts a new etcd
   | 'lost-commits.json' // the commits of this returned member that the cluster lacks
   | 'salvage' // the socket and the log of pgcm salvage

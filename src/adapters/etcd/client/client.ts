@@ -31,6 +31,8 @@ export interface EtcdOptions {
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
   /** Only for an etcd that `pgcm recover` can replace. */
   readonly replacements?: Replacements | undefined;
+  /** Gets each list of the members' URLs. With this option, a list of fewer than three is read again at each choice. */
+  readonly onMembers?: (urls: readonly string[]) => Promise<void>;
 }
 
 export interface ReadResult {
@@ -82,7 +84,7 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
   const isLocal = (member: EtcdConnection): boolean => isOwnAddress(hostOf(member));
   const members = [...all.filter(isLocal), ...all.filter((member) => !isLocal(member))];
   return new Etcd(
-    new EtcdConnections(members, options.timeout, log, open),
+    new EtcdConnections(members, options.timeout, log, open, options.onMembers),
     new Keyspace(options.namespace),
     options.timeout,
   );
@@ -335,6 +337,7 @@ export class Etcd {
   /** Call this when etcd has been replaced. The read finds the new cluster, and so ends the watches on the old one. */
   moveTo(url: string, key: string): void {
     this.#members.add([url]);
+    this.#members.forgetList();
     this.read({ key }, this.closed).catch(() => undefined);
   }
 

@@ -23,6 +23,11 @@ const ASSUME_ALIVE_FOR: Milliseconds = 500;
 /** How often pgcm reads etcd's member list. */
 const LIST_INTERVAL: Milliseconds = 60_000;
 
+/** A cluster with fewer members is still growing. */
+const USUAL_MEMBERS = 3;
+
+type OnMembers = (urls: readonly string[]) => Promise<void>;
+
 /**
  * The members of an etcd cluster. Any of them can serve a request. All requests go to the same member for as long as it
  * keeps answering. If this member is slow, the next member is asked as well. The member that answers first is used from
@@ -32,6 +37,7 @@ export class EtcdConnections {
   #members: readonly EtcdConnection[];
   readonly #open: (urls: readonly string[]) => readonly EtcdConnection[];
   #listedAt: Milliseconds = -Infinity;
+  readonly #onMembers: OnMembers | undefined;
   readonly #timeout: Milliseconds;
   readonly #log: Log;
   #current: EtcdConnection | undefined;
@@ -42,13 +48,15 @@ export class EtcdConnections {
   readonly #closed = new AbortController();
   readonly #onMove = new Set<(url: string) => void>();
 
-  /** @param open creates a `EtcdConnection` for each URL */
+  /** @param open creates an `EtcdConnection` for each URL */
   constructor(
     members: readonly EtcdConnection[],
     timeout: Milliseconds,
     log: Log,
     open: (urls: readonly string[]) => readonly EtcdConnection[],
+    onMembers?: OnMembers,
   ) {
+    this.#onMembers = onMembers;
     this.#members = members;
     this.#timeout = timeout;
     this.#log = log;
@@ -63,7 +71,7 @@ export class EtcdConnections {
   }
 
   /**
-   * Adds new members from etcd's member list. Reads this list at most once a minute.
+   * Adds new members from etcd's member list. Reads this list about once a minute.
    *
    * The list must contain the URL of the current connection. If that URL is missing, pgcm probably reaches etcd through
    * a proxy or from another network. The listed URLs may then be unreachable, so pgcm ignores the list.
@@ -76,10 +84,17 @@ export class EtcdConnections {
       const urls = await list(current, { signal, timeout: this.#timeout });
       if (!urls.includes(current.url)) return;
       this.add(urls);
+      if (this.#onMembers !== undefined && urls.length < USUAL_MEMBERS) this.forgetList();
+      await this.#onMembers?.(urls);
     } catch (error) {
       // If the list cannot be read, continue with the known members.
       if (!(error instanceof MemberFailure)) throw error;
     }
+  }
+
+  /** Makes the next `update` read the list. */
+  forgetList(): void {
+    this.#listedAt = -Infinity;
   }
 
   add(urls: readonly string[]): void {

@@ -14,7 +14,7 @@ import { useVirtualTime } from '../support/virtual-time.js';
 useVirtualTime();
 
 /** pg02 is promoted from timeline 1 to 2, while its report in etcd still shows a standby. */
-async function promoted() {
+function promoted() {
   const stop = new AbortController();
   const [news, changed, promotion] = [new News(), new Latest(0), new OwnPromotion()];
   const names = ['pg01', 'pg02'];
@@ -56,7 +56,7 @@ async function promoted() {
 
 describe("a native member's view of its own promotion", () => {
   it('names it as the primary the moment that the record confirms it, and no earlier', async (t) => {
-    const own = await promoted();
+    const own = promoted();
     t.after(() => own.end());
     assert.equal(await own.primaryAfter(2_000), undefined);
     own.confirm();
@@ -73,7 +73,7 @@ describe("a native member's view of its own promotion", () => {
     ],
   ] as const) {
     it(`follows the report again once ${when}`, async (t) => {
-      const own = await promoted();
+      const own = promoted();
       t.after(() => own.end());
       own.confirm();
       assert.equal(await own.primaryAfter(1), 'pg02');

@@ -99,7 +99,8 @@ export class Hosts {
 
   /** Like up(), but with a copy of a disk that save() has made, from hosts with the same release and packages. */
   async load(host: string, address: string, disk: string): Promise<void> {
-    await this.control(host, 'load', address, disk);
+    // The disk has about a gigabyte, and may have left the page cache.
+    await runChecked('nsenter', this.entrance(host, 'load', address, disk), { timeoutMs: 5 * 60_000 });
   }
 
   /** Runs a command in a shell on the host, as root. */

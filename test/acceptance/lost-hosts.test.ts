@@ -90,7 +90,6 @@ describe('hosts that return after pgcm recover', () => {
     await Promise.all(lost.map((name) => hosts.kill(name)));
     await hosts.check(survivor, `pgcm recover --lost ${lost.join()}`, patient);
     await untilWritten(hosts);
-    await hosts.check('app1', 'systemctl start pgcm-renew; systemctl disable --now pgcm-renew.timer');
     await block(hosts, survivor, 'add', [...lost, 'app1']);
     await hosts.kill('app1');
     await Promise.all(lost.map((name) => hosts.start(name)));
@@ -129,6 +128,7 @@ describe('hosts that return after pgcm recover', () => {
     await block(hosts, survivor, 'del', [...lost, 'app1']);
     await untilStatus(hosts, 'app1', new RegExp(`${old} has 11 commits that the cluster lacks`));
     assert.equal(await untilWritten(hosts), readmeHosts[survivor]);
+    await hosts.check('app1', 'systemctl start pgcm-renew; systemctl disable --now pgcm-renew.timer');
     await rejoin(hosts, lost);
 
     // The configuration of the application host names only the survivor, and yet it does not depend on it.

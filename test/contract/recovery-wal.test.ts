@@ -10,6 +10,7 @@ import { ArchivingMembers } from './archiving-members.js';
 import { disconnect, Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment } from './wal-archive.js';
+import { Pauses } from '../../src/adapters/postgres/archive/archive-pauses.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -103,6 +104,10 @@ describe('the WAL of a survivor, and of a host that returns', () => {
     assert.equal((await lookAtData(two.member.options, never)).archive, 'nothing');
     await disconnect(two.member);
     await two.server.stop('fast', never);
+    // As after a restart without a primary.
+    const pauses = await Pauses.read(two.member.options.dataDirectory);
+    pauses.pause('restore_command');
+    await pauses.write();
     await fillSegment(one.member);
     await one.server.stop('fast', never);
     await one.server.start(undefined, never);

@@ -8,7 +8,7 @@ import { ifExists } from '../../../util/files/if-exists.js';
 import { directCommand, fetchCommand } from './backup-archive.js';
 import type { ServerOptions } from '../options.js';
 import { PAUSED_COMMAND } from '../settings/settings.js';
-import { configuredValue } from '../process/start-settings.js';
+import { valueInMainFile, configuredValue } from '../process/start-settings.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
 /** The time limit for the call of restore_command that a rewind waits for. */
@@ -40,7 +40,7 @@ export async function runArchiveCommand(
 export type Fetch = (name: string, signal: AbortSignal) => Promise<Buffer | undefined>;
 
 /**
- * Returns undefined if restore_command is not set, or is paused.
+ * Returns undefined if restore_command is not set, or is paused. The purpose `for-recovery` ignores a pause.
  * @param purpose names the temporary file, so that different tasks can fetch files at the same time
  * @param onTrouble gets the last words of a command that has failed otherwise than for a missing file
  */
@@ -55,7 +55,9 @@ export async function archiveReader(
     purpose === 'for-rewind'
       ? undefined
       : fetchCommand(options, await configuredValue(options, 'archive_command', signal));
-  const command = (await configuredValue(options, 'restore_command', signal)) || (await own());
+  const configured = await configuredValue(options, 'restore_command', signal);
+  const command =
+    (purpose === 'for-recovery' ? await unpaused(options, configured, signal) : configured) || (await own());
   if (command === undefined || command.startsWith(PAUSED_COMMAND)) return undefined;
   const [folder, file] = [options.stateDirectory, `restored-${purpose}` as const];
   const path = statePath(folder, file);
@@ -74,6 +76,16 @@ export async function archiveReader(
       await removeFile(path);
     }
   };
+}
+
+/** A pause lasts from a start until the standby streams. So a survivor that has restarted is still in it. */
+async function unpaused(
+  options: ServerOptions,
+  command: string | undefined,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  if (command?.startsWith(PAUSED_COMMAND.trimEnd()) !== true) return command;
+  return command.slice(PAUSED_COMMAND.length) || (await valueInMainFile(options, 'restore_command', signal));
 }
 
 /** Whether restore_command can fetch this WAL file from the archive. */

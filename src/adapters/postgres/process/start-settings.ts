@@ -66,12 +66,25 @@ export async function configuredValue(
   options: ServerOptions,
   name: string,
   signal: AbortSignal,
+  files = startArguments(options),
 ): Promise<string | undefined> {
   const program = await programOf(options, 'postgres');
-  const args = [...startArguments(options), '-C', name];
+  const args = [...files, '-C', name];
   const timeout = setBy(options.local.timeout, 'postgres-timeout');
   const { status, stdout } = await exec(program, args, { signal, timeout, encoding: 'latin1' });
   return status === 0 ? decodeExactly(Buffer.from(stdout, 'latin1')).trim() : undefined;
+}
+
+/** Like `configuredValue`, but without postgresql.auto.conf, which PostgreSQL looks for in its data directory. */
+export function valueInMainFile(
+  options: ServerOptions,
+  name: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const { dataDirectory, configFile, stateDirectory } = options;
+  const main = configFile || join(dataDirectory, 'postgresql.conf');
+  const files = ['-D', dataDirectory, '-c', `config_file=${main}`, '-c', `data_directory=${stateDirectory}`];
+  return configuredValue(options, name, signal, files);
 }
 
 /**

@@ -3,15 +3,8 @@ import { CLUSTER_NAME } from '../domain/cluster/cluster-name.js';
 import type { Milliseconds } from '../domain/time.js';
 import { parseDuration } from '../util/text/durations.js';
 import { formatDuration } from '../domain/spans.js';
+import { right, wrong, type Reading } from '../util/text/reading.js';
 import { formatSize, parseSize } from '../util/text/sizes.js';
-
-/**
- * A value, or the reason why the value is wrong. Error messages print the reason after the option name. The reason
- * never includes the value of a secret option.
- */
-export type Reading<T> =
-  | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly why: string };
 
 /** The type of an option: how its values are parsed and formatted. */
 export interface Kind<T> {
@@ -31,24 +24,12 @@ export interface Kind<T> {
   toText(value: T): string;
 }
 
-const right = <T>(value: T): Reading<T> => ({ ok: true, value });
-const wrong = (why: string): { readonly ok: false; readonly why: string } => ({ ok: false, why });
-
 /** The longest allowed duration. setTimeout fires immediately if the delay exceeds 2^31-1 ms (about 24.8 days). */
 const MAX_DURATION: Milliseconds = 24 * 24 * 3_600_000;
 
 /** A number of bytes, written as in postgresql.conf: `16MB`. */
 export function size(): Kind<number> {
-  return textKind(
-    'SIZE',
-    (text) => {
-      const bytes = parseSize(text);
-      return bytes === undefined
-        ? wrong(`${quote(text)} is not a size: write it like 16MB, with the unit B, kB, MB or GB`)
-        : right(bytes);
-    },
-    formatSize,
-  );
+  return textKind('SIZE', parseSize, formatSize);
 }
 
 /** Builds an option type whose values are strings in TOML. Properties given in `more` replace the defaults. */
@@ -143,13 +124,9 @@ export function secret(): Kind<string> {
  */
 export function duration(zero: 'allowed' | 'refused' = 'refused'): Kind<Milliseconds> {
   const read = (value: string): Reading<Milliseconds> => {
-    const ms = parseDuration(value);
-    if (ms === undefined) {
-      const hint = /^\d+(\.\d+)?$/.test(value)
-        ? `the unit is missing, did you mean ${value}s?`
-        : 'write it like 500ms, 3s or 1m30s';
-      return wrong(`${quote(value)} is not a duration: ${hint}`);
-    }
+    const span = parseDuration(value);
+    if (!span.ok) return span;
+    const ms = span.value;
     if (ms === 0 && zero === 'allowed') return right(ms);
     if (ms < 1) return wrong(`${quote(value)} is too short: the shortest duration is 1ms`);
     if (ms > MAX_DURATION)

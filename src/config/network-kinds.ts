@@ -1,7 +1,8 @@
 import { BlockList, isIPv6 } from 'node:net';
 import { misreadHost, parseAddress, quote } from '../domain/address.js';
 import { describeError } from '../domain/errors.js';
-import { text, type Kind, type Reading } from './kinds.js';
+import { text, type Kind } from './kinds.js';
+import type { Reading } from '../util/text/reading.js';
 
 /** Creates an option type (`Kind`) for an address, a network or a URL. The value is validated, but not normalised. */
 function addressKind(

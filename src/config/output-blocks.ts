@@ -1,6 +1,7 @@
 import { quote } from '../domain/address.js';
 import type { OutputSettings } from '../domain/routing/output.js';
-import { duration, path, text, tomlString, type Kind, type Reading } from './kinds.js';
+import { duration, path, text, tomlString, type Kind } from './kinds.js';
+import type { Reading } from '../util/text/reading.js';
 import { didYouMean, suggest } from './suggest.js';
 
 export interface Field<T> {

@@ -8,7 +8,7 @@ import {
   variableName,
 } from './options.js';
 import { type CommandName, commandNames } from './options/commands.js';
-import type { Reading } from './kinds.js';
+import type { Reading } from '../util/text/reading.js';
 import { isSameFile } from './paths.js';
 import { didYouMean, suggest } from './suggest.js';
 import type { TomlFile } from './toml-file.js';

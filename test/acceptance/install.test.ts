@@ -238,8 +238,9 @@ describe('the installation that the README describes', () => {
 
   it('the commands in docs/security.md change the passwords of the cluster', async () => {
     const [documented = ''] =
-      /^ +cut .*passwords\.sed.*\n(?: +\S.*\n)+/m.exec(readFileSync(packageFile('docs/security.md'), 'utf8')) ??
-      assert.fail('docs/security.md has no such commands');
+      /^ +cut .*passwords\.sed.*\n(?: +\S.*\n)+/m.exec(
+        readFileSync(packageFile('docs/security.md'), 'utf8'),
+      ) ?? assert.fail('docs/security.md has no such commands');
     const secrets = await hosts.check('pg01', 'cat /etc/pgcm/join/secrets.json');
     const { passwords } = clusterSecrets.parse(JSON.parse(secrets));
     const roles = { replicator: passwords.standby, pgcm_proxy: passwords.proxy, app: passwords.app };

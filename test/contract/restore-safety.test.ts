@@ -12,7 +12,7 @@ import {
 import { join } from 'node:path';
 import { after, afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { requireApart, startCopy } from '../../src/operations/restore/copies.js';
+import { requireApart, requireUsable, restartCopy, startCopy } from '../../src/operations/restore/copies.js';
 import { logicalLosses } from '../../src/operations/restore/logical.js';
 import { MemberData } from '../../src/operations/restore/member-data.js';
 import { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
@@ -27,6 +27,9 @@ import { eventually } from '../support/eventually.js';
 import { RootShell } from './root-shell.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
+import { findPostmaster, findProcesses } from '../../src/adapters/postgres/process/processes.js';
+import { programOf } from '../../src/adapters/postgres/process/programs.js';
+import { parseTarget } from '../../src/cli/backup/target.js';
 
 const root = new RootShell();
 becomeServerUser();
@@ -170,6 +173,35 @@ describe('a restore beside a live server', () => {
       [await live.ask('SELECT count(*)::int FROM fast'), readdirSync(at('fast')).length],
       [200, 1],
     );
+  });
+
+  it('ends at the microsecond, and starts again in the sandbox after a stop or a crash', async () => {
+    await tablespace('fast');
+    await sql('CREATE TABLE marks (n int)');
+    await now();
+    await sql('INSERT INTO marks VALUES (1)', 'INSERT INTO marks VALUES (2)');
+    const xid = String(await live.ask('SELECT xmin::text FROM marks WHERE n = 1'));
+    const segment = await archive();
+    const commits = execFileSync(
+      await programOf(live.options, 'pg_waldump'),
+      [`--xid=${xid}`, at('data/pg_wal', segment)],
+      { encoding: 'utf8', env: { TZ: 'UTC' }, stdio: 'pipe' },
+    );
+    const [, first = ''] = /COMMIT (\S+ \S+ UTC)/.exec(commits) ?? assert.fail(commits);
+    await assert.rejects(restartCopy(live.options, at('copy'), never), /has no finished restore/);
+    const { ask } = await copyAt(parseTarget(first, new Date()));
+    assert.equal(await ask('SELECT max(n) FROM public.marks'), 1);
+
+    await (await restartCopy(live.options, at('copy'), never)).query('DELETE FROM public.fast', never);
+    for (const signal of ['SIGINT', 'SIGQUIT'] as const) {
+      process.kill((await findPostmaster(at('copy/data')))?.pid ?? assert.fail(), signal);
+      await eventually(async () => (await findProcesses(at('copy/data'))).length === 0, { limit: 30_000 });
+      await assert.rejects(requireUsable(at('copy'), 'pg01'), /start its server again/);
+      await restartCopy(live.options, at('copy'), never);
+      assert.equal(await ask('SELECT count(*)::int FROM public.fast'), 0);
+      await assert.rejects(ask(`COPY (SELECT) TO '${at('data/PG_VERSION')}'`), /Read-only file system/);
+    }
+    assert.equal(await live.ask('SELECT count(*)::int FROM fast'), 100);
   });
 
   it('replays tablespaces whose folders are gone, are reached by a link, or contain the repository', async () => {

@@ -88,7 +88,7 @@ describe('the target of a restore', () => {
   it('is refused if it is unclear', () => {
     for (const [text, why] of [
       ['2030-01-31 14:05', /no time zone/],
-      ['2030-01-31 14:05 CST', /not valid/],
+      ['2030-01-31 14:05 CST', /CST means -06 in North America/],
       ['2030-02-30 14:05Z', /there is no/],
       ['2031-01-01 00:00Z', /in the future/],
       ['yesterday', /not valid/],

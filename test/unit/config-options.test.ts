@@ -85,6 +85,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     's3-endpoint': 's3:9000',
     's3-region': 'here',
     's3-credentials-file': '/root/keys',
+    's3-profile': 'backups',
     's3-ca-file': '/root/ca',
   },
   ...{

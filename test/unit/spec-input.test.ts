@@ -4,7 +4,7 @@ import { parse } from 'smol-toml';
 import { assignment, withAttribute, withSetting } from '../../src/cli/operations/spec-edits.js';
 import { specFrom, specText } from '../../src/cli/operations/spec-text.js';
 import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
-import { parseTime } from '../../src/cli/operations/time.js';
+import { parseStart } from '../../src/cli/operations/time.js';
 import { describeChanges } from '../../src/domain/operations/spec-changes.js';
 import { mistakesIn } from '../../src/domain/operations/spec-rules.js';
 import { EMPTY_SPEC, END_OF_OWN_RULES, withMember } from '../../src/domain/operations/spec.js';
@@ -17,6 +17,18 @@ describe('what an administrator types about the spec', () => {
     spec = withAttribute(withSetting(spec, 'db.example', 'work_mem', ''), 'db.example', 'readers', 'OFF');
     spec = withMember(spec, 'pg02', { maintenance: true });
     assert.deepEqual(describeChanges(spec, specFrom(parse(specText(spec, ['pg01'])), spec)), []);
+  });
+
+  it('keeps the blanks at the ends of a value that is more than a word', () => {
+    for (const [word, value] of [
+      ['log_line_prefix=%m [%p] ', '%m [%p] '],
+      ['log_line_prefix = %m [%p] ', '%m [%p] '],
+      ['log_line_prefix= %m \r', ' %m '],
+      ["log_line_prefix='pg ' ", 'pg '],
+      ['wal_level= logical ', 'logical'],
+      ['hba= host all all ::1/128 reject ', 'host all all ::1/128 reject'],
+    ])
+      assert.equal(assignment(word ?? '')[1], value);
   });
 
   it('may be written as in postgresql.conf', () => {
@@ -61,16 +73,17 @@ describe('--at', () => {
   const now = new Date(2030, 0, 31, 12, 0);
 
   it('takes a time of day for its next occurrence', () => {
-    assert.deepEqual(parseTime('3:00', now), new Date(2030, 1, 1, 3, 0));
-    assert.deepEqual(parseTime('12:30:10', now), new Date(2030, 0, 31, 12, 30, 10));
-    assert.deepEqual(parseTime('+1h30m', now), new Date(2030, 0, 31, 13, 30));
-    assert.deepEqual(parseTime('2030-03-01 03:00 +01:00', now), new Date('2030-03-01T02:00Z'));
+    assert.deepEqual(parseStart('3:00', now), new Date(2030, 1, 1, 3, 0));
+    assert.deepEqual(parseStart('12:30:10', now), new Date(2030, 0, 31, 12, 30, 10));
+    assert.deepEqual(parseStart('+1h30m', now), new Date(2030, 0, 31, 13, 30));
+    assert.deepEqual(parseStart('2030-03-01 03:00 +01:00', now), new Date('2030-03-01T02:00Z'));
   });
 
   it('refuses what is no time, or is over', () => {
-    for (const text of ['tonight', '25:00', '2030-02-30 03:00', '+5'])
-      assert.throws(() => parseTime(text, now), /not a time/);
-    assert.throws(() => parseTime('2030-01-30 03:00', now), /in the past/);
+    for (const text of ['tonight', '25:00', '2030-02-30 03:00'])
+      assert.throws(() => parseStart(text, now), /not a time/);
+    assert.throws(() => parseStart('+5', now), /the unit is missing/);
+    assert.throws(() => parseStart('2030-01-30 03:00', now), /in the past/);
   });
 
   it('keeps the options of the switchover, and no others', () => {

@@ -44,7 +44,8 @@ function reply({ ok, text }: HealthAnswer): Reply {
 }
 
 function bytes(text: string): number | undefined {
-  return /^\d{1,15}$/.test(text) ? Number(text) : parseSize(text);
+  const size = parseSize(/^\d{1,15}$/.test(text) ? `${text}B` : text);
+  return size.ok ? size.value : undefined;
 }
 
 /**

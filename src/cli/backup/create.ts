@@ -5,7 +5,7 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { progressLines } from './into.js';
 import { readKit } from './kit.js';
-import { parseTarget } from './target.js';
+import { parseTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
 
 interface Parts {
@@ -23,6 +23,7 @@ export async function restore(
 ): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
   const { repository, policy, secrets } = await readKit(config['from-backup']);
   const target = parseTarget(config.to || 'latest', new Date());
+  if (target.kind === 'time') say(`The target is ${targetInWords(target)}.`);
   const source = {
     repository,
     policy,

@@ -3,7 +3,13 @@ import { chown, mkdir, mkdtemp, readdir, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
-import { examineCopy, requireApart, requireUsable, startCopy } from '../../operations/restore/copies.js';
+import {
+  examineCopy,
+  requireApart,
+  requireUsable,
+  restartCopy,
+  startCopy,
+} from '../../operations/restore/copies.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { findRoute, type Own } from '../../operations/restore/route.js';
 import type { Repository } from '../../domain/backup/backup.js';
@@ -15,6 +21,10 @@ import { shellWord } from '../../util/text/shell-word.js';
 import type { CommandContext } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { progressBar } from '../operations/watch.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { SeparateServer } from '../../operations/restore/separate-server.js';
+import { targetInWords } from './target.js';
 
 const OWNER = 'postgres';
 
@@ -26,21 +36,15 @@ export async function restoreInto(
   own?: Own,
 ): Promise<number> {
   const { config, signal, stdout, stderr } = context;
-  const folder = resolve(config.into);
-  const isRoot = process.getuid?.() === 0;
-  // On a host that is no member, there is no data directory to take settings from.
-  const options = serverOptions({
-    ...config,
-    'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
-  });
-  await requireApart(options, folder);
-  if (isRoot) await becomeOwner(config['dry-run'] ? undefined : folder, signal);
+  const { folder, options, asOwner } = await enter(context, !config['dry-run']);
   await requireUsable(folder, options.member);
   const secrets = await mkdtemp(join(tmpdir(), 'pgcm-'));
   try {
     const tool = new PgBackRest(options, secrets);
     await tool.configure(repository, { keep: '1' });
-    const onProgress = progressLines((text) => (config.json ? stderr : stdout).write(text));
+    const say = (text: string): unknown => (config.json ? stderr : stdout).write(text);
+    const onProgress = progressLines(say);
+    if (target.kind === 'time') say(`The target is ${targetInWords(target)}.\n`);
     const route = await findRoute(tool, target, signal, own);
     const copy = { options, tool, folder, route, onProgress };
     if (config['dry-run']) {
@@ -55,19 +59,60 @@ export async function restoreInto(
     }
     const { server, backup, warnings } = await startCopy(copy, signal);
     for (const warning of warnings) stderr.write(`Warning: ${oneLine(warning)}\n`);
-    const as = isRoot ? `runuser -u ${OWNER} -- ` : '';
-    const facts = { backup: backup.label, socket_dir: folder, port: server.local.port, data: server.data };
-    const text = `Done: a separate server has the data as of ${describeTarget(target)}. The cluster is unchanged.
-
-Connect:      ${as}psql -h ${shellWord(folder)} -p ${server.local.port} DATABASE
-Get a table:  ${as}pg_dump -h ${shellWord(folder)} -p ${server.local.port} -t TABLE DATABASE
-Afterwards:   ${as}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop; rm -r ${shellWord(folder)}
-`;
-    stdout.write(config.json ? `${JSON.stringify(facts)}\n` : text);
+    const text = `Done: a separate server has the data as of ${describeTarget(target)}. The cluster is unchanged.\n`;
+    const facts = { backup: backup.label, ...factsOf(server) };
+    stdout.write(config.json ? `${JSON.stringify(facts)}\n` : text + (await howToUse(server, asOwner)));
     return 0;
   } finally {
     await removeTree(secrets);
   }
+}
+
+/** `pgcm restore --into FOLDER`, without a target. */
+export async function startAgain(context: CommandContext<'restore'>): Promise<number> {
+  const { config, signal, stdout } = context;
+  if (config['dry-run']) throw new PgcmError('usage', '--dry-run needs --to TIME');
+  const { folder, options, asOwner } = await enter(context, false);
+  const server = await restartCopy(options, folder, signal);
+  const text = `Done: the separate server in ${folder} runs.\n${await howToUse(server, asOwner)}`;
+  stdout.write(config.json ? `${JSON.stringify(factsOf(server))}\n` : text);
+  return 0;
+}
+
+interface Entered {
+  readonly folder: string;
+  readonly options: ServerOptions;
+  /** What the caller must put before a command to run it as the folder's owner. */
+  readonly asOwner: string;
+}
+
+async function enter({ config, signal }: CommandContext<'restore'>, creates: boolean): Promise<Entered> {
+  const folder = resolve(config.into);
+  const isRoot = process.getuid?.() === 0;
+  // On a host that is no member, there is no data directory to take settings from.
+  const options = serverOptions({
+    ...config,
+    'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
+  });
+  await requireApart(options, folder);
+  if (isRoot) await becomeOwner(creates ? folder : undefined, signal);
+  return { folder, options, asOwner: isRoot ? `runuser -u ${OWNER} -- ` : '' };
+}
+
+const factsOf = ({ folder, local, data }: SeparateServer): Readonly<Record<string, string | number>> => ({
+  socket_dir: folder,
+  port: local.port,
+  data,
+});
+
+async function howToUse(server: SeparateServer, asOwner: string): Promise<string> {
+  const folder = shellWord(server.folder);
+  return `
+Connect:      ${asOwner}psql -h ${folder} -p ${server.local.port} DATABASE
+Get a table:  ${asOwner}pg_dump -h ${folder} -p ${server.local.port} -t TABLE DATABASE
+Start again:  pgcm restore --into ${folder}
+Afterwards:   ${asOwner}${await server.program('pg_ctl')} -D ${shellWord(server.data)} stop; rm -r ${folder}
+`;
 }
 
 export function progressLines(write: (text: string) => unknown): (step: string, percent: number) => void {

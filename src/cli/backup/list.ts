@@ -5,7 +5,7 @@ import { newsOf } from '../../domain/backup/backup-schedule.js';
 import { backupStanding, coverageOf } from '../../domain/backup/backup-standing.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import { backupState, verifyState } from '../../adapters/etcd/stores/operations/backup-records.js';
-import { localTime } from '../operations/time.js';
+import { localTime } from '../../util/text/times.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import { columns } from '../text/format.js';
 

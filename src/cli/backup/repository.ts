@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
-import { env } from 'node:process';
 import { isDeepStrictEqual } from 'node:util';
 import type { ConfigOf } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
 import { readUserText, SMALL_FILE } from '../../util/files/user-file.js';
+import { s3Keys } from './s3-keys.js';
 
 type Config = ConfigOf<'backup'>;
 
@@ -63,9 +63,12 @@ async function bucketOptions(location: string, config: Config): Promise<Readonly
   if (endpoint.startsWith('http://'))
     throw wrong('--s3-endpoint: pgBackRest needs HTTPS. For a private CA, add --s3-ca-file');
   const [, host, port] =
-    /^(?:https:\/\/)?([\w.-]+)(?::(\d+))?\/?$/.exec(endpoint || `s3.${region}.amazonaws.com`) ?? [];
-  if (host === undefined) throw wrong(`--s3-endpoint: ${quote(endpoint)} is not HOST or HOST:PORT`);
-  const { key, secret } = await credentials(config['s3-credentials-file']);
+    /^(?:https:\/\/)?([\w.-]+|\[[\da-f:.]+\])(?::(\d+))?\/?$/i.exec(
+      endpoint || `s3.${region}.amazonaws.com`,
+    ) ?? [];
+  if (host === undefined)
+    throw wrong(`--s3-endpoint: ${quote(endpoint)} is not HOST, HOST:PORT or [IPV6]:PORT`);
+  const { key, secret } = await s3Keys(config['s3-credentials-file'], config['s3-profile']);
   return {
     type: 's3',
     path,
@@ -77,23 +80,4 @@ async function bucketOptions(location: string, config: Config): Promise<Readonly
     's3-key-secret': secret,
     ...(port !== undefined && { 'storage-port': port }),
   };
-}
-
-async function credentials(file: string): Promise<{ readonly key: string; readonly secret: string }> {
-  const text = file === '' ? '' : await read(file);
-  const [key, secret] = ['aws_access_key_id', 'aws_secret_access_key'].map((name) => {
-    if (file === '') return env[name.toUpperCase()];
-    const found = [
-      ...text.matchAll(new RegExp(`^[ \\t]*(?:export +)?${name}[ \\t]*=[ \\t]*["']?([^\\s"']+)`, 'gim')),
-    ];
-    if (found.length > 1)
-      throw wrong(`${file} has ${name} more than once. Give a file with only one profile`);
-    return found[0]?.[1];
-  });
-  if (key && secret) return { key, secret };
-  throw wrong(
-    file === ''
-      ? 'the keys for S3 are missing. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --s3-credentials-file'
-      : `${file} must have the lines aws_access_key_id = ... and aws_secret_access_key = ...`,
-  );
 }

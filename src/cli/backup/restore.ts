@@ -2,15 +2,14 @@ import type { Own } from '../../operations/restore/route.js';
 import type { Repository } from '../../domain/backup/backup.js';
 import { describeSurplus } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
-import { ago } from '../../domain/backup/backup-standing.js';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, targetText, type Target } from '../../domain/backup/restore-target.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { policyOf } from './backup.js';
 import { ask } from './ask.js';
-import { restoreInto } from './into.js';
+import { restoreInto, startAgain } from './into.js';
 import { readKit } from './kit.js';
-import { parseTarget } from './target.js';
+import { parseTarget, targetInWords } from './target.js';
 import { requestConfirmed } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
 import {
@@ -21,7 +20,7 @@ import {
   type Opened,
   type Wish,
 } from '../operations/request.js';
-import { localTime } from '../operations/time.js';
+import { localTime } from '../../util/text/times.js';
 import { backupStoreOf, entitlementStore } from '../../daemons/parts.js';
 
 type Context = CommandContext<'restore'>;
@@ -37,10 +36,11 @@ async function restore(context: Context): Promise<number> {
     config['from-backup'],
     [config.to !== '', config.undo, config.discard].filter(Boolean),
   ];
+  if (config.into !== '' && modes.length === 0) return startAgain(context);
   if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
     throw new PgcmError(
       'usage',
-      'usage: pgcm restore --to TIME [--into FOLDER [--from-backup KIT]] | --undo | --discard',
+      'usage: pgcm restore --to TIME [--into FOLDER [--from-backup KIT]] | --into FOLDER | --undo | --discard',
     );
   const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
   if (target !== undefined && kit !== '')
@@ -65,11 +65,7 @@ async function restore(context: Context): Promise<number> {
 }
 
 function restoreCluster(context: Context, opened: Opened, target: Target): Promise<number> {
-  const when =
-    target.kind === 'time'
-      ? `${localTime(target.time)} (${ago(Date.now() - target.time.getTime())})`
-      : describeTarget(target);
-  const loss = `The whole cluster goes back to ${when}. All databases lose every commit after that, including those made during the restore.
+  const loss = `The whole cluster goes back to ${targetInWords(target)}. All databases lose every commit after that, including those made during the restore.
 The present data is kept until you run: pgcm restore --discard`;
   const again =
     opened.known.spec?.restored === undefined

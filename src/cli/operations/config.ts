@@ -12,7 +12,7 @@ import { flagsOf, requireMembers, requireWords, withCluster, type Opened } from 
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
 import { specFrom, specText } from './spec-text.js';
 import { switchoverFlags } from '../switchover/switchover-flags.js';
-import { localTime } from './time.js';
+import { localTime } from '../../util/text/times.js';
 
 interface Given extends Opened {
   readonly context: CommandContext<'config'>;

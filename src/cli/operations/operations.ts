@@ -4,7 +4,7 @@ import { unfinished, type Operation } from '../../domain/operations/operation.js
 import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import type { Command } from '../context.js';
 import { requireWords, withCluster } from './request.js';
-import { localTime } from './time.js';
+import { localTime } from '../../util/text/times.js';
 import { showOutcome, watchOperation } from './watch.js';
 import { coordinationStore } from '../../daemons/parts.js';
 import { columns } from '../text/format.js';

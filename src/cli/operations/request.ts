@@ -18,7 +18,7 @@ import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operat
 import { isAppEtcdUser } from '../app-host.js';
 import type { CommandContext } from '../context.js';
 import { coordinationStore, openEtcd } from '../../daemons/parts.js';
-import { parseTime } from './time.js';
+import { parseStart } from './time.js';
 import { showOutcome, watchOperation } from './watch.js';
 
 /** What all commands that request an operation have in common. */
@@ -66,7 +66,7 @@ export async function request(
   requireMembers(known, members);
   const isDryRun = config['dry-run'];
   const at =
-    wish.at === undefined || wish.at === '' ? undefined : parseTime(wish.at, new Date()).toISOString();
+    wish.at === undefined || wish.at === '' ? undefined : parseStart(wish.at, new Date()).toISOString();
   const operation = newOperation({
     ...wish,
     members,

@@ -16,13 +16,18 @@ function read<T>(name: string, kind: Kind<T>, value: string): T {
   throw wrong(`${name}: ${reading.why}`);
 }
 
-/** Splits NAME=VALUE. As in postgresql.conf, blanks around the sign and single quotes around the value do not count. */
+/**
+ * Splits NAME=VALUE. As in postgresql.conf, blanks around the sign and single quotes around the value do not count. Other
+ * blanks belong to the value, such as the last one of a log_line_prefix, unless the value is one plain word.
+ */
 export function assignment(word: string): readonly [name: string, value: string | undefined] {
   const [, name = word, value] = /^([^=]*)=([^]*)$/.exec(word) ?? [];
-  const unquoted = value
-    ?.trim()
-    .replace(/^'((?:[^']|'')*)'$/, (_, inner: string) => inner.replaceAll("''", "'"));
-  return [name.trim(), unquoted];
+  if (value === undefined) return [name.trim(), undefined];
+  const quoted = /^'((?:[^']|'')*)'$/.exec(value.trim())?.[1];
+  if (quoted !== undefined) return [name.trim(), quoted.replaceAll("''", "'")];
+  if (/^\s*[\w./,+-]*\s*$/.test(value) || name.trim().toLowerCase() === 'hba')
+    return [name.trim(), value.trim()];
+  return [name.trim(), (name.endsWith(' ') ? value.trimStart() : value).replace(/[\r\n]+$/, '')];
 }
 
 /**

@@ -3,7 +3,7 @@ import { requestConfirmed } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
 import { flagsOf, request, unlessRefused, withCluster, type Opened } from './request.js';
 import { switchoverFlags } from '../switchover/switchover-flags.js';
-import { localTime } from './time.js';
+import { localTime } from '../../util/text/times.js';
 
 export const run: Command<'upgrade'> = (context) => {
   const { to, finish, back } = context.config;

@@ -6,7 +6,7 @@ import { operationRecord } from '../../adapters/etcd/stores/operations/operation
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
-import { localTime } from './time.js';
+import { localTime } from '../../util/text/times.js';
 
 interface Watcher {
   readonly config: { readonly json: boolean };

@@ -59,7 +59,7 @@ export const run: Command<'failover'> = async (context) => {
   const { at, 'dry-run': isDryRun } = context.config;
   if (at === '') return runFailover(context);
   if (!isDryRun) return (await import('./schedule-switchover.js')).scheduleSwitchover(context);
-  (await import('../operations/time.js')).parseTime(at, new Date());
+  (await import('../operations/time.js')).parseStart(at, new Date());
   return runFailover(context);
 };
 

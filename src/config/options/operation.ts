@@ -42,7 +42,7 @@ export const operationOptions = {
     kind: text({ empty: 'allowed' }, 'TIME'),
     default: '',
     commands: ['backup'],
-    explain: "The time of day of a backup, in this host's time zone. At first it is 02:00.",
+    explain: "The time of day of a backup. Without a zone, it is this host's time. At first it is 02:00.",
   }),
   'full-every': option({
     kind: text({ empty: 'allowed' }, 'SPAN'),
@@ -107,6 +107,13 @@ export const operationOptions = {
     explain:
       'A file with aws_access_key_id and aws_secret_access_key. Without it, pgcm reads the variables with these names in upper case.',
   }),
+  's3-profile': option({
+    kind: text({ empty: 'allowed' }, 'PROFILE'),
+    default: '',
+    commands: ['backup'],
+    explain:
+      'The profile to read from s3-credentials-file. Without it, pgcm takes the only one, or `default`.',
+  }),
   's3-ca-file': option({
     kind: path('allowed'),
     default: '',
@@ -123,7 +130,8 @@ export const operationOptions = {
     kind: path('allowed'),
     default: '',
     commands: ['restore'],
-    explain: 'Starts a separate server in this new or empty folder, and leaves the cluster alone.',
+    explain:
+      'Starts a separate server in this new or empty folder, and leaves the cluster alone. Without --to, it starts the server of an earlier restore again.',
   }),
   'max-pause': option({
     kind: duration(),

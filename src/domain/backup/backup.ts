@@ -189,7 +189,7 @@ export function describePolicy({
   if (!isOn) return `off, with the old ones in ${location}`;
   return [
     `to ${location}`,
-    `every ${spanText(every)} from ${new Date(offset).toISOString().slice(11, 16)} UTC`,
+    `every ${spanText(every)} from ${new Date(offset).toISOString().slice(11, offset % 60_000 === 0 ? 16 : 19)} UTC`,
     `a full one every ${spanText(fullEvery)}`,
     keep.endsWith('d') ? `kept for ${keep}` : `${keep} full ones kept`,
     ...(isKeepUnconfirmed === true ? ['which is not confirmed'] : []),

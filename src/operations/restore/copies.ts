@@ -41,8 +41,39 @@ export async function requireUsable(folder: string, member: string): Promise<voi
   if ((entries ?? []).every((name) => name === 'lost+found') || entries?.includes(UNFINISHED) === true)
     return;
   const postmaster = await findPostmaster(join(folder, 'data')).catch(() => undefined);
+  const again =
+    postmaster === undefined && (await isCopy(folder))
+      ? ', or start its server again by leaving out --to'
+      : '';
   throw refusal(
-    `${postmaster === undefined ? 'is not empty' : 'has a running server'}. Choose a new or empty folder`,
+    `${postmaster === undefined ? 'is not empty' : 'has a running server'}. Choose a new or empty folder${again}`,
+  );
+}
+
+async function isCopy(folder: string): Promise<boolean> {
+  const has = (...path: readonly string[]): Promise<boolean> => exists(join(folder, ...path));
+  return (await has('postgresql.conf')) && (await has('data', 'PG_VERSION')) && !(await has(UNFINISHED));
+}
+
+/** Starts the server of a finished copy, unless it runs. @throws PgcmError `refused` */
+export async function restartCopy(
+  options: ServerOptions,
+  folder: string,
+  signal: AbortSignal,
+): Promise<SeparateServer> {
+  if (!(await isCopy(folder)))
+    throw new PgcmError(
+      'refused',
+      `${folder} on ${options.member} has no finished restore that could be started. To restore into it, add --to TIME`,
+    );
+  const server = new SeparateServer(options, folderGround(await resolved(folder)).data, folder);
+  if ((await findPostmaster(server.data)) !== undefined) return server;
+  await requireSandbox(options, signal);
+  await server.launch(['-D', folder], {}, { writable: [] });
+  if (await server.untilReady(signal)) return server;
+  throw new PgcmError(
+    'unavailable',
+    `the server in ${folder} on ${options.member} has not started: ${await server.failure()}. See ${join(folder, 'postgresql.log')}`,
   );
 }
 

@@ -213,7 +213,7 @@ function targetSettings(target: Target, before: bigint | undefined): Settings {
   if (target.kind === 'position') return { ...promote, recovery_target_lsn: formatPosition(target.position) };
   return {
     ...promote,
-    recovery_target_time: target.time.toISOString().replace('T', ' ').replace('Z', '+00'),
+    recovery_target_time: describeTarget(target).replace('T', ' ').replace('Z', '+00'),
   };
 }
 

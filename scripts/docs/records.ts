@@ -6,6 +6,7 @@ import {
 } from '../../src/adapters/etcd/stores/operations/backup-records.js';
 import { z } from 'zod';
 import { clusterList } from '../../src/cli/status/clusters.js';
+import { setupResult, tokenResult } from '../../src/cli/setup/results.js';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
 import {
@@ -301,6 +302,19 @@ export const allRecords: readonly RecordEntry[] = [
     where: 'pgcm history --json',
     about: 'Each report has the fields listed under "The report of a switchover".',
     record: history,
+  },
+  {
+    title: 'A token',
+    where: 'pgcm token --json',
+    about: 'The command needs root.',
+    record: tokenResult,
+  },
+  {
+    title: 'The result of a setup',
+    where: 'pgcm init --json',
+    about:
+      '`pgcm join --json` prints the same. Progress and warnings go to stderr. After an error, stdout is empty.',
+    record: setupResult,
   },
 ];
 

@@ -1,37 +1,40 @@
 import { loadConfig } from '../../config/load.js';
-import type { ConfigOf } from '../../config/options.js';
+import { options, type ConfigOf } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import { oneLine } from '../../domain/one-line.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { connectionString } from '../../setup/programs/database-host.js';
 import { examine } from '../../setup/init/existing.js';
-import type { ExternalEtcd } from '../../setup/programs/external-etcd.js';
 import { initSteps } from '../../setup/init/init.js';
 import type { FromBackup } from '../../setup/init/init-options.js';
 import { requirePackage } from '../../setup/installation.js';
 import { md5Warning } from '../../setup/init/md5-roles.js';
 import { places } from '../../setup/places.js';
 import { restoreNotes } from '../../setup/init/restored.js';
-import { namespaceFlag, requireSameNamespace } from '../../setup/join/shared-etcd.js';
+import { requireSameNamespace } from '../../setup/join/shared-etcd.js';
 import { runSteps } from '../../setup/steps.js';
-import { shellWord, System } from '../../setup/system.js';
+import { System } from '../../setup/system.js';
 import { describeCaveats } from '../../setup/takeover/caveats.js';
 import { describeChanges } from '../../setup/takeover/changes.js';
 import { kitText, readKit } from '../backup/kit.js';
-import { parseTarget } from '../backup/target.js';
-import type { Command } from '../context.js';
-import { newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
+import { parseTarget, targetInWords } from '../backup/target.js';
+import type { Command, CommandOutput } from '../context.js';
+import { describeTarget } from '../../domain/backup/restore-target.js';
+import type { TokenKind } from '../../setup/join/tokens.js';
+import { invite, printResult, textOutput, type Invitation } from './results.js';
+import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
 
-export const run: Command<'init'> = async ({ config, flags, signal, stdout }) => {
+export const run: Command<'init'> = async (context) => {
+  const [{ config, flags, signal }, stdout] = [context, textOutput(context)];
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
   const host = await thisHost(config);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
-  const backup = await fromBackup(config);
+  const backup = await fromBackup(config, stdout);
   const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup };
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
@@ -50,12 +53,18 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
   if (config['dry-run']) {
     showPlan(steps, stdout);
     stdout.write(warnings);
+    printResult(context, { result: 'planned', ...host, kind: 'database' }, steps);
     return 0;
   }
   await runSteps(steps, stdout);
   for (const note of await restoreNotes(system)) warnings += `\nNote: ${oneLine(note)}\n`;
-  const join = `pgcm join ${host.address}${etcdFlags(given.externalEtcd)} --token`;
-  const [databaseToken, appToken] = [await newToken(system), await newToken(system, ['--app'])];
+  const inviteOne = (kind: TokenKind): Promise<Invitation> =>
+    invite(
+      { kind, via: host.address, hosts: options.hosts.default },
+      (more) => newToken(system, more),
+      etcdFlags(given.externalEtcd?.settings ?? {}),
+    );
+  const tokens = { database: await inviteOne('database'), app: await inviteOne('app') };
   const connect =
     (await readSecrets(system))?.takeover?.createsApp === false
       ? `Connect:           host ${host.address}, port 6432, with your own roles and passwords`
@@ -63,10 +72,10 @@ export const run: Command<'init'> = async ({ config, flags, signal, stdout }) =>
 Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}`;
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
-  ${join} ${databaseToken}
+  ${tokens.database.command}
 
 On each host with an application, run:
-  ${join} ${appToken} --app
+  ${tokens.app.command}
 
 Keep the first token off application hosts: it gives full control of the cluster.
 Each token is valid for an hour, and for up to 5 hosts. For a new one, run: pgcm token, or: pgcm token --app
@@ -76,28 +85,21 @@ Show the cluster:  pgcm status
 Move the primary:  pgcm failover
 
 ${await howToConnect(system, signal)}${warnings}`);
+  printResult(context, { result: 'done', ...host, kind: 'database' }, steps, tokens);
   return 0;
 };
 
-async function fromBackup(config: ConfigOf<'init'>): Promise<FromBackup | undefined> {
+async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Promise<FromBackup | undefined> {
   const { 'from-backup': path, to, force, existing } = config;
   if (path === '' && to === '') return undefined;
   if (path === '' || existing !== '')
     throw new PgcmError('usage', 'usage: pgcm init --from-backup KIT [--to TIME], without --existing');
-  parseTarget(to || 'latest', new Date());
+  const target = parseTarget(to || 'latest', new Date());
+  if (target.kind === 'time') stdout.write(`The target is ${targetInWords(target)}.\n`);
+  // `pgcm create` runs later, when "10 minutes ago" would be another time.
+  const fixed = target.kind === 'time' ? describeTarget(target) : to;
   const kit = await readKit(path);
-  return { kit: kitText(kit), secrets: kit.secrets, flags: [`--to=${to}`, `--force=${force}`] };
-}
-
-/** The options with which a new host finds the same keys in the administrator's etcd. */
-function etcdFlags(etcd: ExternalEtcd | undefined): string {
-  return Object.entries(etcd?.settings ?? {})
-    .map(([name, value]) =>
-      name === 'etcd-namespace'
-        ? ` ${namespaceFlag(String(value))}`
-        : ` --${name} ${shellWord(String(value))}`,
-    )
-    .join('');
+  return { kit: kitText(kit), secrets: kit.secrets, flags: [`--to=${fixed}`, `--force=${force}`] };
 }
 
 /** A second run keeps the configuration file of the first, so it cannot choose another cluster. */

@@ -10,11 +10,13 @@ import { System } from '../../setup/system.js';
 import { parseToken } from '../../setup/join/tokens.js';
 import { witnessSteps } from '../../setup/join/witness.js';
 import type { Command } from '../context.js';
+import { printResult, textOutput } from './results.js';
 import { externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
 import { requireVersions } from '../../setup/versions.js';
 
-export const run: Command<'join'> = async ({ config, signal, stdout }) => {
+export const run: Command<'join'> = async (context) => {
+  const [{ config, signal }, stdout] = [context, textOutput(context)];
   requireRoot('join');
   const { via, app, witness, token } = config;
   if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
@@ -50,13 +52,16 @@ export const run: Command<'join'> = async ({ config, signal, stdout }) => {
     ? appSteps(given)
     : (witness ? witnessSteps : databaseSteps)(given, (text) => (survival += text));
   stdout.write(`${host.name} (${host.address}) is joining the cluster of ${via}.\n\n`);
+  const kind = app ? 'app' : witness ? 'witness' : 'database';
   if (config['dry-run']) {
     showPlan(steps, stdout);
+    printResult(context, { result: 'planned', ...host, kind }, steps);
     return 0;
   }
   await runSteps(steps, stdout);
   if (witness) {
     stdout.write(`\n${host.name} is a witness of the cluster now. ${survival}\n`);
+    printResult(context, { result: 'done', ...host, kind }, steps);
     return 0;
   }
   stdout.write(await joinVip(host, system, signal));
@@ -74,5 +79,6 @@ ${survival}
 `);
   }
   stdout.write(`\n${await howToConnect(system, signal)}`);
+  printResult(context, { result: 'done', ...host, kind }, steps);
   return 0;
 };

@@ -11,7 +11,10 @@ import { ownAddress } from '../../setup/host.js';
 import { externalEtcdSettings, type ExternalEtcd } from '../../setup/programs/external-etcd.js';
 import { places } from '../../setup/places.js';
 import type { Step } from '../../setup/steps.js';
-import type { System } from '../../setup/system.js';
+import { loadConfig } from '../../config/load.js';
+import { namespaceFlag } from '../../setup/join/shared-etcd.js';
+import type { OptionValues } from '../../setup/option-values.js';
+import { shellWord, type System } from '../../setup/system.js';
 import { programFile } from '../../util/files/package-root.js';
 import type { CommandOutput } from '../context.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
@@ -56,6 +59,29 @@ export function externalEtcd(
   return (
     settings && { settings, namespace: config['etcd-namespace'], open: () => openEtcd(config, silentLog) }
   );
+}
+
+/** The options with which a new host finds the same keys in the administrator's etcd, each after a blank. */
+export function etcdFlags(settings: OptionValues): string {
+  return Object.entries(settings)
+    .map(([name, value]) =>
+      name === 'etcd-namespace'
+        ? ` ${namespaceFlag(String(value))}`
+        : ` --${name} ${shellWord(String(value))}`,
+    )
+    .join('');
+}
+
+/** The same for the cluster of this host. `pgcm token` has no options for etcd, so they come from the file. */
+export async function joinFlags(signal: AbortSignal): Promise<string> {
+  const { config } = await loadConfig({
+    command: undefined,
+    flags: new Map(),
+    env: {},
+    problems: [],
+    signal,
+  });
+  return etcdFlags(externalEtcdSettings({ ...config, 'etcd-password': '' }) ?? {});
 }
 
 /** How applications reach the PgBouncers that config.toml describes, with a warning if PgBouncer is too old. */

@@ -6,23 +6,32 @@ import { places } from '../../setup/places.js';
 import { System } from '../../setup/system.js';
 import { Tokens } from '../../setup/join/tokens.js';
 import type { Command } from '../context.js';
-import { newToken, requireRoot, thisHost } from './setup.js';
+import { invite, tokenResult, wantsJson } from './results.js';
+import { joinFlags, newToken, requireRoot, thisHost } from './setup.js';
 
 /**
  * Creates a token for `pgcm join`. When root runs this command, it prints the complete `pgcm join` command line.
  * The token must be readable by the service that handles join requests, which runs as the system user `pgcm`. So root
  * does not create the token itself, but starts a second `pgcm token` process as that user.
  */
-export const run: Command<'token'> = async ({ config, signal, stdout }) => {
+export const run: Command<'token'> = async (context) => {
+  const { config, signal, stdout } = context;
   const { app, hosts } = config;
+  const kind = app ? 'app' : 'database';
   const system = new System(signal);
   if (getuid?.() === 0) {
     const { address } = await thisHost(config);
     await followVersion(system);
-    const token = await newToken(system, ['--hosts', String(hosts), ...(app ? ['--app'] : [])]);
-    stdout.write(`pgcm join ${address} --token ${token}${app ? ' --app' : ''}\n`);
+    const invitation = await invite(
+      { kind, via: address, hosts },
+      (flags) => newToken(system, flags),
+      // A script that reads the text adds these options itself, and could not give them twice.
+      stdout.isTerminal || wantsJson(context) ? await joinFlags(signal) : '',
+    );
+    stdout.write(`${wantsJson(context) ? tokenResult.serialise(invitation) : invitation.command}\n`);
     return 0;
   }
+  if (wantsJson(context)) requireRoot('token');
   const authority = await readAuthority(system).catch(() => requireRoot('token'));
   if (authority === undefined) {
     throw new PgcmError(
@@ -30,7 +39,6 @@ export const run: Command<'token'> = async ({ config, signal, stdout }) => {
       'this host is not a database host of a cluster. Run this command on a database host',
     );
   }
-  const kind = app ? 'app' : 'database';
   stdout.write(`${await new Tokens(places.tokens).create(authority.cert, { kind, hosts }, Date.now())}\n`);
   return 0;
 };

@@ -8,8 +8,9 @@ export const reportOptions = {
   json: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'status', 'history', ...operating],
-    explain: 'Prints a JSON document on stdout instead of text. docs/records.md describes this document.',
+    commands: ['failover', 'status', 'history', 'init', 'join', 'token', ...operating],
+    explain:
+      'Prints a JSON document on stdout instead of text. docs/records.md describes this document. For init, join and token, only the flag counts.',
   }),
   verbose: option({
     kind: boolean(),

@@ -16,7 +16,7 @@ const ID_BYTES = 8;
 const SECRET_BYTES = 16;
 const FINGERPRINT_BYTES = 16;
 
-const LIFETIME: Milliseconds = 3_600_000;
+export const TOKEN_LIFETIME: Milliseconds = 3_600_000;
 
 /** A decoded token. */
 export interface Token {
@@ -91,7 +91,13 @@ export class Tokens {
     // A token must not begin with a hyphen, because it would look like a command-line option. Clearing the first bit
     // makes the base64url encoding begin with a letter.
     id.writeUInt8(id.readUInt8() & 0x7f);
-    const token = { hash: hashOf(secret.toString('hex')), kind, hosts, until: now + LIFETIME, joined: [] };
+    const token = {
+      hash: hashOf(secret.toString('hex')),
+      kind,
+      hosts,
+      until: now + TOKEN_LIFETIME,
+      joined: [],
+    };
     await this.#write(id.toString('hex'), token);
     return Buffer.concat([id, secret, fingerprintOf(authority).subarray(0, FINGERPRINT_BYTES)]).toString(
       'base64url',

@@ -9,7 +9,9 @@ export async function oldBouncerWarning(system: Pick<System, 'run'>): Promise<st
   return `
 Warning: ${hostname()} has PgBouncer ${version}. Before 1.21, drivers that prepare statements do not work on the pooled
 endpoint: JDBC, psycopg 3, asyncpg, pgx, PDO, postgres.js and Rails get errors or even wrong results.
-Use the session endpoint for them, or upgrade PgBouncer. That disconnects its clients, so read docs/connect.md first:
-  apt install pgbouncer --with-source ./pgbouncer.deb
+Use the session endpoint for them, or upgrade PgBouncer. That disconnects its clients, so read docs/connect.md first.
+Run the first command on each host, and then the second one on a database host:
+  apt install pgbouncer --with-source ./pgbouncer.deb -o Dpkg::Options::=--force-confold
+  pgcm restart --pending
 `;
 }

@@ -9,7 +9,7 @@ Benchmarks
   switchover  How long must clients wait while \`pgcm failover\` moves the primary?
   loss        How long must clients wait when the primary or its synchronous standby fails?
   peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
-              Markdown. docs/benchmarks.md explains how each cluster is set up.
+              Markdown. docs/reference/benchmarks.md explains how each cluster is set up.
   restart     How long must clients wait during \`pgcm restart\`, compared with a switchover, and with
               \`patronictl restart\`? It has the options of \`peers\`.
   backup      How long do a backup and a restore take, compared with pgBackRest alone? It measures a database of

@@ -10,9 +10,9 @@ import { recordsDocument } from '../dist/scripts/docs/records.js';
 const path = (name) => new URL(`../docs/${name}`, import.meta.url);
 const update = (name, change) => writeFileSync(path(name), change(readFileSync(path(name), 'utf8')));
 
-writeFileSync(path('records.md'), recordsDocument());
-update('options.md', withOptionTables);
+writeFileSync(path('reference/records.md'), recordsDocument());
+update('reference/options.md', withOptionTables);
 update('outputs.md', withOutputTable);
 update('monitoring.md', withMetricsTable);
 update('manual-setup.md', withRoleCommands);
-update('architecture.md', withDecisionTable);
+update('developers/architecture.md', withDecisionTable);

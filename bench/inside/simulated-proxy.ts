@@ -89,7 +89,7 @@ export class SimulatedProxy implements Service {
 
 /**
  * Spreads the proxies over the etcd members: the number in a proxy's name decides which endpoint it tries first (see
- * docs/benchmarks.md).
+ * docs/reference/benchmarks.md).
  */
 export function etcdOptions({ endpoints }: ProxiesConfig, name: string): EtcdOptions {
   const by = Number(/\d+$/.exec(name)?.[0] ?? 0) % endpoints.length;

@@ -3,7 +3,7 @@ import { replaceGenerated, table } from './markdown.js';
 
 /**
  * `pgcm supervise` runs PostgreSQL according to the rules in `decisions`. The functions below put the conditions of
- * these rules into words, for the table in docs/architecture.md.
+ * these rules into words, for the table in docs/developers/architecture.md.
  */
 const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) => string } = {
   maintenance: () => 'maintenance mode is on',
@@ -59,7 +59,7 @@ const localTexts: Readonly<Record<View['local'], string>> = {
   primary: 'PostgreSQL runs as a primary',
 };
 
-/** Puts the current decision table into `document`, the text of docs/architecture.md. */
+/** Puts the current decision table into `document`, the text of docs/developers/architecture.md. */
 export function withDecisionTable(document: string): string {
   const rows = decisions.map(({ when, action, why }: Decision) => [describe(when), action, why]);
   return replaceGenerated(document, 'decisions', table([['if', 'then', 'because'], ...rows]));

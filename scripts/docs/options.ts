@@ -6,7 +6,7 @@ import { outputFields, type Field } from '../../src/config/output-blocks.js';
 import { code, escapeBars, replaceGenerated, table } from './markdown.js';
 
 /**
- * Regenerates the tables in docs/options.md: one for the options that nearly all commands have, and one for each
+ * Regenerates the tables in docs/reference/options.md: one for the options that nearly all commands have, and one for each
  * command.
  */
 export function withOptionTables(document: string): string {

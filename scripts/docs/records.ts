@@ -48,7 +48,7 @@ export interface RecordEntry {
   readonly record: { readonly schema: z.ZodType };
 }
 
-/** All JSON values ("records") that pgcm stores in etcd or prints, in the order of docs/records.md. */
+/** All JSON values ("records") that pgcm stores in etcd or prints, in the order of docs/reference/records.md. */
 export const allRecords: readonly RecordEntry[] = [
   {
     title: 'The holder of the failover lock',
@@ -389,7 +389,7 @@ interface Row {
   readonly about: string;
 }
 
-/** The whole text of docs/records.md. */
+/** The whole text of docs/reference/records.md. */
 export function recordsDocument(entries: readonly RecordEntry[] = allRecords): string {
   return [INTRODUCTION, ...entries.map(section)].join('\n');
 }

@@ -2,7 +2,7 @@ import { PgcmError } from './errors.js';
 
 /**
  * The format version of everything that this build stores. Data without a version has format 1. Adding a field needs no
- * new version, because a build keeps the fields that it does not know. See docs/records.md.
+ * new version, because a build keeps the fields that it does not know. See docs/reference/records.md.
  */
 export const FORMAT = 1;
 

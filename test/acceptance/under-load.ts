@@ -40,7 +40,7 @@ export function primaryIsReplaced(cluster: () => Cluster, fault: 'power' | 'post
     assert.equal(lost, 0);
     // After a power loss, each client may see at most one error. This limit does not apply if PostgreSQL dies but its
     // host stays up. Then a client that reconnects at once can get more errors from PgBouncer
-    // (docs/architecture.md).
+    // (docs/developers/architecture.md).
     if (fault === 'power') assert.ok(errorsPerClient <= 1, distinctFailures(result).join('\n'));
     if (fault === 'power') await cluster().playground.start(old.name);
     await cluster().heal();

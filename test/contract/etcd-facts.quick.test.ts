@@ -28,7 +28,7 @@ function topologiesOf(etcd: Etcd, log = new FakeLog()): EtcdTopologyStore {
 
 /**
  * The topology in etcd lists the primary, its timeline and all members. The history contains a report for each
- * switchover. docs/records.md describes both.
+ * switchover. docs/reference/records.md describes both.
  */
 describe('topology and history in etcd', () => {
   let servers: EtcdServers;

@@ -229,7 +229,8 @@ describe('the checkup of a real PostgreSQL', () => {
   });
 
   it('finds errors with the rights that the documentation grants', async () => {
-    const grants = readFileSync(packageFile('docs/findings.md'), 'utf8').match(/^ {4}GRANT .*$/gm) ?? [];
+    const grants =
+      readFileSync(packageFile('docs/reference/findings.md'), 'utf8').match(/^ {4}GRANT .*$/gm) ?? [];
     const known = grants.filter((grant) => version >= 15 || !grant.includes('pg_ident'));
     await run(primary, [
       'CREATE ROLE reader LOGIN IN ROLE pg_monitor',

@@ -19,7 +19,7 @@ import { receiveWal, type WalReceiver } from './wal-receiver.js';
 const KEY = '/pgcm/entitlement';
 
 /**
- * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/architecture.md):
+ * The replication manager chooses the synchronous standbys of the primary. Terms (more in docs/developers/architecture.md):
  * - The record: a key in etcd. It names the primary, its timeline, and the members that may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted. From then on, commits wait for this standby.
  * - The barrier: a value of `synchronous_standby_names` that no standby can fulfil. While it is set, all commits wait.

@@ -11,7 +11,7 @@ import { serverFolder, serverIdentity, ServerProcess } from './server-process.js
 /** To the primary, `pg_receivewal --synchronous` looks like a standby. */
 const receiver = `${BINARIES}/pg_receivewal`;
 
-/** docs/architecture.md and test/model/synchronous.ts rely on the PostgreSQL behaviour tested here. */
+/** docs/developers/architecture.md and test/model/synchronous.ts rely on the PostgreSQL behaviour tested here. */
 describe('the N in synchronous_standby_names = FIRST N (...) counts connections, not standbys', () => {
   const cleanups: (() => Promise<void>)[] = [];
   afterEach(async () => {

@@ -11,7 +11,7 @@ import type { Bounds, World } from './world.js';
 import { noFaults } from './world.js';
 
 /**
- * A scenario for the model checker: a small cluster and its possible faults. The checker (docs/model.md) explores all
+ * A scenario for the model checker: a small cluster and its possible faults. The checker (docs/developers/model.md) explores all
  * states that this cluster can reach, unless `limits` stops it earlier.
  */
 export interface Arena {

@@ -4,7 +4,7 @@ import { barrierAround, listOf } from '../../src/domain/replication/synchronous-
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**
- * The model of the consumer of a failover slot (docs/model.md), with one primary and two standbys. WAL is a count of
+ * The model of the consumer of a failover slot (docs/developers/model.md), with one primary and two standbys. WAL is a count of
  * records. The gate is synchronized_standby_slots. Any standby may stop for good, and any entitled one may be promoted
  * at any time. After the confirmation, the new primary is in an initial state again: it has no entitled standby.
  */

@@ -2,7 +2,7 @@ import { decide, decisions, type Decision, type View } from '../../src/member/de
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**
- * The model of one planned switchover in a native cluster (docs/model.md). The cluster model shows that no order of
+ * The model of one planned switchover in a native cluster (docs/developers/model.md). The cluster model shows that no order of
  * stops and promotions loses a synchronous commit. This model adds what a planned switchover promises beyond that.
  * WAL is a count of records. Every commit is asynchronous, which is the worst case.
  */

@@ -8,7 +8,7 @@ import type { Bounds, Faults } from './world.js';
 
 const help = `Usage: npm run model -- [OPTIONS]
 
-This program checks the protocol that decides which node may become the primary (docs/model.md). It simulates a small
+This program checks the protocol that decides which node may become the primary (docs/developers/model.md). It simulates a small
 cluster and tries every possible order of events, up to the limits below. If an acknowledged commit can get lost, or if
 the cluster can get stuck, the program prints the shortest sequence of events that causes this problem.
 

@@ -7,7 +7,7 @@ import { sizeOf, storyLines } from './story.js';
 
 /**
  * `pgcm supervise` chooses its next action from a decision table. These tests remove one row at a time and run the
- * model checker (docs/model.md). An `Absence` is the expected result of removing a row. It has one of two forms:
+ * model checker (docs/developers/model.md). An `Absence` is the expected result of removing a row. It has one of two forms:
  *
  * - An object names the scenario to run (`arena`) and the problem that the checker must find (`leads`).
  * - A string explains why the model cannot detect that the row is missing.

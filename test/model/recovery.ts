@@ -1,6 +1,6 @@
 import { explore, type Exploration, type Step } from './explorer.js';
 
-/** The model of `pgcm recover`, between the survivor, one proxy, and the lost hosts as one party (docs/model.md). */
+/** The model of `pgcm recover`, between the survivor, one proxy, and the lost hosts as one party (docs/developers/model.md). */
 export const recoveryRules = {
   identity: 'the new etcd has another cluster ID',
   private: 'other hosts reach the new etcd only when it has the notice',

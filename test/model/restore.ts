@@ -2,7 +2,7 @@ import { decide, decisions, type Decision, type View } from '../../src/member/de
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**
- * The model of a restore of the whole cluster (docs/model.md). One member has built the restored data, and is called the
+ * The model of a restore of the whole cluster (docs/developers/model.md). One member has built the restored data, and is called the
  * restorer. It or the other member was the last primary, and only that one is known to have every commit.
  */
 export const restoreRules = {

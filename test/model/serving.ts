@@ -3,7 +3,7 @@ import { decide, decisions, type Decision, type View } from '../../src/member/de
 import { explore, type Exploration, type Step } from './explorer.js';
 
 /**
- * The model of a primary that other hosts cannot reach (docs/model.md). It checks when the role moves. The cluster
+ * The model of a primary that other hosts cannot reach (docs/developers/model.md). It checks when the role moves. The cluster
  * model shows that no move loses a commit, because there a standby may take a working primary for lost at any time.
  */
 export const servingRules = {

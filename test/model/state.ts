@@ -1,6 +1,6 @@
 import type { Commits, Wal } from './wal.js';
 
-/** The model (docs/model.md) numbers the cluster members: 0 is member A, 1 is member B, and so on. */
+/** The model (docs/developers/model.md) numbers the cluster members: 0 is member A, 1 is member B, and so on. */
 export type MemberId = number;
 export const nobody = -1;
 

@@ -1,7 +1,7 @@
 import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
-/** The model of a major upgrade of one member, between the operation and the record in etcd (docs/model.md). */
+/** The model of a major upgrade of one member, between the operation and the record in etcd (docs/developers/model.md). */
 export const upgradeRules = {
   mark: 'the member marks its disk before it begins to convert',
   ready: 'the commit waits until the new data is complete',

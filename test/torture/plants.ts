@@ -49,7 +49,7 @@ async function trimWal(options, from, signal) {
 }
 `;
 
-/** Deliberate bugs. Most of them break a safety rule for promotions (docs/model.md) with a few edits to the code. */
+/** Deliberate bugs. Most of them break a safety rule for promotions (docs/developers/model.md) with a few edits to the code. */
 export const plants: readonly Plant[] = [
   {
     name: 'entitled-before-proof',

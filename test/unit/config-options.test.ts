@@ -310,16 +310,16 @@ describe('the options', () => {
     assert.deepEqual(silent, []);
   });
 
-  it('are up to date in docs/options.md', () => {
-    const document = readFileSync(packageFile('docs/options.md'), 'utf8');
+  it('are up to date in docs/reference/options.md', () => {
+    const document = readFileSync(packageFile('docs/reference/options.md'), 'utf8');
     assert.ok(
       document === withOptionTables(document),
-      'docs/options.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
+      'docs/reference/options.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
     for (const name of flagNames)
       assert.ok(
         document.includes(`\`${variableName(name)}\``),
-        `docs/options.md does not mention ${variableName(name)}`,
+        `docs/reference/options.md does not mention ${variableName(name)}`,
       );
   });
 

@@ -106,7 +106,7 @@ describe('the documentation', () => {
     const figures = sectionOf('README.md', 'Figures').match(/\d+\.\d+ s\b/g) ?? [];
     assert.notEqual(figures.length, 0);
     assert.deepEqual(
-      figures.filter((figure) => !textOf('docs/benchmarks.md').includes(figure)),
+      figures.filter((figure) => !textOf('docs/reference/benchmarks.md').includes(figure)),
       [],
     );
   });

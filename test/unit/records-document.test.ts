@@ -6,14 +6,14 @@ import { z } from 'zod';
 import { allRecords } from '../../scripts/docs/records.js';
 import { recordsDocument } from '../../scripts/docs/records.js';
 
-const document = fileURLToPath(new URL('../../../docs/records.md', import.meta.url));
+const document = fileURLToPath(new URL('../../../docs/reference/records.md', import.meta.url));
 
-describe('docs/records.md, which describes the JSON documents of pgcm', () => {
+describe('docs/reference/records.md, which describes the JSON documents of pgcm', () => {
   it('is up to date', () => {
     const text = readFileSync(document, 'utf8');
     assert.ok(
       text === recordsDocument(),
-      'docs/records.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
+      'docs/reference/records.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
   });
 
@@ -22,7 +22,7 @@ describe('docs/records.md, which describes the JSON documents of pgcm', () => {
       const rows = recordsDocument([entry])
         .split('\n')
         .filter((line) => line.startsWith('| `'));
-      assert.ok(rows.length > 0, `docs/records.md has no fields for "${entry.title}"`);
+      assert.ok(rows.length > 0, `docs/reference/records.md has no fields for "${entry.title}"`);
       for (const row of rows)
         assert.doesNotMatch(row, /\| +\|$/, `a field of "${entry.title}" has no description: ${row}`);
     }

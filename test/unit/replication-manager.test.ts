@@ -22,7 +22,7 @@ const confirmed: Entitlement = {
 
 /**
  * The replication manager is the part of `pgcm supervise` that chooses the synchronous standbys. Terms in these tests
- * (more in docs/architecture.md):
+ * (more in docs/developers/architecture.md):
  * - The record: a key in etcd. It says who is the primary, on which timeline, and who may be promoted.
  * - To entitle a standby: to add it to the members that may be promoted.
  * - The list: the standbys in `synchronous_standby_names`. Commits wait for them.

@@ -111,7 +111,7 @@ export class PgBouncer implements Bouncer {
 
   /**
    * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt these logins, and
-   * PgBouncer would then reject queries after the pause. See docs/architecture.md.
+   * PgBouncer would then reject queries after the pause. See docs/developers/architecture.md.
    */
   async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
     const isLoggingIn = (pool: ConsoleRow): boolean =>

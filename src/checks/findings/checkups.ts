@@ -253,7 +253,12 @@ export function uncheckedConcerns({ nodes }: Facts): readonly Concern[] {
     if (denied.length === 0) return [];
     const text = `pgcm's role may not read ${denied.join(', ')}, so errors in the configuration files can go unnoticed`;
     return [
-      { ...found, endangers: 'never', text, wayOut: 'see "Rights for the checks" in docs/findings.md' },
+      {
+        ...found,
+        endangers: 'never',
+        text,
+        wayOut: 'see "Rights for the checks" in docs/reference/findings.md',
+      },
     ];
   });
 }

@@ -49,7 +49,7 @@ const member = object({
 const obstacle = object({
   kind: text(
     64,
-    'The kind of obstacle, such as "maintenance". docs/findings.md lists all kinds. Scripts can rely on these values.',
+    'The kind of obstacle, such as "maintenance". docs/reference/findings.md lists all kinds. Scripts can rely on these values.',
   ),
   text: text(2_000, 'A description of the obstacle, in the terminology of the cluster manager.'),
   way_out: text(2_000, 'Which command to run, or what to wait for.'),

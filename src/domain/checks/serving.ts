@@ -3,7 +3,7 @@ import type { Milliseconds } from '../time.js';
 
 /**
  * A primary can run without being able to serve: no other host gets in, or its commits wait for a standby that pgcm
- * cannot replace. See "A primary that cannot serve" in docs/architecture.md. test/model/serving.ts checks these rules.
+ * cannot replace. See "A primary that cannot serve" in docs/developers/architecture.md. test/model/serving.ts checks these rules.
  */
 
 /** What a member found when it opened a new connection to the primary's PostgreSQL. */

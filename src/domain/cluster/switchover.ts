@@ -8,7 +8,7 @@ import type { ProxyRehearsal } from '../checks/rehearsal.js';
 
 /*
  * The records that pgcm keeps in etcd. The schemas in src/adapters/etcd/stores/ convert them to JSON, and the compiler checks
- * that the schemas match these types. docs/records.md describes every field.
+ * that the schemas match these types. docs/reference/records.md describes every field.
  */
 
 /**

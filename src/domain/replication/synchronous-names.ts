@@ -2,7 +2,7 @@
  * Builds values for synchronous_standby_names. With `FIRST n (names)`, a commit waits until n connected standbys from
  * the list have confirmed it. If n is larger than the number of possible standbys, every commit waits until the value
  * is changed. Such a value is called a barrier. pgcm uses a barrier to block commits while it updates the list of
- * members that may be promoted (see docs/architecture.md).
+ * members that may be promoted (see docs/developers/architecture.md).
  *
  * A barrier does not take effect at once: each walsender keeps using the old value for a moment.
  */

@@ -126,7 +126,7 @@ export interface Decision {
   readonly why: string;
 }
 
-/** pgcm takes the action of the first matching row. docs/architecture.md shows this table, and test/model checks it. */
+/** pgcm takes the action of the first matching row. docs/developers/architecture.md shows this table, and test/model checks it. */
 export const decisions = [
   {
     name: 'left-alone',

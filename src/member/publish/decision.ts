@@ -27,7 +27,7 @@ export const PRIMARY_HEAD_START: Milliseconds = 1_000;
 /**
  * Requesting a new view takes time, and clients are waiting. So after a promotion on this node, pgcm may reuse a view
  * from before the promotion, up to this age. If that view shows that no other node can be the primary, pgcm publishes
- * this node's address at once. docs/architecture.md explains why this is safe.
+ * this node's address at once. docs/developers/architecture.md explains why this is safe.
  */
 const MAX_VIEW_AGE: Milliseconds = 500;
 
@@ -73,7 +73,7 @@ export class WatchedPromotion {
 
   /**
    * Whether PostgreSQL was just promoted, and the entitlement record names this node as the primary. The record takes
-   * precedence over the cluster manager's view, which can be outdated. See docs/architecture.md.
+   * precedence over the cluster manager's view, which can be outdated. See docs/developers/architecture.md.
    */
   get isConfirmed(): boolean {
     return this.#role.promotedSince !== undefined && this.#record.confirmsUs;

@@ -56,7 +56,7 @@ export class ClientList implements Service {
   readonly #options: ClientListOptions;
   /**
    * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
-   * starts empty. A needless second RELOAD can cause errors for clients: see docs/architecture.md.
+   * starts empty. A needless second RELOAD can cause errors for clients: see docs/developers/architecture.md.
    */
   readonly #outdated = new Set<Bouncer>();
   /** The roles that have lost a password since this process started. */

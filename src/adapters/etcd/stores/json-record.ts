@@ -9,7 +9,7 @@ export { object, sparse } from '../../../util/text/wire-object.js';
 
 /**
  * The format of a JSON document that pgcm stores in etcd or prints as command output. One zod schema validates the
- * JSON, and converts it to and from TypeScript types. docs/records.md is generated from this schema.
+ * JSON, and converts it to and from TypeScript types. docs/reference/records.md is generated from this schema.
  */
 export class JsonRecord<T, Json = unknown> {
   /** The name of this record in error messages, for example `pause request`. */

@@ -10,7 +10,7 @@ import { keys } from './keys.js';
 type Fields = Readonly<Record<string, unknown>>;
 type Stored = Pick<KeyValue, 'key' | 'value'>;
 
-/** A JSON document in etcd. Its field `format` holds the format version. docs/records.md explains the rules. */
+/** A JSON document in etcd. Its field `format` holds the format version. docs/reference/records.md explains the rules. */
 export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
   /** The fields that state the format version in a value that this build writes. */
   protected versionOf(_value: T): Fields {

@@ -9,7 +9,7 @@ const CHECK_INTERVAL: Milliseconds = 5;
 
 /**
  * The PgBouncer of the read-only endpoint, whose hosts change while its clients are not paused. A RELOAD that interrupts
- * a login makes PgBouncer refuse statements until the next login: see docs/architecture.md.
+ * a login makes PgBouncer refuse statements until the next login: see docs/developers/architecture.md.
  */
 export class ReadOnlyBouncer extends PgBouncer {
   readonly #console: ConsoleClient;

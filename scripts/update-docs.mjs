@@ -13,6 +13,6 @@ const update = (name, change) => writeFileSync(path(name), change(readFileSync(p
 writeFileSync(path('reference/records.md'), recordsDocument());
 update('reference/options.md', withOptionTables);
 update('outputs.md', withOutputTable);
-update('monitoring.md', withMetricsTable);
-update('manual-setup.md', withRoleCommands);
+update('reference/metrics.md', withMetricsTable);
+update('reference/etcd-roles.md', withRoleCommands);
 update('developers/architecture.md', withDecisionTable);

@@ -25,7 +25,7 @@ function keyOf(place: KeyArea): string {
   return `${key.endsWith('/') ? '--prefix ' : ''}"$NAMESPACE${key}"`;
 }
 
-/** Puts the result of roleCommands() into the text of docs/manual-setup.md. */
+/** Puts the result of roleCommands() into the text of docs/reference/etcd-roles.md. */
 export function withRoleCommands(document: string): string {
   return replaceGenerated(document, 'etcd-roles', roleCommands().replace(/^(?=.)/gm, '    '));
 }

@@ -29,7 +29,7 @@ export function allMetrics(): readonly { readonly metric: Metric; readonly daemo
   }));
 }
 
-/** Regenerates the table of metrics in docs/monitoring.md. */
+/** Regenerates the table of metrics in docs/reference/metrics.md. */
 export function withMetricsTable(document: string): string {
   const withPatroni = new Set(remoteMetricsOf({} as SuperviseMetricsParts).map(({ name }) => name));
   const daemonsWith = (name: string, daemons: readonly string[]): string =>

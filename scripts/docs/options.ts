@@ -1,42 +1,59 @@
-import { aliasTexts, commandTexts } from '../../src/cli/commands.js';
 import { defaultText, usersText } from '../../src/config/describe.js';
 import { declaration, type OptionName, optionNames, variableName } from '../../src/config/options.js';
-import { commandNames } from '../../src/config/options/commands.js';
+import { apiOptions } from '../../src/config/options/api.js';
+import { clusterOptions } from '../../src/config/options/cluster.js';
+import { etcdOptions } from '../../src/config/options/etcd.js';
+import { generalOptions } from '../../src/config/options/general.js';
+import { managerOptions } from '../../src/config/options/manager.js';
+import { operationOptions } from '../../src/config/options/operation.js';
+import { pgbouncerOptions } from '../../src/config/options/pgbouncer.js';
+import { postgresOptions } from '../../src/config/options/postgres.js';
+import { proxyOptions } from '../../src/config/options/proxy.js';
+import { reportOptions } from '../../src/config/options/report.js';
+import { switchoverOptions } from '../../src/config/options/switchover.js';
+import { choices } from '../../src/setup/programs/config-text.js';
 import { outputFields, type Field } from '../../src/config/output-blocks.js';
 import { code, escapeBars, replaceGenerated, table } from './markdown.js';
 
-/**
- * Regenerates the tables in docs/reference/options.md: one for the options that nearly all commands have, and one for each
- * command.
- */
+const subjects: readonly (readonly [string, object])[] = [
+  ['General, and adding hosts', generalOptions],
+  ['etcd', etcdOptions],
+  ['PgBouncer', pgbouncerOptions],
+  ['The failover API and HTTP', apiOptions],
+  ['The cluster manager', managerOptions],
+  ['PostgreSQL', postgresOptions],
+  ['Members and the resource agent', clusterOptions],
+  ['The proxy', { ...proxyOptions, output: true }],
+  ['A switchover', switchoverOptions],
+  ['Operations, backups and upgrades', operationOptions],
+  ['Status and reports', reportOptions],
+];
+
+/** Regenerates the tables in docs/reference/options.md. Each option is in one of them. */
 export function withOptionTables(document: string): string {
-  const isCommon = (name: OptionName): boolean => usersText(name).startsWith('all commands');
-  const sections = commandNames.map((command) => {
-    const own = optionNames.filter((name) => !isCommon(name) && declaration(name).commands.includes(command));
-    const options = own.length === 0 ? 'This command has no options of its own.\n' : optionsTable(own);
-    const about = [sentence(commandTexts[command].summary), ...aliasTexts(command)].join(' ');
-    return `## pgcm ${command}\n\n${about}\n\n${options}`;
+  const first = choices.map(([name]) => name);
+  const sections = subjects.map(([title, declared]) => {
+    const names = optionNames.filter((name) => name in declared && !first.includes(name));
+    return `## ${title}\n\n${optionsTable(names)}`;
   });
-  const common = `## All commands\n\nThese options apply to all commands, except that \`pgcm token\` does not have the \`etcd-*\` options. \`pgcm init\` and \`pgcm join\` need the etcd options only if you already run etcd.\n\n${optionsTable(optionNames.filter(isCommon))}`;
-  return replaceGenerated(document, 'options', [common, ...sections].join('\n'));
+  const start = `## The options that people set first\n\nA new \`config.toml\` has these as comments.\n\n${optionsTable(first)}`;
+  return replaceGenerated(document, 'options', [start, ...sections].join('\n'));
 }
 
 function optionsTable(names: readonly OptionName[]): string {
   const rows = names.map((name) => {
     const { kind, explain, onlyInFile } = declaration(name);
-    if (onlyInFile === true) return [code(`[[${name}]]`), '', escapeBars(explain)];
+    const users = usersText(name).replaceAll(' and ', ', ');
+    if (onlyInFile === true) return [code(`[[${name}]]`), '', users, escapeBars(explain)];
     const flag = `--${name}${kind.label === '' ? '' : ` ${kind.label}`}`;
     return [
-      `${code(name)}<br>${code(escapeBars(flag))}<br>${code(variableName(name))}`,
+      `${code(escapeBars(flag))}<br>${code(variableName(name))}`,
       code(escapeBars(defaultText(name))),
+      users,
       escapeBars(explain),
     ];
   });
-  return table([['TOML key, flag, variable', 'default', 'description'], ...rows]);
-}
-
-function sentence(text: string): string {
-  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+  return table([['flag and variable', 'default', 'commands', 'description'], ...rows]);
 }
 
 /** Regenerates the table of `[[output]]` keys in docs/outputs.md. */

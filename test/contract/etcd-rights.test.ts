@@ -37,7 +37,7 @@ const first = parseAddress('10.77.0.11');
 
 /**
  * Each command of pgcm has its own role in etcd. The test creates these roles with the shell commands from
- * docs/manual-setup.md. The route is the address of the primary, as published in etcd.
+ * docs/reference/etcd-roles.md. The route is the address of the primary, as published in etcd.
  */
 describe('each pgcm command, with only the permissions of its own etcd role', () => {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-rights-'));

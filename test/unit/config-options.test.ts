@@ -317,10 +317,7 @@ describe('the options', () => {
       'docs/reference/options.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
     for (const name of flagNames)
-      assert.ok(
-        document.includes(`\`${variableName(name)}\``),
-        `docs/reference/options.md does not mention ${variableName(name)}`,
-      );
+      assert.equal(document.split(`<br>\`${variableName(name)}\``).length - 1, 1, `the rows for ${name}`);
   });
 
   it('cannot be inserted into a document whose start and end markers are in the wrong order', () => {

@@ -102,6 +102,10 @@ describe('the documentation', () => {
     assert.ok(lines.length <= 100);
   });
 
+  it('installs on its first page as the README does', () => {
+    assert.deepEqual(commandsOf('docs/start.md', '1. Install'), commandsOf('README.md', 'Install'));
+  });
+
   it("takes the README's figures from the benchmarks", () => {
     const figures = sectionOf('README.md', 'Figures').match(/\d+\.\d+ s\b/g) ?? [];
     assert.notEqual(figures.length, 0);

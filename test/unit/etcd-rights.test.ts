@@ -7,11 +7,11 @@ import { etcdRights } from '../../src/adapters/etcd/rights.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 
 describe('the roles in etcd', () => {
-  it('are up to date in docs/manual-setup.md', () => {
-    const document = readFileSync(packageFile('docs/manual-setup.md'), 'utf8');
+  it('are up to date in docs/reference/etcd-roles.md', () => {
+    const document = readFileSync(packageFile('docs/reference/etcd-roles.md'), 'utf8');
     assert.ok(
       document === withRoleCommands(document),
-      'docs/manual-setup.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
+      'docs/reference/etcd-roles.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
     assert.throws(() => withRoleCommands('# x'), /etcd-roles:start/);
   });

@@ -6,19 +6,20 @@ import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
 
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');
+const reference = textOf('docs/reference/metrics.md');
 
 describe('the documentation of the metrics', () => {
   it('matches the metric definitions in the code', () => {
     assert.ok(
-      document === withMetricsTable(document),
-      'docs/monitoring.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
+      reference === withMetricsTable(reference),
+      'docs/reference/metrics.md is outdated: run `npm run build`, and then `node scripts/update-docs.mjs`',
     );
     assert.ok(allMetrics().length > 25);
   });
 
   it('mentions no unknown metric, and neither do the alert rules and the dashboard', () => {
     const known = new Set(allMetrics().map(({ metric }) => metric.name));
-    const texts = [document, textOf('monitoring/alerts.yml'), textOf('monitoring/dashboard.json')];
+    const texts = [document, reference, textOf('monitoring/alerts.yml'), textOf('monitoring/dashboard.json')];
     const named = texts.join().match(/\bpgcm_[a-z_]+/g) ?? [];
     assert.deepEqual(
       named.filter((name) => !known.has(name)),

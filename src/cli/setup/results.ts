@@ -33,7 +33,10 @@ export const setupResult = new JsonRecord(
     address: text(256, 'Its IP address.'),
     kind: choice(['database', 'app', 'witness'], 'What kind of host it is.'),
     steps: list(text(1_000, ''), 100, 'What the command has done, or would do.'),
-    tokens: object({ database: invitation, app: invitation })
+    tokens: object({
+      database: invitation.meta({ description: 'For database hosts and witnesses.' }),
+      app: invitation.meta({ description: 'For application hosts.' }),
+    })
       .meta({ description: 'Only after `pgcm init`: one token for each kind of host.' })
       .optional(),
   }),

@@ -4,7 +4,7 @@ import { declaration, type OptionName } from '../../config/options.js';
 type Daemon = 'supervise' | 'proxy';
 
 /** The options that people really set, each with a comment of one line. */
-const choices: readonly (readonly [OptionName, string])[] = [
+export const choices: readonly (readonly [OptionName, string])[] = [
   [
     'sync-mode',
     'With no standby left, "async" lets commits continue, and "strict" makes them wait. Use one value on all members.',

@@ -49,7 +49,10 @@ export async function planUpdate(system: System, signal: AbortSignal): Promise<U
   for (const path of [places.config, places.bouncerPassword]) {
     if ((await system.read(path)) !== undefined) continue;
     const why = `${path} is missing, so neither pgcm init nor pgcm join has set up ${hostname()}`;
-    throw new PgcmError('refused', `${why}. See "Upgrade" in docs/install.md for how to do the same by hand`);
+    throw new PgcmError(
+      'refused',
+      `${why}. See "Update pgcm" in docs/install.md for how to do the same by hand`,
+    );
   }
   const options = await proxyOptions(places.config, signal);
   const host = options['postgres-data-dir'] === '' ? 'app' : 'database';

@@ -1,0 +1,97 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import { blocksIn, sectionOf } from '../support/manual.js';
+import { patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
+import { addInstalledHost, bootInstalledHosts } from './readme-disks.js';
+
+const blocksOf = (heading: string) => blocksIn(sectionOf('docs/start.md', heading));
+const names = Object.keys(readmeHosts) as ReadmeHost[];
+
+describe('the first page of the manual, as it is written', () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  before(async () => {
+    hosts = await bootInstalledHosts('t-first-day');
+    // The test of the README runs the commands of the first section.
+    const { tokens } = JSON.parse(await run('pg01', 'pgcm init --json'));
+    await Promise.all(
+      names.slice(1).map((host) => run(host, tokens[host === 'app1' ? 'app' : 'database'].command)),
+    );
+    await untilWell(hosts, 'pg01');
+    writers = await Writers.start(hosts, ['app1']);
+  });
+  after(() => hosts.end());
+
+  const run = (host: string, command: string, input = '') =>
+    hosts.check(host, `export ${patiently}; ${command}`, { timeoutMs: 300_000, input });
+
+  async function follow(heading: string, input = ''): Promise<string> {
+    const lines = [
+      ...blocksOf(heading)
+        .join('\n')
+        .matchAll(/^(\w+)\$ (.+)$/gm),
+    ];
+    assert.notEqual(lines.length, 0);
+    let said = '';
+    for (const [, host = '', command = ''] of lines)
+      for (const one of host === 'all' ? names : [host]) said += await run(one, command, input);
+    return said;
+  }
+
+  it('creates a database with two roles, admits them from one network, and connects', async () => {
+    assert.match(await follow('2. Look at the cluster'), /All is well. pg01 is the primary/);
+    const heading = '3. Create a database and its roles';
+    await follow(heading, `\\set ON_ERROR_STOP on\n${blocksOf(heading)[1]}\n`);
+    await follow('4. Admit a network');
+    const knows = async () =>
+      (await hosts.run('app1', 'grep -q shop_app /etc/pgbouncer/userlist.txt')).status === 0;
+    await eventually(knows, { limit: 15_000, every: 500, what: 'PgBouncer has the new roles' });
+    assert.match(await follow('5. Connect'), /CREATE TABLE\s*INSERT 0 1/);
+    const outside = await hosts.run('pg01', 'psql postgresql://shop_app:APP_PASSWORD@127.0.0.1:5432/shop');
+    assert.match(outside.stderr, /pg_hba.conf rejects connection/);
+  });
+
+  it('moves the primary away and back', async () => {
+    await untilWell(hosts, 'pg01');
+    await follow('6. Move the primary');
+    assert.equal(await primaryOf(hosts), 'pg01');
+  });
+
+  it('verifies a backup, and restores it into a server that can be started again', async () => {
+    await follow('7. Back up');
+    const said = await follow('8. Restore');
+    assert.match(said, /1 \| tea/);
+    const printed = (label: string) =>
+      new RegExp(`^${label}: +(.*)`, 'm').exec(said)?.[1] ?? assert.fail(said);
+    await run('pg01', `cd / && ${printed('Afterwards').replace(/;.*/, '')}`);
+    await run('pg01', printed('Start again'));
+    assert.match(await run('pg01', printed('Connect').replace('DATABASE', 'shop'), 'TABLE orders'), /tea/);
+    await run('pg01', `cd / && ${printed('Afterwards')} && test ! -e /var/tmp/drill`);
+  });
+
+  it('opens the metrics of every daemon to Prometheus', async () => {
+    await follow('9. Set up alerts');
+    await run('pg01', 'test -f /usr/share/pgcm/monitoring/alerts.yml');
+    await untilWell(hosts, 'pg01');
+    const targets = blocksOf('9. Set up alerts')[1]?.match(/[\d.]+:\d+/g) ?? [];
+    assert.equal(targets.length, 7);
+    for (const target of targets) {
+      const script = `fetch('http://${target}/metrics').then((one) => one.text()).then(console.log)`;
+      assert.match(await run('pg02', '/usr/lib/pgcm/bin/node', script), /^pgcm_build_info/m);
+    }
+    await writers.stopAndCheck();
+  });
+
+  it('lets a script add a host without reading text', async () => {
+    await addInstalledHost(hosts, 'app2', '10.0.0.5');
+    const { token, via, kind, command } = JSON.parse(await run('pg02', 'pgcm token --app --json'));
+    assert.deepEqual([kind, command], ['app', `pgcm join ${via} --token ${token} --app`]);
+    assert.equal(JSON.parse(await run('app2', `${command} --json --dry-run`)).result, 'planned');
+    const { steps, ...joined } = JSON.parse(await run('app2', `${command} --json`));
+    assert.deepEqual(joined, { result: 'done', name: 'app2', address: '10.0.0.5', kind: 'app' });
+    assert.notEqual(steps.length, 0);
+  });
+});

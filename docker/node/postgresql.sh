@@ -29,6 +29,8 @@ END
 
 configure_postgresql() {
     # Settings live outside the data directory: pg_rewind and pg_basebackup bring another node's data, not its settings.
+    # As on Debian. `pgcm config` writes files there.
+    install -d -o postgres -g postgres "$pg_config_dir"
     write "$pg_config_dir/postgresql.conf" postgres:postgres 0644 <<END
 data_directory = '$pg_data'
 hba_file = '$pg_config_dir/pg_hba.conf'

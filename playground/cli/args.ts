@@ -35,6 +35,7 @@ const commands = {
   status: { options: ['json'], least: 0, most: 0, usage: 'status' },
   exec: { options: [], least: 1, most: Infinity, usage: 'exec NODE [CMD...]' },
   psql: { options: [], least: 1, most: Infinity, usage: 'psql NODE [ARGS...]' },
+  add: { options: [], least: 1, most: 1, usage: 'add NODE' },
   kill: { options: [], least: 1, most: 1, usage: 'kill NODE' },
   start: { options: [], least: 1, most: 1, usage: 'start NODE' },
   cut: { options: [], least: 1, most: 1, usage: 'cut NODE' },

@@ -1,7 +1,7 @@
 /** The commands for a playground of Debian hosts with systemd, on which the pgcm package can be installed. */
 import { PlaygroundError } from '../errors.js';
 import type { Hosts } from '../hosts/hosts.js';
-import { bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
+import { addEmptyHost, bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
 import { createOlderCluster } from '../hosts/postgresql.js';
 import type { Arguments } from './args.js';
 import { enter } from './enter.js';
@@ -39,6 +39,9 @@ export async function obeyForHosts(hosts: Hosts, { command, positionals }: Argum
       return enter(() => hosts.spawn(host, rest.length > 0 ? rest : ['bash', '--login']));
     case 'psql':
       return enter(() => hosts.spawn(host, ['runuser', '-u', 'postgres', '--', 'psql', ...rest]));
+    case 'add':
+      console.log(`${host} has the address ${await addEmptyHost(hosts, host)}. The packages are in /root.`);
+      return 0;
     case 'kill':
     case 'start':
     case 'cut':

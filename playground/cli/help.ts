@@ -10,6 +10,7 @@ Commands (NODE is the name of a host, for example pg01 or app01)
   status               show which hosts are running, and which node is the primary
   exec NODE [CMD...]   run a command on a host, or open a shell if you give no command
   psql NODE [ARGS...]  run psql as the user postgres on a Postgres node
+  add NODE             only with --installed or --empty: boot one more empty host, which has the packages in /root
   kill NODE            cut the power of a host; the host stops at once and closes no connections
   start NODE           switch a host on again, with the data on its disk
   cut NODE             unplug the network cable of a host; in a Pacemaker cluster, Pacemaker then fences

@@ -61,6 +61,8 @@ async function obey(args: Arguments): Promise<number> {
     case 'heal':
       await Playground.attach(args.name)[args.command](host);
       return 0;
+    case 'add':
+      throw new PlaygroundError("'add' works only in a playground started with --installed or --empty", 2);
     case 'fencing':
       if (host !== 'ok' && host !== 'fail') throw new PlaygroundError('usage: fencing ok|fail', 2);
       await Playground.attach(args.name).fencing(host);

@@ -1,5 +1,6 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { PlaygroundError } from '../errors.js';
 import { run, runChecked, toolEnvironment, type RunResult } from '../exec.js';
 import { firstLine } from '../lines.js';
@@ -90,6 +91,14 @@ export class Hosts {
    */
   async up(host: string, address: string, original?: string): Promise<void> {
     await this.control(host, 'create', address, ...(original === undefined ? [] : [original]));
+  }
+
+  /** The address of each host, also of those that are off. */
+  async addresses(): Promise<ReadonlyMap<string, string>> {
+    const text = await readFile(`/proc/${this.world}/root${this.paths.world}/hosts`, 'utf8');
+    return new Map(
+      [...text.matchAll(/^(10\.\S+) (\S+)$/gm)].map(([, address = '', name = '']) => [name, address]),
+    );
   }
 
   /** Copies the disk of a host that is off to a new folder of this machine. The folder must not be below /run. */

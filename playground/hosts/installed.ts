@@ -76,6 +76,23 @@ export async function bootReadmeHosts(options: ReadmeHostsOptions): Promise<Host
   }
 }
 
+/** Boots one more host, with /root/pgcm.deb and /root/pgbouncer.deb. @returns its address */
+export async function addEmptyHost(hosts: Hosts, name: string): Promise<string> {
+  if (!/^[a-z][a-z0-9-]{0,14}$/.test(name))
+    throw new PlaygroundError(
+      `'${name}' is not a name for a host. Use up to 15 small letters, digits and -`,
+      2,
+    );
+  const taken = await hosts.addresses();
+  if (taken.has(name)) throw new PlaygroundError(`there is a host ${name} already`, 2);
+  const last = Math.max(0, ...[...taken.values()].map((address) => Number(address.split('.')[3])));
+  const address = `10.0.0.${last + 1}`;
+  const packages = { pgcm: await debianPackage(), pgbouncer: await pgbouncerPackage() };
+  await hosts.up(name, address);
+  for (const [one, file] of Object.entries(packages)) await hosts.copy(file, name, `/root/${one}.deb`);
+  return address;
+}
+
 /** Finds the tokens in the output of `pgcm init`. Release 0.1.0 prints one token for both kinds of host. */
 export function tokensIn(output: string): Readonly<Record<'database' | 'app', string>> {
   const joins = [...output.matchAll(/pgcm join .*--token (\S+).*/g)];

@@ -5,7 +5,8 @@ import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.j
 import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
 import { patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
-import { addInstalledHost, bootInstalledHosts } from './readme-disks.js';
+import { Command } from './playground-command.js';
+import { bootInstalledHosts } from './readme-disks.js';
 
 const blocksOf = (heading: string) => blocksIn(sectionOf('docs/start.md', heading));
 const names = Object.keys(readmeHosts) as ReadmeHost[];
@@ -86,7 +87,12 @@ describe('the first page of the manual, as it is written', () => {
   });
 
   it('lets a script add a host without reading text', async () => {
-    await addInstalledHost(hosts, 'app2', '10.0.0.5');
+    const add = new Command(['--name', 't-first-day', 'add', 'app2'], {});
+    assert.equal(await add.status(), 0, add.output);
+    await run(
+      'app2',
+      'apt-get install --yes --no-install-recommends ./pgcm.deb --with-source ./pgbouncer.deb',
+    );
     const { token, via, kind, command } = JSON.parse(await run('pg02', 'pgcm token --app --json'));
     assert.deepEqual([kind, command], ['app', `pgcm join ${via} --token ${token} --app`]);
     assert.equal(JSON.parse(await run('app2', `${command} --json --dry-run`)).result, 'planned');

@@ -21,6 +21,21 @@ describe('a cluster whose PostgreSQL is run by pgcm', () => {
   primaryIsReplaced(() => cluster, 'postgres');
   primaryIsReplaced(() => cluster, 'power');
 
+  it('changes a setting and a rule of all members', async () => {
+    const primary = await cluster.primary();
+    await cluster.output(
+      primary,
+      'pgcm',
+      'config',
+      'set',
+      'log_line_prefix=%p at %m ',
+      'hba=host all nobody all reject',
+    );
+    const show = ['psql', '-XAtc', `select quote_literal(current_setting('log_line_prefix'))`];
+    for (const node of cluster.nodes)
+      assert.equal(await cluster.output(node, ...asPostgres(...show)), `'%p at %m '`);
+  });
+
   it('grows from one host to three while clients write', async () => {
     const { playground } = cluster;
     const { data } = playground.postgres;

@@ -1,11 +1,11 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
 import type { RemoteLogin } from '../../../domain/checks/checkup.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { concerns, matches } from '../../../util/access-rules.js';
-import { CANDIDATE, inScratch, run } from './check-settings.js';
+import { CANDIDATE, inScratch, run, writeCandidate } from './check-settings.js';
 import type { ServerOptions } from '../options.js';
 import { reasonIn } from '../process/programs.js';
 import { quoteText } from './settings.js';
@@ -44,7 +44,7 @@ export async function parseRules(
 ): Promise<readonly ParsedRule[]> {
   const candidate = hbaFile + CANDIDATE;
   const parsed = await inScratch(options, candidate, async (folder) => {
-    await writeFile(candidate, rules.map((rule) => `${rule}\n`).join(''), { mode: 0o600, flag: 'wx' });
+    await writeCandidate(candidate, rules.map((rule) => `${rule}\n`).join(''));
     const [data, output] = [join(folder, 'data'), join(folder, 'rules')];
     const made = await run(
       options,

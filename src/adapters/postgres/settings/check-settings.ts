@@ -1,6 +1,6 @@
 import { copyFile, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
-import { totalmem } from 'node:os';
-import { join } from 'node:path';
+import { totalmem, userInfo } from 'node:os';
+import { dirname, join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Values } from '../../../domain/operations/spec.js';
 import type { Milliseconds } from '../../../domain/time.js';
@@ -12,6 +12,7 @@ import type { ServerOptions } from '../options.js';
 import { programOf } from '../process/programs.js';
 import { mainFileOf, read, settingLines, withoutInclude } from './spec-files.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { shellWord } from '../../../util/text/shell-word.js';
 
 const LIMIT: Milliseconds = 30_000;
 
@@ -33,6 +34,19 @@ export async function inScratch<T>(
   } finally {
     await remove();
   }
+}
+
+/** @throws PgcmError `refused` if PostgreSQL's user may not write to the folder */
+export async function writeCandidate(candidate: string, content: string | Buffer): Promise<void> {
+  await writeFile(candidate, content, { mode: 0o600, flag: 'wx' }).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EACCES') throw error;
+    const [folder, user] = [dirname(candidate), userInfo().username];
+    const advice = `Run there: chown ${shellWord(user)} ${shellWord(folder)}`;
+    throw new PgcmError(
+      'refused',
+      `the user ${user} may not write to ${folder}, where pgcm checks and applies the change. ${advice}`,
+    );
+  });
 }
 
 /** Runs one of PostgreSQL's programs, with its messages in English. */
@@ -65,7 +79,7 @@ export async function checkSettings(
   const result = await inScratch(options, candidate, async (folder) => {
     const file = editable(await read(main));
     const text = `${withoutInclude(file.text)}\n${settingLines(settings)}`;
-    await writeFile(candidate, file.toBytes(text), { mode: 0o600, flag: 'wx' });
+    await writeCandidate(candidate, file.toBytes(text));
     await imitate(data, folder);
     const place = ['-c', `config_file=${candidate}`, '-c', `data_directory=${folder}`];
     const ask = (name: string): ReturnType<typeof run> =>

@@ -92,7 +92,11 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
       patient,
     );
     const log = (): Promise<string> => hosts.check('pg01', 'cat /run/upgrade.log 2>/dev/null; true');
-    await eventually(async () => /^Pausing/m.test(await log()), { limit: 300_000, every: 100 });
+    let ended: string | undefined;
+    void command.then(({ stderr }) => (ended = stderr));
+    const isPausing = async (): Promise<boolean> => /^Pausing/m.test(await log());
+    await eventually(async () => ended !== undefined || isPausing(), { limit: 300_000, every: 100 });
+    assert.equal(ended, undefined, `${await log()}${ended}`);
     await hosts.check('pg01', 'kill -KILL $(cat /run/upgrade.pid)');
     await command;
     assert.doesNotMatch(await log(), /^Done/m);

@@ -53,6 +53,8 @@ export class Invariants {
 
   /** @throws Violation */
   check(): void {
+    // A command can begin and end between two looks for leftovers.
+    if (this.#cluster.commands.size > 0) this.#excusedAt = this.#cluster.world.now;
     for (const { host, postmaster } of this.#cluster.members) {
       if (postmaster?.takesWrites !== true) continue;
       this.#wroteAt.set(host.address, this.#cluster.world.now);
@@ -143,9 +145,8 @@ export class Invariants {
   }
 
   #leftover(): string | undefined {
-    const { world, etcd, commands } = this.#cluster;
-    if (commands.size > 0 || etcd.term !== this.#term || etcd.leader === undefined)
-      this.#excusedAt = world.now;
+    const { world, etcd } = this.#cluster;
+    if (etcd.term !== this.#term || etcd.leader === undefined) this.#excusedAt = world.now;
     this.#term = etcd.term;
     const [key] = leftovers(this.#cluster);
     return key !== undefined && world.now - this.#excusedAt > LONGEST_LEFTOVER

@@ -96,12 +96,12 @@ export class Invariants {
       this.#broken ??= `switchover ${id} has ended with status 0, but has requested no move`;
   }
 
-  /** Nobody restores anything in the simulation. Advice for that case would make an administrator do harm. */
+  /** The simulation has no restore, and no wrong setting. Advice for such a case would make an administrator do harm. */
   #falseAlarm(): string | undefined {
     const { log } = this.#cluster.world;
     const line = log.slice(this.#linesRead).find((one) => /pgcm adopt|restored/.test(one));
     this.#linesRead = log.length;
-    return line && `pgcm suspects a restore that never happened: ${line.trim()}`;
+    return line && `pgcm suspects a restore or a wrong setting, but there is none: ${line.trim()}`;
   }
 
   #badPause(): string | undefined {

@@ -28,6 +28,7 @@ const standby: View = {
 describe('the loop that runs PostgreSQL', () => {
   let did: string[];
   let reports: string[];
+  let failedStarts: (string | undefined)[];
   let turns: number;
   let view: View;
   let log: FakeLog;
@@ -42,6 +43,7 @@ describe('the loop that runs PostgreSQL', () => {
   beforeEach(async () => {
     [did, reports, turns, view, log] = [[], [], 0, standby, new FakeLog()];
     failures = new Map();
+    failedStarts = [];
     rewinding = Promise.resolve();
     store = new FakeEntitlements();
     const entitled = new Map(['pg01', 'pg02'].map((name) => [name, 0x100n]));
@@ -94,7 +96,10 @@ describe('the loop that runs PostgreSQL', () => {
         ...{ seen: () => Promise.resolve([]), latest: () => undefined },
         ...{ onPromoted: () => undefined, onWritten: () => undefined },
       },
-      onReport: (_, doing) => reports.push(doing),
+      onReport: (_, doing, problem) => {
+        reports.push(doing);
+        failedStarts.push(problem);
+      },
       onTurn: () => (turns += 1),
     });
     running = loop.run(stop.signal);
@@ -240,6 +245,16 @@ describe('the loop that runs PostgreSQL', () => {
     assert.ok(attempts >= 1 && attempts <= 5, `there were ${attempts} attempts`);
   });
 
+  it('a lost promotion is not reported as a failed start, for which a restart would take its settings back', async () => {
+    failures.set('promote 4', new PgcmError('conflict', 'another member was faster'));
+    view = { ...standby, isRequested: true, primary: 'lost' };
+    loop.wake();
+    await eventually(() => did.includes('stop immediate'));
+    await becomes({ local: 'stopped' });
+    assert.ok(reports.some((text) => text.includes('another member was faster')));
+    assert.deepEqual(failedStarts.filter(Boolean), []);
+  });
+
   it('a failure is logged only once, but stays in the status reports until a retry succeeds', async () => {
     failures.set('start from pg01', new PgcmError('refused', 'the disk is full'));
     view = { ...standby, local: 'stopped' };
@@ -248,6 +263,7 @@ describe('the loop that runs PostgreSQL', () => {
     const since = reports.indexOf('the disk is full');
     assert.ok(since > 0 && reports.slice(since).every((text) => text === 'the disk is full'));
     assert.equal(log.of(events.nativeError).length, 1);
+    assert.equal(failedStarts.at(-1), 'the disk is full');
     failures.clear();
     await eventually(() => reports.at(-1) === 'this member is a standby');
   });

@@ -67,6 +67,8 @@ export class ControlLoop implements Service {
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
+  /** The action that was begun last. */
+  #action: Action = 'wait';
   #isTimeout = false;
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isHealthy = false;
@@ -139,7 +141,8 @@ export class ControlLoop implements Service {
   }
 
   #report(local: LocalView, doing: string): void {
-    const failedStart = local.state === 'stopped' ? this.#problem : undefined;
+    // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
+    const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
     this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
     this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
   }
@@ -196,6 +199,7 @@ export class ControlLoop implements Service {
     if (hasReaders === true && view.primary === 'works') return 'wait';
     if (!PLAIN_STOPS.includes(action)) await shared.remembered;
     await this.#endBackgroundWork();
+    this.#action = action;
     await this.#carryOut(action, view, local, signal);
     return action;
   }

@@ -13,7 +13,7 @@ import { FakePrimary } from '../fakes/replication.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
-useVirtualTime();
+useVirtualTime({ limit: 40_000 });
 
 const confirmed: Entitlement = {
   ...{ system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 },
@@ -444,6 +444,18 @@ describe('the replication manager', () => {
     await entitles('pg03');
     assert.equal(store.record.claim, undefined);
     assert.equal(store.record.highest, 2);
+  });
+
+  it('removes a claim that its member has given up, but leaves it time for a slow promotion', async () => {
+    store.put(confirmed);
+    primary.comes('pg02');
+    const manager = manage();
+    await entitles('pg02');
+    const before = store.record;
+    store.put({ ...before, claim: { member: 'pg02', timeline: 2 }, highest: 2 });
+    await stays(() => store.record.claim !== undefined, 25_000);
+    await eventually(() => manager.confirms('7'), { limit: 10_000 });
+    assert.deepEqual(store.record, { ...before, counter: before.counter + 1, highest: 2 });
   });
 
   it('does nothing if there is no record, or if the record names another primary, timeline or system identifier', async () => {

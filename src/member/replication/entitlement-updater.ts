@@ -143,6 +143,20 @@ export class EntitlementUpdater {
     return true;
   }
 
+  /**
+   * Writes the record again, without its claim. Until then, the primary does not count as confirmed. A promotion that is
+   * still going on fails at its confirmation, as after any other write.
+   */
+  async removeClaim({ revision }: ReadRecord, signal: AbortSignal): Promise<void> {
+    try {
+      const read = await this.#read(signal);
+      if (read.revision === revision) await this.#write(read, read.record.entitled, signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      this.#options.log.problem(error);
+    }
+  }
+
   /** Without an entitled standby, the primary cannot give its role away. So the last one is not removed in vain. */
   async #mayChange(
     serving: ServingWatch,

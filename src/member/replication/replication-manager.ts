@@ -50,6 +50,9 @@ export interface ReplicationManagerOptions {
   readonly onConfirmed?: () => void;
 }
 
+/** A claim that is this old while the primary still works belongs to a promotion that was given up. */
+const CLAIM_ABANDONED_AFTER: Milliseconds = 30_000;
+
 /** The time between two checks of the walsenders. */
 const INTERVAL: Milliseconds = 120;
 /** A new primary checks more often, until it has a standby that may be promoted. */
@@ -84,6 +87,7 @@ export class ReplicationManager implements Service {
   /** The timeline for which the record confirms this node as the primary, if any. */
   #confirmedTimeline: number | undefined;
   #manages = false;
+  #removedAt: Milliseconds = -Infinity;
   /** The promotion in progress: its new timeline, and the time at which this manager first saw it in the record. */
   #claimed: { readonly timeline: number; readonly since: Milliseconds } | undefined;
 
@@ -226,6 +230,7 @@ export class ReplicationManager implements Service {
         if (own === undefined || !this.#matchesRecord(session)) break;
         this.#options.onTurn?.();
         const hasMore = !this.#mustWait(own) && (await updater.turn(own, signal));
+        if (!hasMore && this.#isAbandoned(own)) await updater.removeClaim(own, signal);
         onSuccess();
         const isEager = own.record.entitled.size === 1 && monotonic() < eagerUntil;
         if (!hasMore)
@@ -258,6 +263,15 @@ export class ReplicationManager implements Service {
     }
     const { since } = this.#claimed ?? {};
     return claim?.member !== this.#self && since !== undefined && monotonic() - since < CLAIM_LIFETIME;
+  }
+
+  /** True at most once in each `CLAIM_ABANDONED_AFTER`, so that a failing write is not repeated in every turn. */
+  #isAbandoned({ record: { claim } }: Own): boolean {
+    const claimed = this.#claimed;
+    if (claim === undefined || claimed === undefined) return false;
+    if (monotonic() - Math.max(claimed.since, this.#removedAt) < CLAIM_ABANDONED_AFTER) return false;
+    this.#removedAt = monotonic();
+    return true;
   }
 
   #updater(session: ReplicationSession): EntitlementUpdater {

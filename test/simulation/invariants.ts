@@ -20,6 +20,8 @@ const LONGEST_LEFTOVER = 60_000;
 
 interface Pause {
   readonly since: number;
+  /** A hold that follows an expired pause gets only the rest of hold-timeout. Then this is the start of that pause. */
+  readonly firstSince: number;
   /** The timeline of the primary to which PgBouncer pointed then. */
   readonly timeline: number;
 }
@@ -27,6 +29,8 @@ interface Pause {
 export class Invariants {
   readonly #cluster: Cluster;
   readonly #pauses = new Map<Pooler, Pause>();
+  /** The last pause of each PgBouncer, if it was long enough to expire. */
+  readonly #expired = new Map<Pooler, Pause & { readonly end: number }>();
   /** When the PostgreSQL at each address last took writes. */
   readonly #wroteAt = new Map<string, number>();
   /** The last timeline on which each address has taken writes. */
@@ -111,14 +115,18 @@ export class Invariants {
       if (isDisturbed(host, this.#cluster)) this.#disturbedAt.set(host, world.now);
       const pause = this.#pauses.get(pooler);
       if (pause === undefined) {
-        if (bouncer?.paused === true)
-          this.#pauses.set(pooler, { since: world.now, timeline: this.#timelineOf(pooler) });
+        if (bouncer?.paused !== true) continue;
+        const last = this.#expired.get(pooler);
+        const firstSince = last !== undefined && world.now - last.end < REACTION ? last.since : world.now;
+        this.#pauses.set(pooler, { since: world.now, firstSince, timeline: this.#timelineOf(pooler) });
       } else if (bouncer?.paused === true) {
         const since = Math.max(pause.since, this.#disturbedAt.get(host) ?? 0);
         if (world.now - since > config['pause-expiry'] + HOLD_TIMEOUT + REACTION)
           return `PgBouncer on ${host.name} is still paused, although each pause and hold must have expired`;
       } else {
         this.#pauses.delete(pooler);
+        if (world.now - pause.since > config['pause-expiry'] - REACTION)
+          this.#expired.set(pooler, { ...pause, end: world.now });
         if (!this.#mayResume(pooler, pause))
           return `PgBouncer on ${host.name} was resumed towards ${pooler.config.host ?? 'no host'}, which takes no writes`;
       }
@@ -126,12 +134,13 @@ export class Invariants {
     return undefined;
   }
 
-  #mayResume(pooler: Pooler, { since, timeline }: Pause): boolean {
+  #mayResume(pooler: Pooler, { since, firstSince, timeline }: Pause): boolean {
     const { world, config } = this.#cluster;
     const age = world.now - since;
     return (
       world.now - (this.#wroteAt.get(pooler.config.host ?? '') ?? 0) <= REACTION ||
       age > Math.min(config['pause-expiry'], HOLD_TIMEOUT) - REACTION ||
+      world.now - firstSince > HOLD_TIMEOUT - REACTION ||
       // A PAUSE that still waits for a transaction is taken back if it fails.
       ((pooler.bouncer?.openTransactions ?? 0) > 0 && age < config['pause-timeout'] + REACTION) ||
       // A proxy trusts a new route without a probe, although that primary may have been lost since.

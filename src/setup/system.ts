@@ -47,8 +47,9 @@ export class System {
     const limits = { timeout: TIMEOUT, ...options, signal: this.#signal };
     const { status, stdout, stderr } = await exec(file, all, limits);
     if (status === 0) return stdout.trim();
-    // The error message is on the last line. Earlier lines may be just log output.
-    const why = (stderr.trim() || stdout.trim()).split('\n').at(-1);
+    // The error message is on the last line. Earlier lines may be just log output. But psql adds a context after it.
+    const lines = (stderr.trim() || stdout.trim()).split('\n');
+    const why = lines.findLast((line) => /^(psql:\S+ )?ERROR: {2}/.test(line)) ?? lines.at(-1);
     throw new PgcmError(
       'unavailable',
       `${options.what ?? [file, ...all].join(' ')}: exit status ${status}: ${why}`,

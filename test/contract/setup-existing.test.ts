@@ -40,6 +40,7 @@ import {
   tls,
   type Site,
 } from './existing-site.js';
+import { describeError } from '../../src/domain/errors.js';
 
 /** The server listens only on loopback, so pgcm gets to see `listen` instead. */
 async function obstacles(
@@ -218,6 +219,20 @@ describe('a takeover', () => {
     assert.equal(/repair copies the whole database/.test(caveats), !hasChecksums);
   });
 
+  const asAfterCreate = (site: Awaited<ReturnType<typeof start>>, standbyUser: string) =>
+    site.run(
+      `create schema pgcm; create role pgcm; create role ${standbyUser} login replication password 'a'`,
+    );
+
+  it('says why a statement of the setup has failed, and not only where', async (t) => {
+    const site = await start(t, tls);
+    const { postgres, place, takeover } = await takeOver(site);
+    await assert.rejects(createRoles(system, { ...newSecrets(postgres, place), takeover }), (error) => {
+      assert.match(describeError(error), /schema "pgcm" does not exist/);
+      return true;
+    });
+  });
+
   it("admits pgcm's roles from any subnet with TLS, and nobody else", async (t) => {
     const site = await start(t, tls);
     await site.run(
@@ -226,7 +241,7 @@ describe('a takeover', () => {
     writeFileSync(site.file('pg_hba.conf'), 'local all all trust\nhost template1 all all scram-sha-256\n');
     const { postgres, place, takeover } = await takeOver(site);
     const secrets = { ...newSecrets(postgres, place), takeover };
-    await site.run(`create schema pgcm; create role ${takeover.standbyUser} login replication password 'a'`);
+    await asAfterCreate(site, takeover.standbyUser);
     await createRoles(system, secrets);
     const admits = async (
       user: string,
@@ -261,8 +276,9 @@ describe('a takeover', () => {
 
   it("gives the site's own role app no rule and no database", async (t) => {
     const site = await start(t, tls);
-    await site.run('create role app login; create schema pgcm');
+    await site.run('create role app login');
     const { postgres, place, takeover } = await takeOver(site);
+    await asAfterCreate(site, takeover.standbyUser);
     await createRoles(system, { ...newSecrets(postgres, place), takeover });
     assert.equal(await site.run(`select count(*) from pg_hba_file_rules where 'app' = any (user_name)`), '0');
     assert.equal(await site.run(`select count(*) from pg_database where datname = 'app'`), '0');

@@ -10,7 +10,7 @@ import { untilAborted } from '../../src/util/time/deadline.js';
 import { Ledger, writeDirectly, writeThrough } from './clients.js';
 import { create, moveForOperation, started, type Started } from './commands.js';
 import { FakeEtcd } from './fakes/etcd.js';
-import { Pooler } from './fakes/pgbouncer.js';
+import { BOUNCER_PORT, Pooler } from './fakes/pgbouncer.js';
 import { Installation } from './fakes/postgres-server.js';
 import { runSupervise } from './member.js';
 import { runProxy } from './proxy.js';
@@ -107,8 +107,11 @@ export class Cluster {
 
   #install(): void {
     const { world, config, ledger } = this;
-    const add = (host: Host, name: string, main: Main): void =>
-      void this.units.push(new Unit(world, host, name, main));
+    const add = (host: Host, name: string, main: Main): Unit => {
+      const unit = new Unit(world, host, name, main);
+      this.units.push(unit);
+      return unit;
+    };
     for (const host of this.etcd.hosts)
       add(host, 'etcd', (process, signal) => {
         this.etcd.start(process);
@@ -130,7 +133,9 @@ export class Cluster {
       add(pooler.host, 'pgbouncer', (process) =>
         writeThrough(pooler, pooler.start(process), process, ledger),
       );
-      add(pooler.host, 'proxy', (process, signal) => runProxy(config, pooler, process, signal));
+      const proxy = add(pooler.host, 'proxy', (process, signal) => runProxy(config, pooler, process, signal));
+      // It could not resume the clients of a PgBouncer that is down or frozen.
+      proxy.mayFailToStop = () => pooler.host.listeners.get(BOUNCER_PORT)?.process.state !== 'running';
     }
   }
 

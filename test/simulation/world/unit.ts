@@ -30,14 +30,17 @@ export class Unit {
     return this.process !== undefined && this.#run?.stop.signal.aborted === true;
   }
 
+  /** Whether the daemon has a reason to end with an error when it is stopped. */
+  mayFailToStop = (): boolean => false;
+
   start(): void {
     if (!this.host.isUp || this.process !== undefined) return;
     const [process, stop] = [new Process(this.#world, this.host, this.name), new AbortController()];
     setMaxListeners(0, stop.signal);
     this.#run = { process, stop };
     const onExit = (status: number): void => {
-      // No fault of the simulation is a reason for a daemon to give up.
-      if (status !== 0 || !stop.signal.aborted)
+      // No fault of the simulation is a reason for a daemon to give up. But a stop may have to report a failure.
+      if (!stop.signal.aborted || (status !== 0 && !this.mayFailToStop()))
         throw new Error(`${this.name} on ${this.host.name} has ended with the exit status ${status}`);
       process.kill();
       this.start();

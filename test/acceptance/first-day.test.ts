@@ -26,8 +26,10 @@ describe('the first page of the manual, as it is written', () => {
   });
   after(() => hosts.end());
 
+  // Unlike a login shell, `hosts.check` ends the server that a restore leaves behind.
+  const lasting = (command: string) => command.replace(/^pgcm restore/, 'systemd-run --scope --quiet $&');
   const run = (host: string, command: string, input = '') =>
-    hosts.check(host, `export ${patiently}; ${command}`, { timeoutMs: 300_000, input });
+    hosts.check(host, `export ${patiently}; ${lasting(command)}`, { timeoutMs: 300_000, input });
 
   async function follow(heading: string, input = ''): Promise<string> {
     const lines = [

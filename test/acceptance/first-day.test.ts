@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
+import type { JsonRecord } from '../../src/adapters/etcd/stores/json-record.js';
+import { setupResult, tokenResult } from '../../src/cli/setup/results.js';
 import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
 import { patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
@@ -17,9 +19,11 @@ describe('the first page of the manual, as it is written', () => {
   before(async () => {
     hosts = await bootInstalledHosts('t-first-day');
     // The test of the README runs the commands of the first section.
-    const { tokens } = JSON.parse(await run('pg01', 'pgcm init --json'));
+    const { tokens } = await ask(setupResult, 'pg01', 'pgcm init');
     await Promise.all(
-      names.slice(1).map((host) => run(host, tokens[host === 'app1' ? 'app' : 'database'].command)),
+      names
+        .slice(1)
+        .map((host) => run(host, tokens?.[host === 'app1' ? 'app' : 'database'].command ?? assert.fail())),
     );
     await untilWell(hosts, 'pg01');
     writers = await Writers.start(hosts, ['app1']);
@@ -30,6 +34,9 @@ describe('the first page of the manual, as it is written', () => {
   const lasting = (command: string) => command.replace(/^pgcm restore/, 'systemd-run --scope --quiet $&');
   const run = (host: string, command: string, input = '') =>
     hosts.check(host, `export ${patiently}; ${lasting(command)}`, { timeoutMs: 300_000, input });
+
+  const ask = async <T, Json>(record: JsonRecord<T, Json>, host: string, command: string) =>
+    record.parse(Buffer.from(await run(host, `${command} --json`)), command);
 
   async function follow(heading: string, input = ''): Promise<string> {
     const lines = [
@@ -95,10 +102,11 @@ describe('the first page of the manual, as it is written', () => {
       'app2',
       'apt-get install --yes --no-install-recommends ./pgcm.deb --with-source ./pgbouncer.deb',
     );
-    const { token, via, kind, command } = JSON.parse(await run('pg02', 'pgcm token --app --json'));
+    const { token, via, kind, command } = await ask(tokenResult, 'pg02', 'pgcm token --app');
     assert.deepEqual([kind, command], ['app', `pgcm join ${via} --token ${token} --app`]);
-    assert.equal(JSON.parse(await run('app2', `${command} --json --dry-run`)).result, 'planned');
-    const { steps, ...joined } = JSON.parse(await run('app2', `${command} --json`));
+    assert.equal((await ask(setupResult, 'app2', `${command} --dry-run`)).result, 'planned');
+    const { steps, tokens, ...joined } = await ask(setupResult, 'app2', command);
+    assert.equal(tokens, undefined);
     assert.deepEqual(joined, { result: 'done', name: 'app2', address: '10.0.0.5', kind: 'app' });
     assert.notEqual(steps.length, 0);
   });

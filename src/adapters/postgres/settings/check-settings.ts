@@ -38,8 +38,8 @@ export async function inScratch<T>(
 
 /** @throws PgcmError `refused` if PostgreSQL's user may not write to the folder */
 export async function writeCandidate(candidate: string, content: string | Buffer): Promise<void> {
-  await writeFile(candidate, content, { mode: 0o600, flag: 'wx' }).catch((error: NodeJS.ErrnoException) => {
-    if (error.code !== 'EACCES') throw error;
+  await writeFile(candidate, content, { mode: 0o600, flag: 'wx' }).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error;
     const [folder, user] = [dirname(candidate), userInfo().username];
     const advice = `Run there: chown ${shellWord(user)} ${shellWord(folder)}`;
     throw new PgcmError(

@@ -149,8 +149,8 @@ export class EntitlementUpdater {
    */
   async removeClaim({ revision }: ReadRecord, signal: AbortSignal): Promise<void> {
     try {
-      const read = await this.#read(signal);
-      if (read.revision === revision) await this.#write(read, read.record.entitled, signal);
+      const latest = await this.#read(signal);
+      if (latest.revision === revision) await this.#write(latest, latest.record.entitled, signal);
     } catch (error) {
       signal.throwIfAborted();
       this.#options.log.problem(error);

@@ -121,7 +121,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: ['pgcm rejoin', 'pgcm rejoin --member-name pg04'],
     options: ['member-name', 'yes', 'dry-run'],
   },
-  'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run', 'json'] },
+  'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run'] },
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
@@ -133,7 +133,6 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'member-name',
       'member-address',
       'dry-run',
-      'json',
     ],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },

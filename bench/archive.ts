@@ -41,7 +41,7 @@ const COUNTS = `SELECT (SELECT count(*) FROM pg_ls_archive_statusdir() WHERE nam
 
 export async function benchArchive(playground: Playground, options: ArchiveOptions): Promise<ArchiveReport> {
   const { seconds, print, signal } = options;
-  await prepareBackups(playground, true, signal);
+  await prepareBackups(playground);
   const { primary } = await rolesOf(playground);
   await initialise(playground, primary, options);
   // This backup waits until the WAL of the new tables is archived.

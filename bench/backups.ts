@@ -1,13 +1,12 @@
 /** `bench backup`, and the option `--backups` of the other benchmarks. */
 import type { Playground } from '../playground/client.js';
 import { asPostgres } from '../playground/cluster.js';
-import { shareFolder } from '../playground/shared-folder.js';
 import { runNumbers } from './benchmark.js';
-import { repairCluster, rolesOf, sql } from './cluster.js';
+import { rolesOf, sql } from './cluster.js';
 import { spread, type Spread } from './measure.js';
 import { initialise } from './pgbench.js';
 
-const REPOSITORY = '/mnt/backups';
+const REPOSITORY = '/mnt/shared/backups';
 const COPY = '/var/lib/postgresql/copy';
 const PGBACKREST = 'pgbackrest --config=/var/lib/pgcm/pgbackrest.conf --stanza=pgcm';
 
@@ -45,28 +44,17 @@ export async function shell(playground: Playground, host: string, script: string
   return stdout;
 }
 
-/** The hosts see the repository only after a boot. They boot without backups too, so that both clusters are alike. */
-export async function prepareBackups(
-  playground: Playground,
-  isOn: boolean,
-  signal: AbortSignal,
-): Promise<void> {
-  await shareFolder(playground, REPOSITORY);
-  const nodes = await playground.hosts('postgres');
-  // As on a Debian host, pgcm must be able to change PostgreSQL's configuration.
-  for (const { name } of nodes) await playground.exec(name, ['chown', '-R', 'postgres:', '/etc/postgresql']);
-  await Promise.all(nodes.map(({ name }) => playground.kill(name)));
-  await Promise.all(nodes.map(({ name }) => playground.start(name)));
-  await repairCluster(playground, signal);
-  if (isOn)
-    await shell(playground, 'pg01', `pgcm backup setup ${REPOSITORY} --verify-every 0; pgcm backup now`);
+/** Sets up backups on installed hosts, and makes the first one. */
+export async function prepareBackups(playground: Playground): Promise<void> {
+  await playground.exec('pg01', ['install', '--directory', '--owner=postgres', REPOSITORY]);
+  await shell(playground, 'pg01', `pgcm backup setup ${REPOSITORY} --verify-every 0; pgcm backup now`);
 }
 
 export async function benchBackup(
   playground: Playground,
   options: BackupOptions,
 ): Promise<{ readonly bench: 'backup'; readonly sizes: readonly SizeReport[] }> {
-  await prepareBackups(playground, true, options.signal);
+  await prepareBackups(playground);
   const sizes: SizeReport[] = [];
   for (const scale of [Math.ceil(options.scale / 10), options.scale])
     sizes.push(await measureSize(playground, { ...options, scale }));
@@ -109,6 +97,6 @@ async function measureSize(
     [`pgcm restore --to latest --into ${COPY}`, plainRestore],
     `${pgCtl} stop -m immediate; rm -r ${COPY}`,
   );
-  const peak = await run('grep VmHWM "/proc/$(cat /run/node/services/pgcm-supervise/pid)/status"');
+  const peak = await run(`grep VmHWM "/proc/$(${playground.pidOf('supervise')})/status"`);
   return { scale, backup, restore, supervise_peak_mb: Math.round(Number(/\d+/.exec(peak)?.[0]) / 1_000) };
 }

@@ -14,7 +14,7 @@ import {
   type BusySummary,
 } from './busy-figures.js';
 import { machineClock } from './clock.js';
-import { rolesOf, sql, waitUntilHealthy } from './cluster.js';
+import { configure, rolesOf, waitUntilHealthy } from './cluster.js';
 import { daemonLines } from './daemon-logs.js';
 import { watchEntitlement, type Entitled } from './entitlement-watch.js';
 import { FullSpeed } from './full-speed.js';
@@ -69,17 +69,7 @@ async function prepare(
 ): Promise<void> {
   if (playground.cluster !== native) throw new UsageError('--busy needs a native cluster (see --help)');
   await waitUntilHealthy(playground, signal);
-  print('changing the settings of PostgreSQL, and rebooting its hosts');
-  const nodes = (await playground.hosts('postgres')).map(({ name }) => name);
-  const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}\n`);
-  for (const node of nodes) {
-    const file = (await sql(playground, node, 'show config_file')).trim();
-    const { status, stderr } = await playground.exec(node, ['tee', '-a', file], { input: lines.join('') });
-    if (status !== 0) throw new Error(`${node}: cannot write ${file}: ${stderr.trim()}`);
-  }
-  // shared_buffers needs a restart. If all hosts stop together, none of them fails over.
-  await Promise.all(nodes.map((node) => playground.kill(node)));
-  await Promise.all(nodes.map((node) => playground.start(node)));
+  await configure(playground, settings);
   await waitUntilHealthy(playground, signal);
   print(`pgbench: creating tables of scale ${scale}, unless they exist`);
   await initialise(playground, (await rolesOf(playground)).primary, { scale });

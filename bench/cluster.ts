@@ -5,6 +5,7 @@ import type { RunResult } from '../playground/exec.js';
 import type { HostStatus } from '../playground/protocol.js';
 import { rejoin } from '../playground/rejoin.js';
 import { messageOf } from '../playground/errors.js';
+import { InstalledCluster } from './installed/cluster.js';
 
 /** The roles of the nodes, according to their PostgreSQL servers. */
 export interface Roles {
@@ -87,6 +88,14 @@ export async function serverBehindPgbouncer(
   return status === 0 ? stdout.trim() : stderr.trim();
 }
 
+/** Changes settings of PostgreSQL in a native cluster, with a restart if they need one. */
+export async function configure(playground: Playground, settings: Readonly<Record<string, string>>): Promise<void> {
+  const pairs = Object.entries(settings).map((pair) => pair.join('='));
+  const argv = ['sh', '-ec', 'pgcm config set "$@"; pgcm restart --pending', 'sh', ...pairs];
+  const { status, stdout, stderr } = await playground.exec('pg01', argv, { timeoutMs: 300_000 });
+  if (status !== 0) throw new Error(`pg01: cannot set ${pairs.join(' ')}: ${stdout}${stderr}`);
+}
+
 /** Brings the old primary back as a standby, and waits until the cluster is healthy. */
 export async function repairCluster(playground: Playground, signal: AbortSignal): Promise<void> {
   await rejoin(playground);
@@ -99,7 +108,9 @@ export function waitUntilHealthy(
   signal: AbortSignal,
   withinMs = healthyWithinMs,
 ): Promise<void> {
-  return waitUntilNothingMissing(() => missingInCluster(playground), withinMs, signal);
+  const check = (): Promise<Missing> =>
+    playground instanceof InstalledCluster ? playground.missing() : missingInCluster(playground);
+  return waitUntilNothingMissing(check, withinMs, signal);
 }
 
 /**

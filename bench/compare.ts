@@ -1,7 +1,7 @@
 /** `--against` and `--backups`: measure two clusters in alternation. */
 import { prepareBackups } from './backups.js';
 import { runNumbers, type Benchmark, type Block } from './benchmark.js';
-import { buildOf } from './other-build.js';
+import { buildOf, hashOf } from './other-build.js';
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
 
 export interface CompareOptions {
@@ -27,12 +27,15 @@ export async function compare<Run, Report>(
   choice: PlaygroundChoice,
   { against, runs, runsPerBlock }: CompareOptions,
 ): Promise<Comparison<Report>> {
-  const { commit, folder } = await buildOf(against, choice);
+  const commit = await hashOf(against, choice.signal);
+  const theirs: PlaygroundChoice =
+    choice.installed === undefined
+      ? { ...choice, up: { ...choice.up, repository: await buildOf(commit, choice) } }
+      : { ...choice, installed: { commit } };
   const [own, other]: [Run[], Run[]] = [[], []];
   for (const block of alternate(runs, runsPerBlock)) {
     choice.log(`== ${block.isOtherBuild ? `commit ${against}` : 'this checkout'}`);
-    const up = { ...choice.up, repository: block.isOtherBuild ? folder : undefined };
-    const measured = await withPlayground({ ...choice, up }, (playground) =>
+    const measured = await withPlayground(block.isOtherBuild ? theirs : choice, (playground) =>
       benchmark.measure(playground, block),
     );
     (block.isOtherBuild ? other : own).push(...measured);
@@ -49,7 +52,7 @@ export async function compareBackups<Run, Report>(
   for (const { numbers, isOtherBuild: isOff } of alternate(runs, runsPerBlock)) {
     choice.log(`== ${isOff ? 'without' : 'with'} backups`);
     const measured = await withPlayground(choice, async (playground) => {
-      await prepareBackups(playground, !isOff, choice.signal);
+      if (!isOff) await prepareBackups(playground);
       return benchmark.measure(playground, { numbers, isOtherBuild: false });
     });
     (isOff ? off : on).push(...measured);

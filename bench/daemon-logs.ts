@@ -18,7 +18,7 @@ export interface DaemonLine extends LogLine {
  * How many lines to read from the end of a log. A daemon logs fewer lines than this in one benchmark run. Even an
  * error that keeps repeating does not flood the log.
  */
-const lastLines = '2000';
+const lastLines = 2_000;
 const roundingMs = 1;
 
 /** Returns what the daemons logged between `started` and `ended`, sorted by time. */
@@ -34,8 +34,7 @@ export async function daemonLines(
   );
   const logs = await Promise.all(
     wanted.flat().map(async ({ host, daemon }) => {
-      const file = `/var/log/node/pgcm-${daemon}.log`;
-      const { stdout } = await playground.exec(host, ['tail', '-n', lastLines, file]);
+      const { stdout } = await playground.exec(host, playground.logOf(daemon, lastLines));
       return stdout
         .split('\n')
         .flatMap((text) => readLogLine(text) ?? [])
@@ -59,7 +58,7 @@ export async function patroniAskedAt(
   primary: string,
   { started }: Pick<FailoverRun, 'started'>,
 ): Promise<number | undefined> {
-  const { stdout } = await playground.exec(primary, ['tail', '-n', lastLines, '/var/log/node/patroni.log']);
+  const { stdout } = await playground.exec(primary, ['tail', '-n', String(lastLines), '/var/log/node/patroni.log']);
   return patroniRequests(stdout)
     .map(onMachineClock)
     .find((at) => at >= started - roundingMs);

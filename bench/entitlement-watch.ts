@@ -18,12 +18,8 @@ export interface EntitlementWatch {
 }
 
 export async function watchEntitlement(playground: Playground): Promise<EntitlementWatch> {
-  const endpoints = (await playground.hosts('postgres')).map(({ address }) => `http://${address}:2379`);
-  const argv = ['etcdctl', `--endpoints=${endpoints.join(',')}`, 'watch', '/pgcm/entitlement'];
-  const child = await playground.spawn('client01', argv, {
-    stdio: ['ignore', 'pipe', 'inherit'],
-    environment: { ETCDCTL_API: '3' },
-  });
+  const argv = [...playground.etcdctl(await playground.hosts('postgres')), 'watch', '/pgcm/entitlement'];
+  const child = await playground.spawn('client01', argv, { stdio: ['ignore', 'pipe', 'inherit'] });
   const versions: Entitled[] = [];
   if (child.stdout !== null)
     onLine(child.stdout, (line) => versions.push(...readEntitled(line, machineClock())));

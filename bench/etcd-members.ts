@@ -20,7 +20,7 @@ export async function etcdMembers(playground: Playground): Promise<readonly Etcd
   const answers = JSON.parse(text.replace(/":(\d+)/g, '":"$1"')) as readonly EndpointStatus[];
   return hosts.flatMap((host) =>
     answers
-      .filter(({ Endpoint }) => Endpoint === urlOf(host))
+      .filter(({ Endpoint }) => new URL(Endpoint).hostname === host.address)
       .map(({ Status: { header, leader } }) => ({
         ...{ host, id: BigInt(header.member_id), isLeader: header.member_id === leader },
       })),
@@ -42,13 +42,8 @@ async function etcdctl(
   members: readonly HostStatus[],
   ...args: readonly string[]
 ): Promise<string> {
-  const endpoints = `--endpoints=${members.map(urlOf).join(',')}`;
-  const command = ['env', 'ETCDCTL_API=3', 'etcdctl', endpoints, ...args];
+  const command = [...playground.etcdctl(members), ...args];
   const { status, stdout, stderr } = await playground.exec('client01', command);
   if (status === 0) return stdout;
   throw new Error(`etcdctl ${args.join(' ')} on client01 exited with status ${status}: ${stderr.trim()}`);
-}
-
-function urlOf({ address }: HostStatus): string {
-  return `http://${address}:2379`;
 }

@@ -5,6 +5,7 @@ import type { HostStatus } from '../playground/protocol.js';
 import { rebuild } from '../playground/rejoin.js';
 import { waitUntilHealthy } from './cluster.js';
 import { machineClock } from './clock.js';
+import { InstalledCluster } from './installed/cluster.js';
 
 export const faultNames = ['power', 'postgres', 'cut', 'standby'] as const;
 export type FaultName = (typeof faultNames)[number];
@@ -62,7 +63,7 @@ export async function restore(
   signal: AbortSignal,
 ): Promise<void> {
   await faults[name].repairHost(playground, lost, signal);
-  for (const { name: node } of await playground.hosts('postgres'))
+  for (const { name: node } of playground instanceof InstalledCluster ? [] : await playground.hosts('postgres'))
     if (node !== primary.name) await rebuild(playground, node, primary);
   await waitUntilHealthy(playground, signal);
 }

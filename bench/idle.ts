@@ -73,9 +73,9 @@ async function sample(playground: Playground, { name, kind }: HostStatus): Promi
   const daemons = all.filter((daemon) => playground.cluster.daemons[daemon].includes(kind));
   // Read /proc/PID/stat of all processes with a single command. When a child process exits, Linux adds its CPU time to
   // the parent. With separate commands, we could count that time twice: first in the child, then in the parent.
-  const script =
-    'for d in "$@"; do cat "/run/node/services/pgcm-$d/pid"; echo; done; echo --; cat /proc/[0-9]*/stat 2>/dev/null; :';
-  const { stdout, stderr } = await playground.exec(name, ['sh', '-c', script, 'sh', ...daemons]);
+  const pidsOf = daemons.map((daemon) => `${playground.pidOf(daemon)}; echo; `).join('');
+  const script = `${pidsOf}echo --; cat /proc/[0-9]*/stat 2>/dev/null; :`;
+  const { stdout, stderr } = await playground.exec(name, ['sh', '-c', script]);
   const at = performance.now();
   const [pids = '', processes = ''] = stdout.split('--\n');
   const stats = processes.split('\n').flatMap((line) => parseStat(line) ?? []);

@@ -60,14 +60,14 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
 }
 
 function choosePlayground(values: Values, { print, signal }: Output): PlaygroundChoice {
+  const cluster = oneOf('cluster', values.cluster ?? 'native', clusterNames);
+  // The delay line and the simulated proxies need the small hosts of the playground.
+  const isInstalled = cluster === 'native' && values.delay === undefined && (values.proxies ?? '0') === '0';
   return {
     name: values.name ?? 'bench',
+    installed: isInstalled ? {} : undefined,
     up: {
-      cluster: oneOf(
-        'cluster',
-        values.cluster ?? (values.busy || values.backups ? 'native' : 'pacemaker'),
-        clusterNames,
-      ),
+      cluster,
       agent: oneOf('agent', values.agent, agentNames),
       release: values.release,
     },

@@ -6,25 +6,19 @@ import { cacheRoot, makePrivate, repository } from '../playground/paths.js';
 import { UsageError } from './program.js';
 import type { PlaygroundChoice } from './with-playground.js';
 
-export interface Build {
-  /** The full hash. */
-  readonly commit: string;
-  readonly folder: string;
-}
-
 const timeoutMs = 600_000;
 /** The benchmarks run as root, and the checkout may belong to somebody else. */
 const inCheckout = ['-c', `safe.directory=${repository}`, '-C', repository];
 
+/** @returns the folder of the build */
 export async function buildOf(
-  name: string,
+  commit: string,
   { log, signal }: Pick<PlaygroundChoice, 'log' | 'signal'>,
-): Promise<Build> {
-  const commit = await hashOf(name, signal);
+): Promise<string> {
   const cache = join(cacheRoot(process.env), 'builds');
   const folder = join(cache, commit);
-  if (existsSync(folder)) return { commit, folder };
-  log(`building commit ${name} in ${folder}`);
+  if (existsSync(folder)) return folder;
+  log(`building commit ${commit} in ${folder}`);
   makePrivate(cache);
   const draft = mkdtempSync(join(cache, 'building-'));
   try {
@@ -34,10 +28,10 @@ export async function buildOf(
   } finally {
     rmSync(draft, { recursive: true, force: true });
   }
-  return { commit, folder };
+  return folder;
 }
 
-async function hashOf(name: string, signal: AbortSignal): Promise<string> {
+export async function hashOf(name: string, signal: AbortSignal): Promise<string> {
   const args = [...inCheckout, 'rev-parse', '--verify', '--end-of-options', `${name}^{commit}`];
   const { status, stdout } = await run('git', args, { timeoutMs, signal });
   if (status === 0) return stdout.trim();

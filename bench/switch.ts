@@ -62,7 +62,8 @@ export interface SwitchResult extends ClientsView {
   readonly longestProbeGap: number;
 }
 
-const probeIntervalMs = 5;
+/** Each probe takes CPU time from the switchover. */
+const probeIntervalMs = 20;
 
 export async function switchUnderLoad(playground: Playground, options: SwitchOptions): Promise<SwitchResult> {
   const { signal } = options;

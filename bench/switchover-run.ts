@@ -114,7 +114,7 @@ function accuracyWarnings(
 ): string[] {
   return [
     ...rateWarnings(rate),
-    ...(longestProbeGap > 10
+    ...(longestProbeGap > 50
       ? [
           `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,
         ]

@@ -1,5 +1,8 @@
 import { Playground, type UpOptions } from '../playground/client.js';
 import { messageOf } from '../playground/errors.js';
+import { Hosts } from '../playground/hosts/hosts.js';
+import { bootInstalled } from './installed/boot.js';
+import { InstalledCluster } from './installed/cluster.js';
 
 export interface PlaygroundChoice {
   readonly name: string;
@@ -8,6 +11,8 @@ export interface PlaygroundChoice {
     UpOptions,
     'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release' | 'repository'
   >;
+  /** If set, the hosts are installed as the README says, with the package of this checkout or of `commit`. */
+  readonly installed?: { readonly commit?: string } | undefined;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */
@@ -21,11 +26,17 @@ export interface PlaygroundChoice {
  * the playground is removed only if `work` throws. With `running`, an existing playground is used and never removed.
  */
 export async function withPlayground<T>(
-  { name, up, running, keep, log, signal }: PlaygroundChoice,
+  { name, up, installed, running, keep, log, signal }: PlaygroundChoice,
   work: (playground: Playground) => Promise<T>,
 ): Promise<T> {
-  if (running) return work(Playground.attach(name));
-  const playground = await Playground.up({ ...up, name, log, signal });
+  if (running) {
+    const hosts = Hosts.find(name);
+    return work(hosts === undefined ? Playground.attach(name) : await InstalledCluster.on(hosts));
+  }
+  const playground =
+    installed === undefined
+      ? await Playground.up({ ...up, name, log, signal })
+      : await bootInstalled({ name, release: up?.release, commit: installed.commit, log, signal });
   let result: T;
   try {
     result = await work(playground);

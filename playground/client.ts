@@ -26,9 +26,11 @@ export type ExecOptions = Partial<RunOptions>;
  * was attempted.
  */
 export class Playground {
-  private constructor(
+  #clientEnvironment: Readonly<Record<string, string>> = {};
+
+  protected constructor(
     readonly paths: PlaygroundPaths,
-    private readonly world: number,
+    protected readonly world: number,
   ) {}
 
   /**
@@ -134,7 +136,33 @@ export class Playground {
    * Start a command on a host. The caller must make sure that the command exits. To send it a signal, call kill() on
    * the returned process.
    */
-  async spawn(host: string, argv: readonly string[], options: InsideOptions = {}): Promise<ChildProcess> {
+  spawn(host: string, argv: readonly string[], options: InsideOptions = {}): Promise<ChildProcess> {
+    const environment = { ...(host === 'client01' ? this.#clientEnvironment : {}), ...options.environment };
+    return this.enter(host, argv, { ...options, environment });
+  }
+
+  /** From now on, the programs on client01 use TLS, and this password. */
+  secureClients(password: string): void {
+    this.#clientEnvironment = { PGSSLMODE: 'require', PGPASSWORD: password };
+  }
+
+  /** The start of an etcdctl command for client01, which asks the etcd members on these hosts. */
+  etcdctl(members: readonly HostStatus[]): readonly string[] {
+    const endpoints = members.map(({ address }) => `http://${address}:2379`).join(',');
+    return ['env', 'ETCDCTL_API=3', 'etcdctl', `--endpoints=${endpoints}`];
+  }
+
+  /** The command that prints the end of a daemon's log. */
+  logOf(daemon: DaemonName, lines: number): readonly string[] {
+    return ['tail', '-n', String(lines), `/var/log/node/pgcm-${daemon}.log`];
+  }
+
+  /** The shell command that prints the process ID of a daemon. */
+  pidOf(daemon: DaemonName): string {
+    return `cat /run/node/services/pgcm-${daemon}/pid`;
+  }
+
+  protected async enter(host: string, argv: readonly string[], options: InsideOptions): Promise<ChildProcess> {
     const { hosts } = await this.status();
     const found = hosts.find(({ name }) => name === host);
     if (found === undefined) {

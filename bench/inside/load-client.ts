@@ -3,6 +3,7 @@ import { Client, type ClientConfig } from 'pg';
 import { machineClock } from '../clock.js';
 import type { Failure, LoadConfig, LoadRecord, Target } from '../records.js';
 import { firstWritable } from './multi-host.js';
+import { ssl } from './tls.js';
 
 /** The size of each client's range of row ids. Separate ranges keep the ids unique. */
 const idsPerClient = 10_000_000;
@@ -62,6 +63,7 @@ export class LoadClient {
       port,
       user: 'app',
       database: 'app',
+      ssl,
       connectionTimeoutMillis: statementTimeoutMs,
       query_timeout: statementTimeoutMs,
       ...more,

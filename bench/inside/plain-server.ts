@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
+import { ssl } from './tls.js';
 
 /** A PostgreSQL server that no cluster manager knows. It listens on the loopback interface. */
 export class PlainServer {
@@ -17,6 +18,11 @@ export class PlainServer {
 
   create(): void {
     this.#run('initdb', '--auth=trust', '--username=postgres', '--data-checksums', '--no-sync');
+    if (!ssl) return;
+    // PostgreSQL finds these files by their names, and the standby copies them.
+    const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-keyout', 'server.key'];
+    const args = ['req', '-x509', ...key, '-subj', '/CN=localhost', '-out', 'server.crt'];
+    execFileSync('openssl', args, { cwd: this.#data, stdio: 'pipe' });
   }
 
   copy({ port }: PlainServer): void {
@@ -33,6 +39,8 @@ export class PlainServer {
       'max_connections = 200',
       'shared_buffers = 64MB',
       'wal_keep_size = 256MB',
+      // With TLS, the comparison is with an installed cluster. That has archive_mode on, too.
+      ...(ssl ? ['ssl = on', 'archive_mode = on', "archive_command = 'true'"] : []),
     ];
     if (upstream !== undefined) {
       settings.push(`primary_conninfo = 'host=127.0.0.1 port=${upstream.port} user=postgres'`);
@@ -48,6 +56,7 @@ export class PlainServer {
       port: this.port,
       user: 'postgres',
       query_timeout: 30_000,
+      ssl,
     });
     // A shutdown ends the connection. Without a listener, that would crash the program.
     client.on('error', () => undefined);

@@ -7,6 +7,7 @@ import { Client } from 'pg';
 import { machineClock } from '../clock.js';
 import type { ProbeConfig, ProbeRecord } from '../records.js';
 import { Emitter, stopSignal } from './emit.js';
+import { ssl } from './tls.js';
 
 const timeoutMs = 1_000;
 
@@ -60,6 +61,9 @@ async function connect(): Promise<Client> {
     port,
     user: 'app',
     database: 'app',
+    ssl,
+    // Otherwise a switchover would wait for this reader to leave its target.
+    application_name: 'pgcm',
     connectionTimeoutMillis: timeoutMs,
     query_timeout: timeoutMs,
   });

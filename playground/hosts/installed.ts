@@ -123,3 +123,10 @@ export async function createCluster(
   // updates each host's list of etcd members. Start that service now instead of waiting for its timer.
   await Promise.all(names.map((host) => run(host, 'systemctl start pgcm-renew')));
 }
+
+/** Switches the README's hosts off, and copies their disks to `folder`. */
+export async function saveCluster(hosts: Hosts, folder: string): Promise<void> {
+  // A primary that is shut down hands its role over, so all hosts lose their power at once. Their disks keep every write.
+  await Promise.all(names.map((host) => hosts.kill(host)));
+  for (const host of names) await hosts.save(host, join(folder, host));
+}

@@ -98,6 +98,7 @@ export const events = {
   checkFinding: 'check.finding',
   checkWaiting: 'check.waiting',
   checkpointError: 'checkpoint.error',
+  preparationError: 'preparation.error',
   blockersWaiting: 'blockers.waiting',
   pauseRetry: 'pause.retry',
   blockersTerminate: 'blockers.terminate',

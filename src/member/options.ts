@@ -23,6 +23,7 @@ import type { SharedStateOptions } from './shared.js';
 import type { KeeperOptions } from '../operations/backup/keeper.js';
 import type { PresenceOptions } from '../operations/backup/presence.js';
 import type { RunnerOptions } from '../operations/runner.js';
+import type { Prepare } from '../domain/cluster/preparation.js';
 
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -30,6 +31,7 @@ export interface MemberOptions {
   readonly server: Server & { readonly archive: ArchiveKeeping; readonly oldPrimary: OldPrimary };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
+  readonly prepare?: Prepare;
   readonly disks: Disks;
   readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;

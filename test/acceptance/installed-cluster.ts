@@ -1,15 +1,11 @@
 /** Helpers for a cluster that was installed from the Debian package, on the hosts of the README. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { build } from 'rolldown';
+import { copyProgram } from '../../bench/installed/equip.js';
 import { lostAndDoubt } from '../../bench/measure.js';
 import type { LoadConfig, LoadRecord } from '../../bench/records.js';
 import type { RunResult } from '../../playground/exec.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
-import { repository } from '../../playground/paths.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
 
@@ -72,7 +68,7 @@ export class Writers {
   ) {}
 
   static async start(hosts: Hosts, names: readonly ReadmeHost[]): Promise<Writers> {
-    await copyProgram(hosts, names);
+    for (const name of names) await copyProgram(hosts, 'load-main', name, '/root/writers.mjs');
     const outputs = new Map<ReadmeHost, Promise<RunResult>>();
     for (const name of names) {
       await sql(hosts, name, `create table ${tableOf(name)} (id bigint primary key, client int not null)`);
@@ -137,19 +133,6 @@ const clients = 2;
 
 function tableOf(host: ReadmeHost): string {
   return `written_on_${host}`;
-}
-
-/** The hosts have no npm packages, so they get the benchmark's clients and their libraries in one file. */
-async function copyProgram(hosts: Hosts, names: readonly ReadmeHost[]): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), 'pgcm-writers-'));
-  try {
-    const file = join(folder, 'writers.mjs');
-    const input = join(repository, 'dist/bench/inside/load-main.js');
-    await build({ input, platform: 'node', logLevel: 'warn', output: { file, codeSplitting: false } });
-    for (const name of names) await hosts.copy(file, name, '/root/writers.mjs');
-  } finally {
-    rmSync(folder, { recursive: true });
-  }
 }
 
 function runClients(hosts: Hosts, name: ReadmeHost): Promise<RunResult> {

@@ -11,7 +11,7 @@ import {
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
-import { releasedPackage } from './released-package.js';
+import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { updatedPostgresql } from './updated-postgresql.js';
 
 /** The last release in which an update of PostgreSQL broke the running server. */

@@ -1,7 +1,7 @@
 // Installs the README's hosts, and saves their disks in FOLDER, unless it exists. Arguments: FOLDER RELEASE
 import { existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { bootReadmeHosts, createCluster, readmeHosts } from '../../playground/hosts/installed.js';
+import { bootReadmeHosts, createCluster, saveCluster } from '../../playground/hosts/installed.js';
 import { untilWell } from './installed-cluster.js';
 
 const [folder = '', release] = process.argv.slice(2);
@@ -18,10 +18,7 @@ if (!existsSync(folder)) {
     await hosts.start('app1');
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
-    // A primary that is shut down hands its role over, so all hosts lose their power at once. Their disks keep every write.
-    const names = Object.keys(readmeHosts);
-    await Promise.all(names.map((host) => hosts.kill(host)));
-    for (const host of names) await hosts.save(host, join(unfinished, host));
+    await saveCluster(hosts, unfinished);
   } finally {
     await hosts.end();
   }

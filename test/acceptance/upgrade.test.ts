@@ -21,7 +21,7 @@ import {
   Writers,
 } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints, checkSlowReader } from './installed-endpoints.js';
-import { releasedPackage } from './released-package.js';
+import { releasedPackage } from '../../playground/hosts/released-package.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 

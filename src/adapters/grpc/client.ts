@@ -17,6 +17,7 @@ import {
   MEMBER,
   migrateResponse,
   parseMessage,
+  prepareMoveResponse,
   prepareTargetResponse,
   probeResponse,
   recordSeenResponse,
@@ -193,6 +194,10 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
       const request = { member, timeout_ms: span(timeout), ...mandateMessage(mandate) };
       return (await call('prepare_target', request, prepareTargetResponse, timeout + ANSWER_GRACE, signal))
         .state;
+    },
+    async prepareMove(work, mandate, timeout, signal) {
+      const request = { ...work, ...mandateMessage(mandate) };
+      return (await call('prepare_move', request, prepareMoveResponse, timeout, signal)).cached;
     },
     async terminate({ olderThan }, mandate, timeout, signal) {
       const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };

@@ -19,6 +19,7 @@ import {
   migrateRequest,
   parseMessage,
   pauseRequest,
+  prepareMoveRequest,
   prepareTargetRequest,
   probeRequest,
   recoveryMessage,
@@ -191,6 +192,9 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
         ),
       }),
     ),
+    prepare_move: unary('prepare_move', prepareMoveRequest, async ({ mandate, ...work }, signal, call) => ({
+      cached: await serviceWith(node, 'prepareMove', call).prepareMove?.(work, mandate, signal),
+    })),
     terminate: unary('terminate', terminateRequest, async ({ older_than_ms, mandate }, signal, call) => {
       const ended = await serviceWith(node, 'terminate', call).terminate(
         { olderThan: older_than_ms },

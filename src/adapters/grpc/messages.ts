@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { PgcmError } from '../../domain/errors.js';
 import type { Mandate } from '../../domain/cluster/mandate.js';
+import { MOST_PARTS, preparationTasks } from '../../domain/cluster/preparation.js';
 
 /**
  * Schemas for the messages in proto/failover.proto. Every received message is validated here, because the library
@@ -66,6 +67,11 @@ export const prepareTargetRequest = z.object({
   timeout_ms: spanMs,
   mandate: neededMandate,
 });
+const cached = z
+  .array(z.object({ tablespace: z.uint32(), database: z.uint32(), node: z.uint32(), parts: z.array(z.uint32()).max(MOST_PARTS) }))
+  .max(MOST_PARTS);
+export const prepareMoveRequest = z.object({ task: z.enum(preparationTasks), cached, mandate: neededMandate });
+export const prepareMoveResponse = z.object({ cached });
 export const terminateRequest = z.object({ older_than_ms: spanMs, mandate: neededMandate });
 export const rejoinRequest = z.object({
   primary: name.min(1),

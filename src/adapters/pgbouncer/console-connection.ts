@@ -206,10 +206,13 @@ function consoleError(
  */
 const IDLE_TIMEOUT: Milliseconds = 1_000;
 
-/** Sends commands to the admin console of a PgBouncer. Reuses the last connection if it is free. */
+/** A PAUSE occupies one connection, and the other commands take turns on a second. A login would delay the clients. */
+const MOST_FREE = 2;
+
+/** Sends commands to the admin console of a PgBouncer. Reuses connections that are free. */
 export class ConsoleClient {
   readonly #options: ConsoleOptions;
-  #free: ConsoleConnection | undefined;
+  readonly #free: ConsoleConnection[] = [];
   #idleTimer: NodeJS.Timeout | undefined;
   #lastAsk: Promise<unknown> = Promise.resolve();
 
@@ -272,28 +275,32 @@ export class ConsoleClient {
   }
 
   #take(): ConsoleConnection | undefined {
-    const free = this.#free;
-    this.#free = undefined;
-    clearTimeout(this.#idleTimer);
-    if (free?.isOpen !== true) return undefined;
-    if (!free.isCurrent) {
-      free.close();
-      return undefined;
-    }
-    free.idle = false;
+    this.#dropStale();
+    const free = this.#free.pop();
+    if (free !== undefined) free.idle = false;
     return free;
   }
 
   #keep(connection: ConsoleConnection): void {
-    this.#free?.close();
-    clearTimeout(this.#idleTimer);
-    this.#free = connection;
     connection.idle = true;
+    if (this.#free.push(connection) > MOST_FREE) this.#free.shift()?.close();
+    this.#awaitIdleness();
+  }
+
+  #awaitIdleness(): void {
+    clearTimeout(this.#idleTimer);
     this.#idleTimer = setTimeout(() => {
-      const free = this.#take();
-      if (free !== undefined && this.#options.staysOpen === true) this.#keep(free);
-      else free?.close();
+      if (this.#options.staysOpen === true) this.#dropStale();
+      else for (const free of this.#free.splice(0)) free.close();
+      if (this.#free.length > 0) this.#awaitIdleness();
     }, IDLE_TIMEOUT).unref();
+  }
+
+  #dropStale(): void {
+    for (const free of this.#free.splice(0)) {
+      if (free.isOpen && free.isCurrent) this.#free.push(free);
+      else if (free.isOpen) free.close();
+    }
   }
 }
 

@@ -134,12 +134,13 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
   return { ...publishing, node, keeper, janitor, member, services, localName: (on) => control.localName(on) };
 }
 
-type MoveParts = Pick<SuperviseParts, 'promotion' | 'onDemotion' | 'handover' | 'upgradeFile'>;
+type MoveParts = Pick<SuperviseParts, 'promotion' | 'onDemotion' | 'handover' | 'prepare' | 'upgradeFile'>;
 
 /** A native member hands its role over, and promotes itself. */
 function nativeMove({ acting, observing, options }: Member, postgres: Postgres): MoveParts {
   return {
     handover: acting.handover,
+    prepare: options.prepare,
     upgradeFile: async (part) => (await options.upgrades.local()).readPart(part),
     promotion: {
       async happened(ms, signal) {

@@ -124,6 +124,8 @@ export async function nativeOptions(
     askStandby: (member, signal) => askStandby(options, member, signal),
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
+    prepare: async (work, signal) =>
+      (await import('../../adapters/postgres/preparation/prepare.js')).prepare(options, work, signal),
     disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
     sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
     probes: new PostgresLoginProbes(local),

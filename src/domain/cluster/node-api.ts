@@ -7,6 +7,7 @@ import type { Mandate } from './mandate.js';
 import type { Milliseconds } from '../time.js';
 import type { BundlePart } from '../operations/upgrade.js';
 import type { MemberRehearsal } from '../checks/rehearsal.js';
+import type { CachedRelation, Preparation } from './preparation.js';
 
 export interface PartHealth {
   /** The checked component: `pgbouncer`, `postgres`, `etcd`, or the name of the cluster manager. */
@@ -124,6 +125,8 @@ export interface NodeService {
   checkpoint(mandate: Mandate, signal: AbortSignal): Promise<void>;
   /** On the primary: makes a standby synchronous, and waits for its replay and its readers. See `Topology.handsOver`. */
   prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
+  /** Only in a native cluster. See `Prepare`. */
+  prepareMove?(work: Preparation, mandate: Mandate, signal: AbortSignal): Promise<readonly CachedRelation[]>;
   /** Terminates backends with long transactions. */
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;
   /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
@@ -180,6 +183,7 @@ export interface NodeApi {
   checkpoint(mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
+  prepareMove?(work: Preparation, mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<readonly CachedRelation[]>;
   terminate(
     order: TerminateOrder,
     mandate: Mandate,

@@ -33,6 +33,7 @@ import type { Rejoin } from './rejoin.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
+import type { CachedRelation, Preparation, Prepare } from '../../domain/cluster/preparation.js';
 
 export interface SuperviseParts extends NodeParts {
   readonly prefer?: (member: string | undefined) => void;
@@ -45,6 +46,8 @@ export interface SuperviseParts extends NodeParts {
   readonly rehearse?: NodeService['rehearse'];
   /** Only in a native cluster. */
   readonly handover?: Pick<Handover, 'untilReplayed' | 'wasClean'> | undefined;
+  /** Only in a native cluster. */
+  readonly prepare?: Prepare | undefined;
   /** Only if pgcm runs PostgreSQL. */
   readonly readers?: Pick<ReaderDrain, 'drain'> | undefined;
   /**
@@ -227,6 +230,13 @@ export class SuperviseNode implements NodeService {
       readers?.drain(order.member, order.timeout, stillWanted, signal),
     ]);
     return state;
+  }
+
+  async prepareMove(work: Preparation, mandate: Mandate, signal: AbortSignal): Promise<readonly CachedRelation[]> {
+    const { gate, prepare } = this.#parts;
+    await gate.pass(mandate, signal);
+    if (prepare === undefined) throw new PgcmError('unsupported', 'only a native cluster has this call');
+    return await prepare(work, signal);
   }
 
   async terminate(

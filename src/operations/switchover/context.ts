@@ -115,6 +115,8 @@ export interface SwitchoverContext extends SwitchoverPorts {
   plan: PlannedMove | undefined;
   /** What the step `check` has found out about unlogged tables. The search is not repeated. */
   unlogged: readonly Finding[] | undefined;
+  /** Set by the step `checkpoint`, which may be repeated. */
+  isTargetWarm: boolean;
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
   /**
@@ -144,6 +146,7 @@ export function newContext(
     findings: [],
     plan: undefined,
     unlogged: undefined,
+    isTargetWarm: false,
     held: undefined,
     watched: undefined,
     pausing: undefined,

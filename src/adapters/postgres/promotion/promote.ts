@@ -5,7 +5,6 @@ import type { Log } from '../../../domain/log.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { abortError, sleep } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
 import {
   isStarting,
@@ -23,7 +22,7 @@ import { isAlive, sendSignal } from '../process/processes.js';
 import { promoteByFile } from './promote-file.js';
 import { checkFork, guardPromotion } from './promotion-guards.js';
 import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
-import { recoveryProcesses, untilStreamEnds } from './stream-end.js';
+import { recoveryProcesses, untilStreamEnds, type RecoveryProcesses } from './stream-end.js';
 
 /** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
 const PROMOTION_LIMIT: Milliseconds = 60_000;
@@ -31,11 +30,6 @@ const PROMOTION_LIMIT: Milliseconds = 60_000;
 const RELOAD_LIMIT: Milliseconds = 5_000;
 /** How long pgcm waits for the calls of restore_command that PostgreSQL has already begun. */
 const RESTORE_LIMIT: Milliseconds = 30_000;
-/**
- * The delay before pgcm first checks whether the promotion is complete. No promotion finishes sooner than this. An
- * earlier check would be useless, and its query would slow the promotion down.
- */
-const FIRST_POLL_DELAY: Milliseconds = 20;
 const POLL_INTERVAL: Milliseconds = 4;
 
 /**
@@ -73,8 +67,8 @@ const FLUSH = `
 /** The old primary enforces the limit of its shutdown, and ends the stream. This margin covers its late start. */
 const SHUTDOWN_MARGIN: Milliseconds = 250;
 
-/** How often to wake the startup process during FIRST_POLL_DELAY. */
-const WAKE_INTERVAL: Milliseconds = 4;
+/** How often to wake the startup process, and to look whether it has exited. */
+const WAKE_INTERVAL: Milliseconds = 2;
 
 export interface Promotion {
   readonly timeline: number;
@@ -103,18 +97,13 @@ export async function promote(
       const processes = await recoveryProcesses(connection);
       if (shutdown !== undefined) await untilStreamEnds(processes, shutdown + SHUTDOWN_MARGIN, on);
       await connection.query('SELECT pg_promote(false)');
-      // The stream has often just ended. Repeat PostgreSQL's own promotion signal, for the reason given at WAKE_STARTUP.
-      for (const end = monotonic() + FIRST_POLL_DELAY; monotonic() < end;) {
-        if ((await sleep(WAKE_INTERVAL, on)) === 'aborted') throw abortError(on, 'promoting PostgreSQL');
-        if (processes.startup && isAlive(processes.startup)) sendSignal(processes.startup.pid, 'SIGUSR2');
-      }
+      if (!(await untilRecoveryEnds(processes, on))) await connection.query(END_BLOCKERS);
       await waitUntil(isPrimary, connection, Infinity, on);
     }
     // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
     const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
     const [position] = await Promise.all([
       flushed(options, connection, { timeline, received }, on),
-      withConnection(local, local.timeout, on, (another) => another.query('SELECT 1')),
       signalFile,
     ]);
     return position;
@@ -129,6 +118,20 @@ export async function promote(
   }
   await promoteByFile(options, timeline, PROMOTION_LIMIT, signal);
   return withConnection(local, PROMOTION_LIMIT, signal, work);
+}
+
+/**
+ * Watches the startup process, which exits when the promotion is complete. Queries would slow the promotion down.
+ * @returns false if the promotion takes so long that queries may block it
+ */
+function untilRecoveryEnds({ startup }: RecoveryProcesses, signal: AbortSignal): Promise<boolean> {
+  const hasEnded = (): boolean => {
+    if (startup === undefined || !isAlive(startup)) return true;
+    // The stream has often just ended. Repeat PostgreSQL's own promotion signal, for the reason given at WAKE_STARTUP.
+    sendSignal(startup.pid, 'SIGUSR2');
+    return false;
+  };
+  return until(hasEnded, { what: 'promoting PostgreSQL', every: WAKE_INTERVAL, limit: BLOCKER_GRACE }, signal);
 }
 
 async function isPrimary(connection: Connection): Promise<boolean> {

@@ -32,6 +32,14 @@ export async function isComplete(path: string, begin: bigint): Promise<boolean> 
   }
 }
 
+/** Whether this file exists, and PostgreSQL has written no WAL to it since it was created or recycled. */
+export async function isUnused(path: string, begin: bigint): Promise<boolean> {
+  const file = await ifExists(open(path));
+  if (file === undefined) return false;
+  const { buffer } = await file.read(Buffer.alloc(PAGE_HEADER), 0, PAGE_HEADER, 0).finally(() => file.close());
+  return addressOf(buffer, 0) !== begin;
+}
+
 /** The time of the last commit that lies wholly in this segment. */
 export function lastCommitIn(segment: Buffer, begin: bigint): number | undefined {
   let time: number | undefined;

@@ -10,6 +10,7 @@ import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { checkpoint } from './checkpoint.js';
+import { prepareFor } from '../preparations.js';
 
 /** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
 const CHECKPOINTS_LAST: Milliseconds = 2_000;
@@ -28,9 +29,13 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
     if (!handsOver(context)) return;
     const began = monotonic();
     const isReady = await prepare(context, signal);
-    if (!isReady || monotonic() - began < CHECKPOINTS_LAST) return;
-    await checkpoint.run(context, signal);
-    await prepare(context, signal);
+    if (!isReady) return;
+    await prepareFor(context, 'ready-wal', signal);
+    if (monotonic() - began >= CHECKPOINTS_LAST) {
+      await checkpoint.run(context, signal);
+      await prepare(context, signal);
+    }
+    await prepareFor(context, 'fill-rest', signal);
   },
 };
 

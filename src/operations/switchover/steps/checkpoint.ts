@@ -6,9 +6,10 @@ import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
-import { planOf, type SwitchoverContext } from '../context.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
+import { prepareFor, warmTarget } from '../preparations.js';
 
 /**
  * The switchover step that runs two checkpoints on the old primary. In a later step, the old primary shuts down while
@@ -23,13 +24,16 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
     const { checkpointTimeout: timeout } = options;
     if (timeout === 'skip') return 'skipped, because no-checkpoint is set';
     if (hasNoRole(context)) return 'skipped, because pgcm cannot query PostgreSQL on the primary';
-    return `make two checkpoints on ${plan?.primary ?? ''}, in at most ${formatDuration(timeout)}`;
+    const warm = handsOver(context) ? `load the primary's cached pages on ${plan?.target ?? ''}; ` : '';
+    return `${warm}make two checkpoints on ${plan?.primary ?? ''}, in at most ${formatDuration(timeout)}`;
   },
   async run(context, signal) {
     const { log, options } = context;
     const { primary } = planOf(context);
     const timeout = options.checkpointTimeout;
     if (timeout === 'skip' || hasNoRole(context)) return;
+    await warmTarget(context, signal);
+    await prepareFor(context, 'fill-most', signal);
     try {
       await runWithDeadline('checkpoint', setBy(timeout, 'checkpoint-timeout'), signal, (on) =>
         twice(context, timeout, on),

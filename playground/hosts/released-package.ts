@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { cacheRoot, makePrivate, repository } from '../../playground/paths.js';
+import { cacheRoot, makePrivate, repository } from '../paths.js';
 
 const run = promisify(execFile);
 const architecture = process.arch === 'x64' ? 'amd64' : process.arch;
@@ -34,12 +34,12 @@ export async function releasedPackage(commit: string): Promise<string> {
 
 async function unpack(commit: string, folder: string): Promise<void> {
   const archive = join(folder, 'source.tar');
-  // The tests run as root, and the checkout may belong to somebody else.
+  // This runs as root, and the checkout may belong to somebody else.
   const safe = ['-c', `safe.directory=${repository}`];
   const args = [...safe, 'archive', '--output', archive, commit];
   await run('git', args, { cwd: repository, timeout: 60_000 }).catch((cause: unknown) => {
     throw new Error(
-      `cannot read commit ${commit} from the git history of ${repository}. This test needs a clone with the whole history. ` +
+      `cannot read commit ${commit} from the git history of ${repository}. This needs a clone with the whole history. ` +
         `In a shallow clone, run: git fetch --unshallow\n${String(cause)}`,
       { cause },
     );

@@ -1,0 +1,80 @@
+/** Boots the README's cluster. Each package is installed only once, because a comparison boots it many times. */
+import { createHash } from 'node:crypto';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { Hosts } from '../../playground/hosts/hosts.js';
+import {
+  bootReadmeHosts,
+  createCluster,
+  debianPackage,
+  readmeHosts,
+  saveCluster,
+} from '../../playground/hosts/installed.js';
+import { releasedPackage } from '../../playground/hosts/released-package.js';
+import { cacheRoot, makePrivate } from '../../playground/paths.js';
+import { chooseRelease } from '../../playground/release.js';
+import { waitUntilHealthy } from '../cluster.js';
+import { InstalledCluster } from './cluster.js';
+
+export interface InstalledOptions {
+  readonly name: string;
+  readonly release: string | undefined;
+  /** The commit whose package is installed. The default is this checkout. */
+  readonly commit: string | undefined;
+  readonly log: (line: string) => void;
+  readonly signal: AbortSignal;
+}
+
+/** How many sets of disks stay in the cache: one for each side of a comparison, on both releases. */
+const KEPT = 4;
+
+export async function bootInstalled(options: InstalledOptions): Promise<InstalledCluster> {
+  const disks = await disksOf(options);
+  options.log('booting the installed hosts');
+  const hosts = await Hosts.create(options);
+  try {
+    // Together, because etcd starts only with a majority.
+    await Promise.all(
+      Object.entries(readmeHosts).map(([host, address]) => hosts.load(host, address, join(disks, host))),
+    );
+    return await untilHealthy(hosts, options.signal);
+  } catch (error) {
+    await hosts.end();
+    throw error;
+  }
+}
+
+async function untilHealthy(hosts: Hosts, signal: AbortSignal): Promise<InstalledCluster> {
+  const cluster = await InstalledCluster.on(hosts);
+  await waitUntilHealthy(cluster, signal);
+  return cluster;
+}
+
+async function disksOf(options: InstalledOptions): Promise<string> {
+  const { commit, release, log, signal } = options;
+  const file = commit === undefined ? await debianPackage() : await releasedPackage(commit);
+  const cache = join(cacheRoot(process.env), 'bench-disks');
+  const hash = createHash('sha256').update(readFileSync(file)).digest('hex').slice(0, 16);
+  const folder = join(cache, `${chooseRelease(release, process.env).name}-${hash}`);
+  if (existsSync(folder)) return folder;
+  makePrivate(cache);
+  removeOld(cache);
+  const unfinished = mkdtempSync(join(cache, 'building-'));
+  const hosts = await bootReadmeHosts({ ...options, file, isInstalled: true, keepsDebiansPgbouncer: false });
+  try {
+    await createCluster(hosts, (line) => log(line.replace(/ --token \S+/, '')));
+    await untilHealthy(hosts, signal);
+    await saveCluster(hosts, unfinished);
+  } finally {
+    await hosts.end();
+  }
+  renameSync(unfinished, folder);
+  return folder;
+}
+
+function removeOld(cache: string): void {
+  const newestFirst = readdirSync(cache)
+    .map((entry) => join(cache, entry))
+    .sort((one, other) => statSync(other).mtimeMs - statSync(one).mtimeMs);
+  for (const path of newestFirst.slice(KEPT - 1)) rmSync(path, { recursive: true });
+}

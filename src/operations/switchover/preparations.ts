@@ -1,0 +1,58 @@
+/** Work on the members of a native cluster that shortens the pause, or the slow time after it. See `preparationTasks`. */
+import type { CachedRelation, PreparationTask } from '../../domain/cluster/preparation.js';
+import { describeError, hasCode } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { handsOver, planOf, type SwitchoverContext } from './context.js';
+import { apiOf, mandateOf } from './nodes.js';
+
+interface Task {
+  readonly on: 'primary' | 'target';
+  readonly limit: Milliseconds;
+  /** Completes the sentence "pgcm could not". */
+  readonly what: string;
+  readonly cost: string;
+}
+
+const [COLD, LONGER] = ['the new primary may be slow at first', 'clients may wait longer'];
+
+const tasks: Readonly<Record<PreparationTask, Task>> = {
+  'list-cache': { on: 'primary', limit: 10_000, what: 'list the cached pages', cost: COLD },
+  'load-cache': { on: 'target', limit: 10_000, what: "load all of the primary's cached pages", cost: COLD },
+  'fill-most': { on: 'primary', limit: 5_000, what: 'fill the WAL segment', cost: LONGER },
+  'ready-wal': { on: 'target', limit: 10_000, what: 'prepare the next WAL segments', cost: LONGER },
+  'fill-rest': { on: 'primary', limit: 2_000, what: 'fill the WAL segment', cost: LONGER },
+};
+
+/**
+ * A failure is only a warning, and a member of an earlier release is left as it is.
+ * @throws PgcmError if the switchover was interrupted, or has lost its lock
+ */
+export async function prepareFor(
+  context: SwitchoverContext,
+  task: PreparationTask,
+  signal: AbortSignal,
+  cached: readonly CachedRelation[] = [],
+): Promise<readonly CachedRelation[]> {
+  // In a major upgrade, nobody takes over.
+  if (!handsOver(context) || context.options.isOutage === true) return [];
+  const { on, limit, what, cost } = tasks[task];
+  const node = planOf(context)[on];
+  try {
+    return (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit, signal)) ?? [];
+  } catch (error) {
+    if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
+    const text = `pgcm could not ${what} on ${node}. The switchover continues, but ${cost}`;
+    if (!hasCode(error, 'unsupported'))
+      context.log.warn(events.preparationError, { node, task, error: describeError(error) }, text);
+    return [];
+  }
+}
+
+/** Lets the target read what the primary has in its cache. Once is enough for a switchover. */
+export async function warmTarget(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
+  if (context.isTargetWarm) return;
+  context.isTargetWarm = true;
+  const cached = await prepareFor(context, 'list-cache', signal);
+  if (cached.length > 0) await prepareFor(context, 'load-cache', signal, cached);
+}

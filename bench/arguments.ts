@@ -15,6 +15,8 @@ const options = {
   before: { type: 'string' },
   after: { type: 'string' },
   busy: { type: 'boolean', default: false },
+  recycled: { type: 'string' },
+  cold: { type: 'boolean', default: false },
   report: { type: 'boolean', default: false },
   'report-seconds': { type: 'string', default: '10' },
   delay: { type: 'string' },
@@ -41,6 +43,8 @@ type Option = keyof typeof options;
 /** The benchmarks that understand an option. Ignoring one of these options would give a misleading result. */
 const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['busy', ['switchover']],
+  ['recycled', ['switchover']],
+  ['cold', ['switchover']],
   ['report', ['switchover']],
   ['delay', ['switchover']],
   ['before', ['switchover']],
@@ -51,8 +55,11 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
 
 /** At most one option of each list may be given. */
 const exclusive: readonly (readonly Option[])[] = [
-  ['pgbench', 'proxies', 'busy', 'report'],
-  ['pgbench', 'proxies', 'busy', 'delay'],
+  ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold'],
+  ['pgbench', 'proxies', 'busy', 'delay', 'cold'],
+  ['delay', 'backups'],
+  ['cold', 'name'],
+  ['recycled', 'cold', 'against', 'backups'],
   ['pgbench', 'proxies', 'against', 'backups'],
   ['against', 'backups', 'name'],
   ['against', 'backups', 'keep'],
@@ -78,7 +85,7 @@ export function readOptions(args: readonly string[]): Arguments {
   }
   if (isGiven('block') && !isGiven('against') && !values.backups)
     throw new UsageError('--block needs --against or --backups (see --help)');
-  const needsNative = (['busy', 'backups'] as const).find(isGiven);
+  const needsNative = (['busy', 'backups', 'recycled', 'cold'] as const).find(isGiven);
   if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
     throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);
   return { values, positionals };

@@ -89,7 +89,10 @@ export async function serverBehindPgbouncer(
 }
 
 /** Changes settings of PostgreSQL in a native cluster, with a restart if they need one. */
-export async function configure(playground: Playground, settings: Readonly<Record<string, string>>): Promise<void> {
+export async function configure(
+  playground: Playground,
+  settings: Readonly<Record<string, string>>,
+): Promise<void> {
   const pairs = Object.entries(settings).map((pair) => pair.join('='));
   const argv = ['sh', '-ec', 'pgcm config set "$@"; pgcm restart --pending', 'sh', ...pairs];
   const { status, stdout, stderr } = await playground.exec('pg01', argv, { timeoutMs: 300_000 });

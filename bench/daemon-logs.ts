@@ -58,7 +58,12 @@ export async function patroniAskedAt(
   primary: string,
   { started }: Pick<FailoverRun, 'started'>,
 ): Promise<number | undefined> {
-  const { stdout } = await playground.exec(primary, ['tail', '-n', String(lastLines), '/var/log/node/patroni.log']);
+  const { stdout } = await playground.exec(primary, [
+    'tail',
+    '-n',
+    String(lastLines),
+    '/var/log/node/patroni.log',
+  ]);
   return patroniRequests(stdout)
     .map(onMachineClock)
     .find((at) => at >= started - roundingMs);

@@ -63,7 +63,9 @@ export async function restore(
   signal: AbortSignal,
 ): Promise<void> {
   await faults[name].repairHost(playground, lost, signal);
-  for (const { name: node } of playground instanceof InstalledCluster ? [] : await playground.hosts('postgres'))
+  for (const { name: node } of playground instanceof InstalledCluster
+    ? []
+    : await playground.hosts('postgres'))
     if (node !== primary.name) await rebuild(playground, node, primary);
   await waitUntilHealthy(playground, signal);
 }

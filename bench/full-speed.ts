@@ -29,7 +29,12 @@ export class FullSpeed {
     this.#ended.catch(() => undefined);
   }
 
-  static async start(playground: Playground, signal: AbortSignal): Promise<FullSpeed> {
+  /** @param flags more flags for pgbench */
+  static async start(
+    playground: Playground,
+    signal: AbortSignal,
+    flags: readonly string[] = [],
+  ): Promise<FullSpeed> {
     const bouncer = (await playground.hostsWith('proxy')).at(-1);
     if (bouncer === undefined) throw new Error('the playground has no PgBouncer');
     await playground.exec(host, ['sh', '-c', `rm -f ${log}.*`]);
@@ -42,6 +47,7 @@ export class FullSpeed {
         '-T',
         String(longestSeconds),
       ],
+      ...flags,
       ...['--log', `--log-prefix=${log}`, '-h', bouncer.address, '-p', '6432', '-U', 'app', 'app'],
     ]);
     return new FullSpeed(playground, child, signal);

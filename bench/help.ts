@@ -39,7 +39,7 @@ What \`switchover\` and \`loss\` report
   doubt         writes that were reported as failed, but exist on the new primary
   errors_per_client_max  only with \`loss\`: errors that the most affected client saw in one run
   postgres_handover_ms   only with \`switchover\` in a native cluster: how long PostgreSQL needs for a clean handover
-                         without pgcm
+                         without pgcm, with the same TLS and archive_mode
 
 Default values are in parentheses.
 
@@ -56,13 +56,16 @@ Options of \`switchover\`
           repairs             how often a member needed pg_rewind or a copy
           unprotected_ms      time after the promotion in which no standby may be promoted
           throughput_percent  pgbench's throughput in each second after the pause, compared with tps_before
+  --recycled N        each run is done twice: as usual, and with N recycled WAL files on the target
+  --cold              measure pgbench's reads in the ten seconds after a switchover to a target with empty caches, on
+                      a real disk. Each run is done twice: as usual, and with --no-checkpoint, which loads no pages.
   --report            begin a long read-only transaction through PgBouncer just before each switchover
   --report-seconds N  how long this transaction takes (10)
   --delay TIME        delay each packet between the hosts of the cluster, for example by 2ms. A round trip takes
                       twice as long. Not with --busy, --pgbench or --proxies.
   --pgbench           add the write load of pgbench. Each run is done twice, with and without a checkpoint before the
                       switchover. The transactions and errors of pgbench are counted separately.
-  --pgbench-scale N   size of pgbench's tables, in units of 15 MB (30); also for --busy
+  --pgbench-scale N   size of pgbench's tables, in units of 15 MB (30); also for --busy and --cold
   --pgbench-rate N    transactions per second (200)
   --proxies N         repeat the measurement with N additional proxies, each with a simulated PgBouncer. In the
                       report, growth_ms is how much these proxies add to the median of overhead_ms.
@@ -112,7 +115,9 @@ Options of \`pooler\`
   pgbouncer_cpu_us    PgBouncer's CPU time for one transaction, in microseconds
 
 Options of \`switchover\`, \`loss\` and \`idle\`
-  --cluster KIND      the cluster manager: pacemaker, patroni or native (pacemaker; with --busy: native)
+  --cluster KIND      the cluster manager: native, pacemaker or patroni (native). A native cluster is installed as the
+                      README says, with TLS, SCRAM, three endpoints and archive_mode. The others have no TLS, and
+                      neither has a native cluster with --delay or --proxies.
   --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql
   --name NAME         use the playground NAME, which must be up already, and do not remove it; without this option, the

@@ -16,6 +16,8 @@ import { milliseconds, oneOf, wholeNumber } from './program.js';
 import type { SwitchoverOptions } from './switchover-run.js';
 import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from './switchover.js';
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
+import { benchCold } from './cold.js';
+import { benchRecycled } from './recycled.js';
 
 type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
@@ -44,6 +46,17 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
       values.pgbench
         ? benchWithPgbench(playground, options, pgbench)
         : benchWithProxies(playground, options, proxies),
+    );
+  }
+  if (values.recycled !== undefined) {
+    const files = wholeNumber('recycled', values.recycled, 1);
+    const options = { ...switchoverOptions(values, output), runs, files };
+    return withPlayground(choice, (playground) => benchRecycled(playground, options));
+  }
+  if (values.cold) {
+    const options = { ...output, runs, scale: scaleOf(values) };
+    return withPlayground({ ...choice, installed: { isOnDisk: true } }, (playground) =>
+      benchCold(playground, options),
     );
   }
   const plain = chooseBenchmark(bench, values, output);

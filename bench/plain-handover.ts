@@ -5,7 +5,16 @@ import type { HandoverConfig, HandoverRecord } from './records.js';
 import type { SwitchoverOptions } from './switchover-run.js';
 
 /** Unlike runuser, setpriv does not fork, so signals reach the program. */
-const through = ['env', 'HOME=/var/lib/postgresql', 'setpriv', '--reuid', 'postgres', '--regid', 'postgres', '--init-groups'];
+const through = [
+  'env',
+  'HOME=/var/lib/postgresql',
+  'setpriv',
+  '--reuid',
+  'postgres',
+  '--regid',
+  'postgres',
+  '--init-groups',
+];
 
 /** @returns the duration of each handover, in ms */
 export async function plainHandovers(

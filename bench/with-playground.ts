@@ -1,7 +1,7 @@
 import { Playground, type UpOptions } from '../playground/client.js';
 import { messageOf } from '../playground/errors.js';
 import { Hosts } from '../playground/hosts/hosts.js';
-import { bootInstalled } from './installed/boot.js';
+import { bootInstalled, type InstalledOptions } from './installed/boot.js';
 import { InstalledCluster } from './installed/cluster.js';
 
 export interface PlaygroundChoice {
@@ -12,7 +12,7 @@ export interface PlaygroundChoice {
     'cluster' | 'agent' | 'apps' | 'until' | 'instead' | 'release' | 'repository'
   >;
   /** If set, the hosts are installed as the README says, with the package of this checkout or of `commit`. */
-  readonly installed?: { readonly commit?: string } | undefined;
+  readonly installed?: Pick<InstalledOptions, 'commit' | 'isOnDisk'> | undefined;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */
@@ -36,7 +36,7 @@ export async function withPlayground<T>(
   const playground =
     installed === undefined
       ? await Playground.up({ ...up, name, log, signal })
-      : await bootInstalled({ name, release: up?.release, commit: installed.commit, log, signal });
+      : await bootInstalled({ name, release: up?.release, ...installed, log, signal });
   let result: T;
   try {
     result = await work(playground);

@@ -162,7 +162,11 @@ export class Playground {
     return `cat /run/node/services/pgcm-${daemon}/pid`;
   }
 
-  protected async enter(host: string, argv: readonly string[], options: InsideOptions): Promise<ChildProcess> {
+  protected async enter(
+    host: string,
+    argv: readonly string[],
+    options: InsideOptions,
+  ): Promise<ChildProcess> {
     const { hosts } = await this.status();
     const found = hosts.find(({ name }) => name === host);
     if (found === undefined) {

@@ -20,7 +20,9 @@ export interface InstalledOptions {
   readonly name: string;
   readonly release: string | undefined;
   /** The commit whose package is installed. The default is this checkout. */
-  readonly commit: string | undefined;
+  readonly commit?: string;
+  /** See `HostsOptions`. */
+  readonly isOnDisk?: boolean;
   readonly log: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -60,7 +62,13 @@ async function disksOf(options: InstalledOptions): Promise<string> {
   makePrivate(cache);
   removeOld(cache);
   const unfinished = mkdtempSync(join(cache, 'building-'));
-  const hosts = await bootReadmeHosts({ ...options, file, isInstalled: true, keepsDebiansPgbouncer: false });
+  const hosts = await bootReadmeHosts({
+    ...options,
+    isOnDisk: false,
+    file,
+    isInstalled: true,
+    keepsDebiansPgbouncer: false,
+  });
   try {
     await createCluster(hosts, (line) => log(line.replace(/ --token \S+/, '')));
     await untilHealthy(hosts, signal);

@@ -75,7 +75,11 @@ export class InstalledCluster extends Playground {
   }
 
   /** The clients run on the application host, as in the README. */
-  protected override enter(host: string, argv: readonly string[], options: InsideOptions): Promise<ChildProcess> {
+  protected override enter(
+    host: string,
+    argv: readonly string[],
+    options: InsideOptions,
+  ): Promise<ChildProcess> {
     const inWorld = (path: string): number => Number(readFileSync(`/proc/${this.world}/root${path}`, 'utf8'));
     const container = inWorld(`${this.paths.world}/${host === 'client01' ? clientHost : host}/pid`);
     const init = inWorld(`/proc/${container}/task/${container}/children`);

@@ -18,13 +18,16 @@ export async function equip(hosts: Hosts): Promise<string> {
   const prepare = `set -e; mkdir -p ${PROGRAMS} ${TLS}; echo '{"type": "module"}' >/opt/pgcm/package.json
     ln -sf /usr/lib/pgcm/bin/node /usr/local/bin/node; command -v etcdctl || apt-get install --yes etcd-client`;
   await hosts.check(clientHost, prepare, { timeoutMs: 300_000 });
-  for (const name of ['load-main', 'prober-main', 'handover-main']) await copyProgram(hosts, name, clientHost, `${PROGRAMS}/${name}.js`);
+  for (const name of ['load-main', 'prober-main', 'handover-main'])
+    await copyProgram(hosts, name, clientHost, `${PROGRAMS}/${name}.js`);
   // Only the certificate of a database host may watch every key, and move etcd's leader.
   for (const file of ['ca.crt', 'host.crt', 'host.key']) {
     const input = await hosts.check('pg01', `cat /etc/pgcm/tls/${file}`);
     await hosts.check(clientHost, `cat >${TLS}/${file}`, { input });
   }
-  return (await hosts.check(clientHost, "grep -v '^#' /etc/pgcm/app.pgpass | head -n 1 | cut -d : -f 5")).trim();
+  return (
+    await hosts.check(clientHost, "grep -v '^#' /etc/pgcm/app.pgpass | head -n 1 | cut -d : -f 5")
+  ).trim();
 }
 
 /** The hosts have no npm packages, so they get a program of bench/inside/ and its libraries in one file. */

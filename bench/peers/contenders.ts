@@ -8,14 +8,14 @@ export const contenders: readonly Contender[] = [
   pgcm({
     name: 'pgcm-stock',
     key: 'pgcm_stock_agent',
-    title: 'pgcm with Pacemaker, stock agent',
+    title: 'pgcm with Pacemaker, stock agent, no TLS',
     up: { agent: 'stock' },
     packages: ['corosync', 'pacemaker', 'resource-agents'],
   }),
   pgcm({
     name: 'pgcm',
     key: 'pgcm',
-    title: 'pgcm with Pacemaker, its own agent',
+    title: 'pgcm with Pacemaker, its own agent, no TLS',
     up: { agent: 'pgcm' },
     packages: ['corosync', 'pacemaker'],
   }),
@@ -29,7 +29,7 @@ export const contenders: readonly Contender[] = [
   pgcm({
     name: 'pgcm-patroni',
     key: 'pgcm_patroni',
-    title: 'pgcm with Patroni',
+    title: 'pgcm with Patroni, no TLS',
     up: { cluster: 'patroni' },
     packages: ['patroni'],
   }),

@@ -12,6 +12,7 @@ import {
   type ConnectionMethod,
 } from './contender.js';
 import { missingReplication, primaryOf } from './replication.js';
+import { CLIENT_RULE, requireSecured, secure } from './secure.js';
 
 const config = '/etc/patroni/config.yml';
 const cluster = 'playground';
@@ -58,6 +59,11 @@ export const patroni: Contender = {
     await waitUntilNothingMissing(() => missingServices(playground), beginsWithinMs, signal);
     await replacePgcm(playground);
     await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
+    // Patroni rewrites pg_hba.conf from its own file, which it reads again after a SIGHUP.
+    const rules = `$(sed 's/^  pg_hba:$/&\\n    - ${CLIENT_RULE}/' ${config})`;
+    await secure(playground, `text="${rules}"; echo "$text" >${config}; pkill -HUP -f '[b]in/patroni '`);
+    await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
+    await requireSecured(playground);
   },
   move,
   restart: async (playground, { name }) => {

@@ -81,7 +81,9 @@ export async function benchPeers(options: PeersOptions): Promise<PeersReport> {
 async function measureContender(contender: Contender, options: PeersOptions): Promise<Results> {
   const { name, release, print, signal } = options;
   print(`== ${contender.name}`);
-  const choice = { name, up: { ...contender.up, release }, running: false, keep: false, log: print, signal };
+  const up = { ...contender.up, release };
+  const installed = up.cluster === 'native' ? {} : undefined;
+  const choice = { name, up, installed, running: false, keep: false, log: print, signal };
   return withPlayground<Results>(choice, async (playground) => {
     await contender.begin(playground, signal);
     const series: Series[] = [];
@@ -152,7 +154,13 @@ async function versionsOf(
   const [host] = await playground.hosts('postgres');
   const names = packages.map((name) => name.replace('VERSION', playground.postgres.version));
   const show = ['dpkg-query', '--show', '--showformat', '${Package} ${Version}\n', ...names];
-  const argv = ['sh', '-ec', 'echo "node $(node --version)"; exec "$@"', '-', ...show];
+  const argv = [
+    'sh',
+    '-ec',
+    'echo "node $(PATH=$PATH:/usr/lib/pgcm/bin node --version)"; exec "$@"',
+    '-',
+    ...show,
+  ];
   const { status, stdout, stderr } = await playground.exec(host?.name ?? '', argv);
   if (status !== 0) throw new Error(`cannot read the versions of ${packages.join(', ')}: ${stderr.trim()}`);
   return Object.fromEntries(

@@ -3,6 +3,7 @@ import { asPostgres, type Missing } from '../../playground/cluster.js';
 import { sql, waitUntilNothingMissing } from '../cluster.js';
 import { giveUpOnSilence, multiHost, ofKind, type Contender } from './contender.js';
 import { missingReplication } from './replication.js';
+import { CLIENT_RULE, requireSecured, secure } from './secure.js';
 
 /** Timeouts of pg_auto_failover's monitor, in milliseconds. They are about a quarter of the default values. */
 const shorterTimes = {
@@ -50,7 +51,12 @@ export const pgAutoFailover: Contender = {
       targets: (hosts, clients) => multiHost(ofKind(hosts, 'postgres'), clients),
     },
   ],
-  begin: (playground, signal) => waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal),
+  begin: async (playground, signal) => {
+    await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
+    await secure(playground, `sed -i '1i ${CLIENT_RULE}' ${playground.postgres.data}/pg_hba.conf`);
+    await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
+    await requireSecured(playground);
+  },
   move: async (playground) => {
     await autoctl(playground, monitor, 'perform', 'switchover');
   },

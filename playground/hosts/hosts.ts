@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { PlaygroundError } from '../errors.js';
 import { run, runChecked, toolEnvironment, type RunResult } from '../exec.js';
 import { firstLine } from '../lines.js';
-import { makePrivate, playgroundPaths, script, type PlaygroundPaths } from '../paths.js';
+import { cacheRoot, makePrivate, playgroundPaths, script, type PlaygroundPaths } from '../paths.js';
 import { findWorld } from '../processes.js';
 import { chooseRelease } from '../release.js';
 import { endWorld } from '../world-process.js';
@@ -17,6 +17,8 @@ export interface HostsOptions {
   /** Code name of the Debian release. The default is the value of PGCM_RELEASE, or the release of this machine. */
   readonly release?: string | undefined;
   readonly preinstalled?: Preinstalled;
+  /** Whether the hosts' files are on this machine's disk, and not in memory. */
+  readonly isOnDisk?: boolean;
   readonly environment?: NodeJS.ProcessEnv;
   readonly log?: (line: string) => void;
   readonly signal?: AbortSignal;
@@ -64,7 +66,7 @@ export class Hosts {
         log,
         signal,
       });
-      await startFirstProcess(paths, build);
+      await startFirstProcess(paths, build, options.isOnDisk === true ? cacheRoot(environment) : '');
       return Hosts.attach(name, environment);
     } catch (error) {
       await endWorld(paths);
@@ -215,7 +217,7 @@ function withoutVariables(arg: string): string {
 }
 
 /** Starts the init process of the playground. This process outlives the caller, and runs until endWorld() kills it. */
-async function startFirstProcess(paths: PlaygroundPaths, build: string): Promise<void> {
+async function startFirstProcess(paths: PlaygroundPaths, build: string, disk: string): Promise<void> {
   makePrivate(paths.world);
   const child = spawn(
     'unshare',
@@ -231,7 +233,7 @@ async function startFirstProcess(paths: PlaygroundPaths, build: string): Promise
         '--propagation',
         'private',
       ],
-      ...['sh', script(firstProgram), paths.marker, paths.world, build, newCgroup(paths)],
+      ...['sh', script(firstProgram), paths.marker, paths.world, build, newCgroup(paths), disk],
     ],
     { detached: true, cwd: '/', stdio: ['ignore', 'pipe', 'pipe'], env: toolEnvironment() },
   );

@@ -1,10 +1,11 @@
 #!/bin/sh
 # This script is the init process (PID 1) of the namespaces in which the test hosts run.
-# Usage: hosts-init.sh MARKER FOLDER BUILD CGROUP
+# Usage: hosts-init.sh MARKER FOLDER BUILD CGROUP DISK
 #   MARKER  a tag on the command line, by which `playground down` finds this process
 #   FOLDER  an empty folder. The script mounts a tmpfs there, which stores all files that the hosts write.
 #   BUILD   the result of hosts-build.sh
 #   CGROUP  the name of the control group that will contain a group for each host
+#   DISK    empty, or a folder on a real disk. There, a temporary file with a file system replaces the tmpfs.
 # Runs in its own mount, PID, network, UTS and IPC namespaces. When this process ends, the kernel ends all hosts, and
 # removes their mounts and network links.
 set -eu
@@ -17,7 +18,18 @@ mount -t cgroup2 cgroup2 /sys/fs/cgroup
 # /run, so create FOLDER again.
 mount -t tmpfs -o mode=0755 tmpfs /run
 mkdir -p "$2"
-mount -t tmpfs -o mode=0755 tmpfs "$2"
+if [ -z "$5" ]; then
+    mount -t tmpfs -o mode=0755 tmpfs "$2"
+else
+    # The file has no name once it is mounted, so it ends with the hosts. Direct I/O keeps it out of the page cache.
+    image=$(mktemp -p "$5")
+    truncate --size 40G "$image"
+    mkfs.ext4 -q -E lazy_journal_init=1 "$image"
+    device=$(losetup --find --show --direct-io=on "$image")
+    mount -o noinit_itable "$device" "$2"
+    losetup --detach "$device"
+    rm "$image"
+fi
 echo '127.0.0.1 localhost' >"$2/hosts"
 ln -s "$3" "$2/build"
 mkdir "/sys/fs/cgroup/$4"

@@ -47,11 +47,12 @@ export interface RegistrarOptions {
   readonly timeout: Milliseconds;
   /** The time between two inspections; by default 10 s. */
   readonly lookInterval?: Milliseconds;
-  /** While clients are paused, state changes are batched for this long before they are published. Default: 100 ms. */
+  /** While clients are paused, state changes are batched for this long before they are published. Default: 400 ms. */
   readonly batchDelay?: Milliseconds;
 }
 
-const BATCH_DELAY: Milliseconds = 100;
+/** Most switchovers are over before this time, so no write competes with them. */
+const BATCH_DELAY: Milliseconds = 400;
 /** A non-urgent change is published once this process is idle, or after this delay at the latest. */
 const LONGEST_DELAY: Milliseconds = 500;
 

@@ -128,6 +128,7 @@ describe('switchovers with problems', () => {
         'unmigrate',
         'checkpoint',
         'prepare_target',
+        'prepare_move',
         'terminate',
         'rejoin',
       ];
@@ -153,6 +154,7 @@ describe('switchovers with problems', () => {
 const details: Readonly<Record<string, object>> = {
   pause: { timeout: 5, expiry: 5 },
   prepare_target: { member: 'pg02', timeout_ms: '1000' },
+  prepare_move: { task: 'fill-rest' },
   terminate: { older_than_ms: 3_600_000 },
   rejoin: { primary: 'pg01', address: '10.77.0.11', timeout_ms: 1_000 },
 };

@@ -33,6 +33,17 @@ describe("a daemon's connection to the admin console", () => {
     assert.equal(logins(), before);
   });
 
+  it('keeps a second connection once a PAUSE has needed it', async () => {
+    const logins = (): number => server.log().split('login attempt').length;
+    const overlap = () => Promise.all([bouncer.hold('all', soon()), bouncer.pools(soon())]);
+    await overlap();
+    const before = logins();
+    await sleep(1_500);
+    await overlap();
+    assert.equal(logins(), before);
+    await bouncer.resume(soon());
+  });
+
   it('does not keep PgBouncer from shutting down', async () => {
     server.signal('SIGTERM');
     await eventually(() => !server.running);

@@ -103,7 +103,9 @@ export class RemoteSite {
  * supervise` stops. After that, all calls fail.
  */
 function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal): NodeApi {
-  const call = async <M extends Exclude<keyof NodeService, 'on' | 'recovery' | 'upgradeFile' | 'rehearse' | 'prepareMove'>>(
+  const call = async <
+    M extends Exclude<keyof NodeService, 'on' | 'recovery' | 'upgradeFile' | 'rehearse' | 'prepareMove'>,
+  >(
     method: M,
     ...args: Parameters<NodeService[M]>
   ): Promise<Awaited<ReturnType<NodeService[M]>>> => {

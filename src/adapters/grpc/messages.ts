@@ -68,9 +68,20 @@ export const prepareTargetRequest = z.object({
   mandate: neededMandate,
 });
 const cached = z
-  .array(z.object({ tablespace: z.uint32(), database: z.uint32(), node: z.uint32(), parts: z.array(z.uint32()).max(MOST_PARTS) }))
+  .array(
+    z.object({
+      tablespace: z.uint32(),
+      database: z.uint32(),
+      node: z.uint32(),
+      parts: z.array(z.uint32()).max(MOST_PARTS),
+    }),
+  )
   .max(MOST_PARTS);
-export const prepareMoveRequest = z.object({ task: z.enum(preparationTasks), cached, mandate: neededMandate });
+export const prepareMoveRequest = z.object({
+  task: z.enum(preparationTasks),
+  cached,
+  mandate: neededMandate,
+});
 export const prepareMoveResponse = z.object({ cached });
 export const terminateRequest = z.object({ older_than_ms: spanMs, mandate: neededMandate });
 export const rejoinRequest = z.object({

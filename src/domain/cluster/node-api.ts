@@ -183,7 +183,12 @@ export interface NodeApi {
   checkpoint(mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
-  prepareMove?(work: Preparation, mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<readonly CachedRelation[]>;
+  prepareMove?(
+    work: Preparation,
+    mandate: Mandate,
+    timeout: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<readonly CachedRelation[]>;
   terminate(
     order: TerminateOrder,
     mandate: Mandate,

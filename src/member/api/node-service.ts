@@ -232,7 +232,11 @@ export class SuperviseNode implements NodeService {
     return state;
   }
 
-  async prepareMove(work: Preparation, mandate: Mandate, signal: AbortSignal): Promise<readonly CachedRelation[]> {
+  async prepareMove(
+    work: Preparation,
+    mandate: Mandate,
+    signal: AbortSignal,
+  ): Promise<readonly CachedRelation[]> {
     const { gate, prepare } = this.#parts;
     await gate.pass(mandate, signal);
     if (prepare === undefined) throw new PgcmError('unsupported', 'only a native cluster has this call');

@@ -43,6 +43,7 @@ const INTERVAL: Milliseconds = 250;
 
 /** The control loop of a healthy member reads the role twice a second. */
 const OBSERVED_MAX_AGE: Milliseconds = 600;
+const OBSERVED_INTERVAL: Milliseconds = 500;
 
 /** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
 const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
@@ -51,7 +52,7 @@ const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Millisecon
 };
 
 /** How often to read the replication state. The health checks need a value that is at most two seconds old. */
-const REPLICATION_INTERVAL: Milliseconds = 500;
+const REPLICATION_INTERVAL: Milliseconds = 900;
 
 /**
  * After PostgreSQL changes its role, the monitor queries the data directory and the system identifier (the facts)
@@ -180,8 +181,9 @@ export class PostgresMonitor implements Service {
   async #check(signal: AbortSignal): Promise<void> {
     for (let isRoutine = false; !signal.aborted;) {
       const began = monotonic();
+      const isObserved: boolean = isRoutine && this.#takeObserved();
       try {
-        if (!isRoutine || !this.#takeObserved()) await this.#checkRole(signal);
+        if (!isObserved) await this.#checkRole(signal);
         this.#isLost = false;
       } catch (error) {
         this.#onSilence(error);
@@ -195,8 +197,9 @@ export class PostgresMonitor implements Service {
       // Discard that trigger, or this loop would repeat the failing check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       const isExpecting = monotonic() < this.#expectingUntil;
+      const usual: Milliseconds = isObserved ? OBSERVED_INTERVAL : INTERVAL;
       isRoutine =
-        (await this.#checkNow.wait(isExpecting ? often : INTERVAL, signal)) === 'timed-out' && !isExpecting;
+        (await this.#checkNow.wait(isExpecting ? often : usual, signal)) === 'timed-out' && !isExpecting;
     }
   }
 

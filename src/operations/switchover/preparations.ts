@@ -34,12 +34,13 @@ export async function prepareFor(
   signal: AbortSignal,
   cached: readonly CachedRelation[] = [],
 ): Promise<readonly CachedRelation[]> {
-  // In a major upgrade, nobody takes over.
-  if (!handsOver(context) || context.options.isOutage === true) return [];
+  if (!handsOver(context)) return [];
   const { on, limit, what, cost } = tasks[task];
   const node = planOf(context)[on];
   try {
-    return (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit, signal)) ?? [];
+    return (
+      (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit, signal)) ?? []
+    );
   } catch (error) {
     if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
     const text = `pgcm could not ${what} on ${node}. The switchover continues, but ${cost}`;
@@ -51,7 +52,8 @@ export async function prepareFor(
 
 /** Lets the target read what the primary has in its cache. Once is enough for a switchover. */
 export async function warmTarget(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
-  if (context.isTargetWarm) return;
+  // In a major upgrade, nobody takes over.
+  if (context.isTargetWarm || context.options.isOutage === true) return;
   context.isTargetWarm = true;
   const cached = await prepareFor(context, 'list-cache', signal);
   if (cached.length > 0) await prepareFor(context, 'load-cache', signal, cached);

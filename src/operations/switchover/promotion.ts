@@ -109,7 +109,7 @@ class TargetProber {
           this.#context.log.warn(events.clientsMigrate, { target: name, error });
         }
       }
-      await sleep(EARLY_INTERVAL, signal);
+      await sleep(this.isFresh ? PROBE_MAX_AGE / 2 : EARLY_INTERVAL, signal);
     }
   }
 }

@@ -2,7 +2,8 @@ import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { hasCode } from '../../domain/errors.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { anyChanged, type Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
@@ -26,6 +27,11 @@ export interface ReadOnlyEndpointOptions {
 /** Before the first topology, no standby looks healthy. So a proxy that has just started waits this long for it. */
 const FIRST_TOPOLOGY: Milliseconds = 2_000;
 
+const SHORT_PAUSE: Milliseconds = 500;
+
+/** After a pause, PgBouncer needs this long for its logins to the new primary. */
+const FIRST_LOGINS: Milliseconds = 100;
+
 /**
  * Keeps the read-only endpoint pointed to the healthy standbys. While its fallback is the primary, its clients wait
  * whenever the pooled clients do. Otherwise they never wait.
@@ -37,6 +43,8 @@ export class ReadOnlyEndpoint implements Service {
   #told: 'open' | 'paused' | 'unknown' = 'unknown';
   /** Whether PgBouncer may still send readers to the primary, although the newest topology does not. */
   #usedPrimary = false;
+  /** Whether this pause has delayed the endpoint already. */
+  #gaveWay = false;
   /** A RESUME must not overtake a PAUSE. */
   #pause: Promise<unknown> = Promise.resolve();
 
@@ -69,9 +77,29 @@ export class ReadOnlyEndpoint implements Service {
       const next = anyChanged([routes, topology, pausing, outage], signal, LOOK_INTERVAL);
       await applier.reporting(() => this.#follow(signal), signal);
       await next;
+      await this.#giveWay(signal);
     }
     const never = new AbortController().signal;
     if (this.#told === 'paused') await applier.reporting(() => this.#resume(never), never);
+  }
+
+  /** In a short pause, the pooled clients come first. Readers of standbys lose nothing by a later RELOAD. */
+  async #giveWay(signal: AbortSignal): Promise<void> {
+    const { pausing, routes, topology, outage = pausing } = this.#options;
+    const concernsReaders = (): boolean =>
+      this.#told !== 'open' ||
+      this.#usedPrimary ||
+      this.#wantsPrimary ||
+      this.#options.outage?.value === true;
+    if (!pausing.value || this.#gaveWay) {
+      this.#gaveWay = pausing.value;
+      return;
+    }
+    const end = monotonic() + SHORT_PAUSE;
+    while (pausing.value && !concernsReaders() && monotonic() < end && !signal.aborted)
+      await anyChanged([pausing, routes, topology, outage], signal, end - monotonic());
+    if (!pausing.value && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
+    this.#gaveWay = pausing.value;
   }
 
   async #follow(signal: AbortSignal): Promise<void> {

@@ -65,12 +65,6 @@ const API = 'api';
  * check pauses it again.
  */
 const CHECK_INTERVAL: Milliseconds = 250;
-/**
- * The delay before the first check of a pause. If several proxies share this host, an immediate check could slow down
- * the proxies that are still sending PAUSE. But if no check has seen the waiting clients, pgcm must count them right
- * before the RESUME.
- */
-const FIRST_CHECK_DELAY: Milliseconds = 150;
 
 /** Constructing an Error is slow. So this error is created in advance, and not while clients are waiting. */
 const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers was interrupted');
@@ -209,7 +203,7 @@ export class PauseManager implements Service {
       if (before?.complete !== true) this.begun.add(kindOfPause(reason));
       this.#log.info(events.pgbouncerPaused, { reason, expiry: describeEnd(limits.endsAt) });
       this.#publish();
-      this.#scheduleCheck(FIRST_CHECK_DELAY);
+      this.#scheduleCheck(CHECK_INTERVAL);
     });
   }
 
@@ -258,7 +252,7 @@ export class PauseManager implements Service {
       this.#active.delete(reason);
       this.#log.info(events.pgbouncerStillPaused, { reason, reasons: this.#active.reasons });
       this.#publish();
-      this.#scheduleCheck(FIRST_CHECK_DELAY);
+      this.#scheduleCheck(CHECK_INTERVAL);
       return 'held';
     }
     await this.#resumeAll(signal);
@@ -281,7 +275,7 @@ export class PauseManager implements Service {
     void this.longestWait.then((longest) => {
       if (!this.paused && longest !== this.status.value.longestWait) this.#publish();
     });
-    if (this.#executor.hasUnresumed) this.#scheduleCheck(FIRST_CHECK_DELAY);
+    if (this.#executor.hasUnresumed) this.#scheduleCheck(CHECK_INTERVAL);
   }
 
   /**

@@ -60,7 +60,9 @@ export async function fillSegment(
     end ??= (Math.floor((position + (extent === 'rest' ? room / 2 : 0)) / size) + 1) * size;
     const piece = Math.min(PIECE_BYTES, Math.floor((end - room - position) / WITH_HEADERS));
     if (piece < LEAST_PIECE_BYTES) return;
-    await connection.query(`SELECT pg_logical_emit_message(true, 'pgcm', repeat(repeat(' ', 1024), ${piece >> 10}))`);
+    await connection.query(
+      `SELECT pg_logical_emit_message(true, 'pgcm', repeat(repeat(' ', 1024), ${piece >> 10}))`,
+    );
     written += (piece >> 10) << 10;
   }
 }

@@ -17,7 +17,11 @@ const STANDBY = `
 const standby = z.object({ position: z.coerce.bigint(), size: z.number() }).optional();
 
 /** Does nothing on a primary. */
-export async function readyWal(dataDirectory: string, connection: Session, signal: AbortSignal): Promise<void> {
+export async function readyWal(
+  dataDirectory: string,
+  connection: Session,
+  signal: AbortSignal,
+): Promise<void> {
   const found = standby.parse((await connection.query(STANDBY))[0]);
   if (found === undefined) return;
   const { position, size } = found;

@@ -13,6 +13,7 @@ import {
   sendSignal,
   type DataProcess,
 } from './processes.js';
+import { sleep } from '../../../util/time/deadline.js';
 
 /** How long to wait for an immediate shutdown. It takes only a few milliseconds, unless a PostgreSQL process hangs. */
 const IMMEDIATE_LIMIT: Milliseconds = 500;
@@ -51,8 +52,13 @@ export async function stop(
 /** After the shutdown checkpoint, the archiver gets this long. pgcm archives the rest after the next start. */
 const ARCHIVER_LIMIT: Milliseconds = 2_000;
 
+/** After its shutdown, the old primary starts no program for this long. Its PgBouncer and its etcd member have work. */
+const PROMOTION_TIME: Milliseconds = 150;
+
 /** Walsenders that may be terminated. */
 export interface Senders {
+  /** Whether a standby is promoted as soon as its stream ends. */
+  readonly hasSuccessor: boolean;
   /** These get a quarter of the time limit to finish. */
   readonly others: readonly DataProcess[];
   /** Their consumers continue on the new primary, so there is no reason to wait for them. */
@@ -75,12 +81,15 @@ export async function stopWithin(
   if (postmaster !== undefined) {
     sendSignal(postmaster.pid, 'SIGINT');
     const end = monotonic() + limit;
-    await untilGone(postmaster, limit / 4, signal, () => terminate(senders.copied));
+    // The target does not wait for this function, so frequent looks would only take CPU time from the shutdown.
+    const every = senders.copied.length > 0 ? POLL_INTERVAL : SIGNAL_INTERVAL;
+    await untilGone(postmaster, limit / 4, signal, () => terminate(senders.copied), every);
     // After a SIGTERM, a walsender sends an error message. If its socket is full, only another SIGTERM ends that.
     while (isAlive(postmaster) && monotonic() < end) {
       terminate(senders.others);
       await untilGone(postmaster, Math.min(SIGNAL_INTERVAL, end - monotonic()), signal);
     }
+    if (senders.hasSuccessor && !isAlive(postmaster)) await sleep(PROMOTION_TIME, signal);
   }
   const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
   const isClean = state === 'shut down';
@@ -98,6 +107,7 @@ async function untilGone(
   limit: Milliseconds,
   signal: AbortSignal,
   meanwhile: () => Promise<void> | void = () => undefined,
+  every = POLL_INTERVAL,
 ): Promise<void> {
   let isFirst = true;
   const isGone = async (): Promise<boolean> => {
@@ -105,7 +115,7 @@ async function untilGone(
     isFirst = false;
     return !isAlive(postmaster);
   };
-  await until(isGone, { what: 'stopping PostgreSQL', every: POLL_INTERVAL, limit }, signal);
+  await until(isGone, { what: 'stopping PostgreSQL', every, limit }, signal);
 }
 
 /** If a walsender sends nothing for this long after the shutdown checkpoint, pgcm terminates it. */

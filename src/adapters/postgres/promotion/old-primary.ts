@@ -1,3 +1,4 @@
+import { constants, setPriority } from 'node:os';
 import { z } from 'zod';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { OldPrimary, Upstream } from '../../../domain/server.js';
@@ -9,7 +10,7 @@ import { KeptConnection } from '../client/kept-connection.js';
 import { IS_COPIED } from '../client/slot-conditions.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
-import { findProcess, type DataProcess } from '../process/processes.js';
+import { findProcess, isAlive, type DataProcess } from '../process/processes.js';
 import { quoteText } from '../settings/settings.js';
 import { stopWithin, type Senders } from '../process/stop.js';
 
@@ -21,7 +22,7 @@ const CLOSE = { min: 100, max: 1_000 } satisfies Record<string, Milliseconds>;
 
 const MAX_POLL_INTERVAL: Milliseconds = 100;
 
-const NO_SENDERS: Senders = { others: [], copied: [] };
+const NO_SENDERS: Senders = { hasSuccessor: false, others: [], copied: [] };
 
 /** The last steps of the local PostgreSQL as the primary. See `OldPrimary`. */
 export class LocalOldPrimary implements OldPrimary {
@@ -31,6 +32,7 @@ export class LocalOldPrimary implements OldPrimary {
   readonly #connection: KeptConnection;
   /** The walsenders that did not serve the target at the last `drain`. */
   #senders = NO_SENDERS;
+  #archivers: readonly DataProcess[] = [];
 
   constructor(options: ServerOptions, onStop: () => void) {
     this.#options = options;
@@ -71,17 +73,33 @@ export class LocalOldPrimary implements OldPrimary {
     const [row] = await this.#connection.query(
       `SELECT ${synchronous}, ${MESSAGE},
               ARRAY(SELECT pid FROM pg_stat_get_wal_senders() WHERE pid <> ${senderOf(target)}) AS others,
-              ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied`,
+              ARRAY(SELECT active_pid FROM pg_replication_slots s WHERE active AND ${IS_COPIED}) AS copied,
+              ARRAY(SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'archiver') AS archivers`,
       signal,
     );
-    this.#senders = { others: processesIn(row?.['others']), copied: processesIn(row?.['copied']) };
+    this.#senders = {
+      hasSuccessor: true,
+      others: processesIn(row?.['others']),
+      copied: processesIn(row?.['copied']),
+    };
+    this.#archivers = processesIn(row?.['archivers']);
   }
 
   shutDown(limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
     const senders = this.#senders;
     this.#senders = NO_SENDERS;
     this.#onStop();
+    for (const archiver of this.#archivers.filter(isAlive)) yieldProcessor(archiver);
     return stopWithin(this.#options, limit, senders, signal);
+  }
+}
+
+/** The archiver compresses the last segment during the shutdown. Clients do not wait for that, but for the rest. */
+function yieldProcessor({ pid }: DataProcess): void {
+  try {
+    setPriority(pid, constants.priority.PRIORITY_LOW);
+  } catch {
+    // It has exited.
   }
 }
 

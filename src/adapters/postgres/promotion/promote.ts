@@ -131,7 +131,11 @@ function untilRecoveryEnds({ startup }: RecoveryProcesses, signal: AbortSignal):
     sendSignal(startup.pid, 'SIGUSR2');
     return false;
   };
-  return until(hasEnded, { what: 'promoting PostgreSQL', every: WAKE_INTERVAL, limit: BLOCKER_GRACE }, signal);
+  return until(
+    hasEnded,
+    { what: 'promoting PostgreSQL', every: WAKE_INTERVAL, limit: BLOCKER_GRACE },
+    signal,
+  );
 }
 
 async function isPrimary(connection: Connection): Promise<boolean> {

@@ -3,7 +3,7 @@ import { until } from '../../../util/time/until.js';
 import type { Connection } from '../client/connection.js';
 import { findProcess, isAlive, type DataProcess } from '../process/processes.js';
 
-const POLL_INTERVAL: Milliseconds = 1;
+const POLL_INTERVAL: Milliseconds = 2;
 
 /** The processes of a standby that receive and replay WAL. */
 export interface RecoveryProcesses {

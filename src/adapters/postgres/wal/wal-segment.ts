@@ -36,7 +36,9 @@ export async function isComplete(path: string, begin: bigint): Promise<boolean> 
 export async function isUnused(path: string, begin: bigint): Promise<boolean> {
   const file = await ifExists(open(path));
   if (file === undefined) return false;
-  const { buffer } = await file.read(Buffer.alloc(PAGE_HEADER), 0, PAGE_HEADER, 0).finally(() => file.close());
+  const { buffer } = await file
+    .read(Buffer.alloc(PAGE_HEADER), 0, PAGE_HEADER, 0)
+    .finally(() => file.close());
   return addressOf(buffer, 0) !== begin;
 }
 

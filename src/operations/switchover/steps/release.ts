@@ -5,9 +5,9 @@ import type { NodeApi } from '../../../domain/cluster/node-api.js';
 import type { Route } from '../../../domain/routing/route.js';
 import { reportedSteps, type PauseRequest } from '../../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { addressOf, labelOf } from '../../../checks/observe.js';
+import { addressOf, labelOf, topologyOf } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { manyListeners, runWithDeadline } from '../../../util/time/deadline.js';
+import { manyListeners, runWithDeadline, withTimeout } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { untilProxiesRun } from '../acknowledgements.js';
 import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
@@ -17,6 +17,9 @@ import { unmigrate } from './unmigrate.js';
 
 /** The timeout for asking one node whether it accepts writes. */
 const PROBE_TIMEOUT: Milliseconds = 1_000;
+
+/** How long proxies that resume by themselves are left alone. A new request would interrupt them. */
+const HEAD_START: Milliseconds = 300;
 
 /** Resumes the paused clients. After a successful move, they continue at the new primary. */
 export const release: Undo<SwitchoverContext> = {
@@ -162,8 +165,17 @@ async function releaseProxies(
     timeout: options.pauseTimeout,
     attempt: attemptOf(context),
   };
+  if (resumeByThemselves(context))
+    await untilProxiesRun(context, request.release, withTimeout(signal, HEAD_START)).catch(() => undefined);
   await retryRequest(signal, () => requests.write(request, held, signal));
   await untilProxiesRun(context, request.release, signal);
+}
+
+/** Whether the new route alone ends the pause. A proxy that knows outages also knows the field `next` of the request. */
+function resumeByThemselves({ move, facts, watched }: SwitchoverContext): boolean {
+  const proxies = watched?.proxies.newest?.proxies ?? [];
+  const isProven = move.kind === 'done' && facts !== undefined && topologyOf(facts)?.provenRoutes === true;
+  return isProven && proxies.every(({ knowsOutage }) => knowsOutage === true);
 }
 
 async function releaseNode(

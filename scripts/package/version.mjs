@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { repository } from '../lib/checkout.mjs';
 
-/** For example 0.1.0+20261226124500.a08b58f037ad. It sorts after 0.1.0 and after earlier builds, but before 0.1.1. */
+/** For example 0.2.0+20261226124500.a08b58f037ad. It sorts after 0.2.0 and after earlier builds, but before 0.2.1. */
 export function packageVersion(release, date, buildId) {
   return `${release}+${date.toISOString().replace(/\D/g, '').slice(0, 14)}.${buildId}`;
 }

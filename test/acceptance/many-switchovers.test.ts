@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
+import { bootReadmeCluster } from './readme-disks.js';
+
+const count = Number(process.env['PGCM_SWITCHOVERS'] ?? 6);
+const patient = { timeoutMs: 600_000 };
+const names = [...databaseHosts, 'app1'] as const;
+const ALL_ROWS = `select count(*), md5(string_agg(id::text, ' ' order by id)) from (${names
+  .map((name) => `select id from written_on_${name}`)
+  .join(' union all ')}) as rows`;
+
+describe(`${count} switchovers in a row, on installed hosts with backups`, () => {
+  let hosts: Hosts;
+  let writers: Writers;
+  before(async () => {
+    hosts = await bootReadmeCluster('t-many-switchovers');
+    await hosts.check('pg01', 'install --directory --owner=postgres /mnt/shared/backups');
+    await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups --verify-every 0', patient);
+    writers = await Writers.start(hosts, names);
+    await hosts.check('pg01', 'pgcm backup now', patient);
+    await untilWell(hosts, 'app1');
+  });
+  after(() => hosts.end());
+
+  it('cost clients no error and no commit', async () => {
+    for (let number = 1; number <= count; number += 1) {
+      const target = databaseHosts[number % databaseHosts.length] ?? '';
+      const { status, stdout, stderr } = await hosts.run('pg01', `${patiently} pgcm failover --to ${target}`, patient);
+      assert.equal(status, 0, `switchover ${number}: ${stdout}${stderr}`);
+      assert.doesNotMatch(stderr, /preparation\.error/);
+      assert.equal(await primaryOf(hosts), target);
+    }
+    await writers.stopAndCheck();
+  });
+
+  it('need no repair', async () => {
+    for (const host of databaseHosts) {
+      const log = await hosts.check(host, 'journalctl --boot --output=cat --unit=pgcm-supervise');
+      const sinceFirstMove = log.slice(log.indexOf('"prepare_move"'));
+      assert.match(sinceFirstMove, /"native\.handed_over"/);
+      assert.doesNotMatch(sinceFirstMove, /"native\.(repaired|copy)"/);
+    }
+  });
+
+  it('leave an archive from which the first backup reaches every row', async () => {
+    const folder = '/var/tmp/copy';
+    const ask = `cd / && runuser -u postgres -- psql -XAt -h ${folder} app -c "${ALL_ROWS}"`;
+    const restored = await hosts.check('pg01', `pgcm restore --to latest --into ${folder} >&2 && ${ask}`, patient);
+    assert.equal(restored.trim(), await sql(hosts, 'app1', ALL_ROWS));
+    assert.match(restored, /^[1-9]\d{2,}\|/);
+  });
+});

@@ -1,6 +1,13 @@
 import { join } from 'node:path';
-import { readSecrets, writeSecrets, type ClusterSecrets } from './certificates/cluster-secrets.js';
-import { guardFromDebian } from './debian/guard.js';
+import { withText } from '../config/toml-text.js';
+import {
+  readSecrets,
+  storedSecrets,
+  writeSecrets,
+  type ClusterSecrets,
+} from './certificates/cluster-secrets.js';
+import { endClusterGuard, guardFromDebian } from './debian/guard.js';
+import { editConfig } from './programs/config-edit.js';
 import type { System } from './system.js';
 
 /** The secrets, with the version that the data has now. `pgcm upgrade` has no permission to store that itself. */
@@ -14,7 +21,18 @@ export async function currentSecrets(system: Pick<System, 'read'>): Promise<Clus
 /** After a major upgrade, joining hosts need the new version, and apt must keep its packages. Needs root. */
 export async function followVersion(system: System): Promise<void> {
   const [stored, current] = [await readSecrets(system), await currentSecrets(system)];
-  if (current === undefined || current.postgres === stored?.postgres) return;
+  if (stored === undefined || current === undefined) return;
+  await forgetMovedFile(system, stored);
+  if (current.postgres === stored.postgres) return;
   await guardFromDebian(system, current);
   await writeSecrets(system, current);
+}
+
+/** Takes a postgresql.conf that has moved out of root's files. The secrets come last, so that a killed run is repeated. */
+async function forgetMovedFile(system: System, secrets: ClusterSecrets): Promise<void> {
+  const named = (await storedSecrets(system))?.place.configFile ?? '';
+  if (named === secrets.place.configFile) return;
+  await editConfig(system, (config) => withText(config, 'postgres-config-file', undefined));
+  await endClusterGuard(system, { configFile: named });
+  await writeSecrets(system, secrets);
 }

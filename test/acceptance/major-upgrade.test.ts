@@ -20,6 +20,7 @@ import { bootInstalledHosts } from './readme-disks.js';
 
 const [OLD, NEW] = ['15', '17'];
 const DATA = `/var/lib/postgresql/${OLD}/main`;
+const ETC = `/etc/postgresql/${OLD}/main`;
 const UPGRADE = `pgcm upgrade --to ${NEW} --max-pause 2m`;
 const patient = { timeoutMs: 600_000 };
 
@@ -50,14 +51,18 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     return stdout.replace(/\s+/g, ' ');
   }
 
-  it('a server that was taken over is refused, until the commands of the manual have run', async () => {
-    assert.match(await obstacles(), /its configuration is outside the data directory/);
-    for (const MEMBER of databaseHosts.toReversed()) {
-      const values = { MEMBER, VERSION: OLD, NAME: 'main', DATA };
-      await run(MEMBER, ...commandsOf('docs/upgrade.md', 'A server that was taken over', values));
-      await untilWell(hosts, MEMBER);
-    }
-    await run('pg01', `${UPGRADE} --dry-run`);
+  it('the dry run says that the configuration will move, and leaves it alone', async () => {
+    const list = `find ${ETC} ${DATA}/*.conf -not -name postgresql.auto.conf -printf '%p %y %s %T@\\n'`;
+    const files = (): Promise<readonly string[]> => Promise.all(databaseHosts.map((host) => run(host, list)));
+    for (const host of databaseHosts)
+      await run(host, `echo "site.host = '${host}'" >${ETC}/conf.d/site.conf`);
+    const before = await files();
+    const said = (await run('pg01', `${UPGRADE} --dry-run`)).replace(/\s+/g, ' ');
+    assert.match(
+      said,
+      new RegExp(`pg01, pg02, pg03: the upgrade moves ${ETC}/postgresql.conf into the data`),
+    );
+    assert.deepEqual(await files(), before);
   });
 
   it('a data directory that is a mount point is refused', async () => {
@@ -109,6 +114,17 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
   it('after --finish, all members run the new version, and the primary can move', async () => {
     await run('pg01', ...commandsOf('docs/upgrade.md', 'Finish, or go back').slice(0, 1));
     for (const host of databaseHosts) assert.equal(await run(host, `cat ${DATA}/PG_VERSION`), `${NEW}\n`);
+    await switchOver(hosts, 'pg01');
+  });
+
+  it("Debian's tools no longer know the server, and each member has kept its settings", async () => {
+    for (const host of databaseHosts) {
+      assert.equal(await run(host, 'pg_lsclusters --no-header'), '');
+      await run(host, 'systemctl start pgcm-renew');
+      await run(host, `test -z "$(grep -l ${ETC} /etc/pgcm/config.toml /etc/pgcm/join/secrets.json)"`);
+      await run(host, `DEBIAN_FRONTEND=noninteractive apt-get purge --yes postgresql-${OLD}`);
+      assert.equal(await run(host, `runuser -u postgres -- psql -XAtc 'show site.host'`), `${host}\n`);
+    }
     await switchOver(hosts, 'pg01');
   });
 

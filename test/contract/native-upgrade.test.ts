@@ -84,6 +84,38 @@ describe(`an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
   });
 });
 
+describe('an upgrade of members whose configuration is outside their data', () => {
+  let site: UpgradedCluster;
+  before(async () => {
+    site = await UpgradedCluster.start({ isOutside: true });
+  });
+  after(() => site.remove());
+
+  it('moves it, also if the upgrade is undone, and can go back to the reserve', async () => {
+    const content = await site.sql(CONTENT);
+    const { members } = site.cluster;
+    const ownSettings = (): Promise<unknown[]> =>
+      Promise.all(members.map((one) => one.ask('SHOW site.member')));
+    const upgrading = site.upgrade(4);
+    const primary = await site.cluster.primary();
+    await eventually(() => besideData(primary).includes('data.pgcm-upgrade'), { limit: 300_000, every: 20 });
+    await primary.ask(OUTDATED_VIEW);
+    assert.match(await upgrading, /the upgrade\s+moves[^]*Undone: /);
+    await site.noticedNothing();
+    await site.allRun(OLD, content);
+    assert.deepEqual(await ownSettings(), ['pg01', 'pg02', 'pg03']);
+    await site.sql('DROP VIEW gone');
+    await site.upgrade(0);
+    await site.noticedNothing();
+    await site.stopWriting();
+    await site.pgcm(0, 'upgrade', '--back', '--yes');
+    await site.allRun(OLD, content);
+    assert.deepEqual(await ownSettings(), ['pg01', 'pg02', 'pg03']);
+    for (const member of members)
+      assert.equal(await member.ask('SHOW hba_file'), join(member.data, 'pg_hba.conf'));
+  });
+});
+
 describe('an upgrade of two members', () => {
   let site: UpgradedCluster;
   before(async () => (site = await UpgradedCluster.start({ members: 2 })));

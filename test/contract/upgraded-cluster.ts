@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { readdirSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readdirSync, renameSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { chooseRelease, postgresPlaces } from '../../playground/release.js';
@@ -37,11 +38,15 @@ export class UpgradedCluster {
 
   private constructor(private readonly site: MonitoredCluster) {}
 
-  /** @param lacking this member does not get the new version */
-  static async start({ members = 3, lacking = '' } = {}): Promise<UpgradedCluster> {
+  /**
+   * @param lacking this member does not get the new version
+   * @param isOutside whether the configuration is outside the data directory, as on Debian
+   */
+  static async start({ members = 3, lacking = '', isOutside = false } = {}): Promise<UpgradedCluster> {
     assert.ok(OLD !== '' && OLD < NEW, 'set PGCM_POSTGRESQL to an older version');
     const made = new UpgradedCluster(await monitoredCluster({ version: OLD, members }));
     for (const member of made.cluster.members) if (member.name !== lacking) member.addPrograms(NEW);
+    if (isOutside) await made.#moveConfigurationOut();
     await made.sql(SCHEMA);
     made.#writing = made.#write();
     return made;
@@ -49,6 +54,28 @@ export class UpgradedCluster {
 
   get cluster(): NativeCluster {
     return this.site.cluster;
+  }
+
+  async #moveConfigurationOut(): Promise<void> {
+    const { members } = this.cluster;
+    await Promise.all(members.map((member) => member.crash()));
+    for (const member of members) {
+      const folder = join(member.folder, 'etc');
+      const main = join(folder, 'postgresql.conf');
+      mkdirSync(folder);
+      for (const name of ['postgresql.conf', 'pg_hba.conf'])
+        renameSync(join(member.data, name), join(folder, name));
+      const lines = [
+        `data_directory = '${member.data}'`,
+        `hba_file = '${folder}/pg_hba.conf'`,
+        `site.member = '${member.name}'`,
+      ];
+      appendFileSync(main, `${lines.join('\n')}\n`);
+      member.configure(`postgres-config-file = "${main}"`);
+      member.start();
+    }
+    await this.cluster.isComplete();
+    await this.isWell();
   }
 
   async #write(): Promise<void> {

@@ -13,7 +13,10 @@ export interface ServerOptions {
    * looks for matching binaries in the standard location.
    */
   readonly binDir: string;
-  /** The path of postgresql.conf. If empty, pgcm uses the one in the data directory. */
+  /**
+   * The path of postgresql.conf. If empty, pgcm uses the one in the data directory. A major upgrade makes it empty, so do
+   * not keep the value.
+   */
   readonly configFile: string;
   /** PostgreSQL appends its output to this file. */
   readonly logFile: string;

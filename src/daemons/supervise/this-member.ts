@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
+import { configFileInUse } from '../../adapters/postgres/settings/moved-file.js';
 import type { ConfigOf } from '../../config/options.js';
 import { replicationOptions } from '../local-postgres.js';
 import { parseAddress, type Address } from '../../domain/address.js';
@@ -33,7 +34,9 @@ export function serverOptions(
     member: memberName(config),
     dataDirectory,
     binDir: config['postgres-bin-dir'],
-    configFile: config['postgres-config-file'],
+    get configFile() {
+      return configFileInUse(config['postgres-config-file'], config['agent-state-dir']);
+    },
     logFile: config['postgres-log-file'] || DEFAULT_LOG_FILE,
     stateDirectory: config['agent-state-dir'],
     local: replicationOptions(config, undefined),

@@ -16,6 +16,8 @@ export interface UpgradeFindings {
   readonly lines?: readonly string[] | undefined;
   /** Whether the programs of the new version work on this member. */
   readonly canRehearse?: boolean | undefined;
+  /** The postgresql.conf that the upgrade moves into the data directory. */
+  readonly moves?: string | undefined;
   readonly predicted?: Milliseconds | undefined;
   /** The system identifier and the checkpoint of the upgraded data. */
   readonly system?: string | undefined;

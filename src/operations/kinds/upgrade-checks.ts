@@ -1,4 +1,5 @@
 import { NEWEST_FORMAT } from '../../domain/formats.js';
+import type { Answer } from '../../domain/operations/operation.js';
 import { isPromotable, memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { UpgradePlan } from '../../domain/operations/upgrade-state.js';
@@ -55,7 +56,8 @@ export const checks: Planner = {
             orders: orders(world, 'rehearse', [operation.from]),
           })
         : step('decide', '');
-    return withObstacles({ ...next, lines: trial.notices.map((text) => `Note: ${text}`) }, obstacles);
+    const notes = [...trial.notices, ...movedFiles(world)];
+    return withObstacles({ ...next, lines: notes.map((text) => `Note: ${text}`) }, obstacles);
   },
 
   rehearse(world) {
@@ -93,10 +95,22 @@ function withObstacles(next: Next, obstacles: readonly string[]): Next {
   return { ...next, lines: [...(next.lines ?? []), ...obstacles.map((text) => OBSTACLE + text)] };
 }
 
-/** Members often have the same obstacle, and it is listed once. */
-function foundByMembers(world: World): readonly string[] {
-  const found = answers(world).flatMap(({ member, problem, upgrade }) =>
-    [problem, ...(upgrade?.lines ?? [])].filter(Boolean).map((text) => ({ member, text })),
+const foundByMembers = (world: World): readonly string[] =>
+  listedOnce(world, ({ problem, upgrade }) => [problem, ...(upgrade?.lines ?? [])].filter(Boolean));
+
+const movedFiles = (world: World): readonly string[] =>
+  listedOnce(world, ({ upgrade }) =>
+    upgrade?.moves === undefined
+      ? []
+      : [
+          `the upgrade moves ${upgrade.moves} into the data directory, with the configuration files beside it`,
+        ],
+  );
+
+/** Members often say the same, and it is listed once. */
+function listedOnce(world: World, textsOf: (answer: Answer) => readonly string[]): readonly string[] {
+  const found = answers(world).flatMap((answer) =>
+    textsOf(answer).map((text) => ({ member: answer.member, text })),
   );
   return [...new Set(found.map(({ text }) => text))].map(
     (text) => `${named(found.filter((one) => one.text === text).map(({ member }) => member))}: ${text}`,

@@ -24,6 +24,7 @@ import {
   type Stopped,
 } from './bundle.js';
 import { CONTROL, versionIn } from './folders.js';
+import { moveConfiguration } from './move-configuration.js';
 import { carryOver } from './own-files.js';
 import type { Tools } from './tools.js';
 
@@ -48,6 +49,7 @@ export async function convertPrimary(
   const { data, staged } = tools.folders;
   if (!(await primary.shutDown(STOP_LIMIT, tools.signal)))
     throw new PgcmError('refused', 'PostgreSQL did not shut down cleanly');
+  await moveConfiguration(tools.options, tools.signal);
   const final = await controlOf(tools, data);
   const stoppedAt = (await stat(join(data, CONTROL))).mtimeMs;
   const finalCheckpoint = formatPosition(final.checkpoint);
@@ -88,6 +90,7 @@ export async function convertStandby(
   await wait('replaying the final checkpoint', async () => (await tools.ask(replayed)).length > 0);
   await server.stop('fast', tools.signal);
   await requireFinalCheckpoint(tools, stopped);
+  await moveConfiguration(tools.options, tools.signal);
   if (isReserve) return;
   await fetch('linked.json');
   await fetch('files.tar.gz');

@@ -9,6 +9,8 @@ import { makeFolder } from '../../adapters/postgres/files.js';
 import { VERSION_PLACEHOLDER } from '../../adapters/postgres/process/programs.js';
 import { quoteText } from '../../adapters/postgres/settings/settings.js';
 import { versionIn } from './folders.js';
+import { writeOuterFiles } from './move-configuration.js';
+import { readOuterFiles } from './outer-files.js';
 import { carryOver } from './own-files.js';
 import type { Tools } from './tools.js';
 
@@ -42,12 +44,13 @@ export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<Upgra
     const lines = [...ofData, ...ofBackups, ...(await startObstacles(confined, wanted.version))];
     // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
     const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
-    return { version, lines, canRehearse: !isPrepared };
+    const { configFile } = tools.options;
+    return { version, lines, canRehearse: !isPrepared, ...(configFile !== '' && { moves: configFile }) };
   });
 }
 
 async function placeObstacles(tools: Tools, version: number): Promise<readonly string[]> {
-  const { binDir, configFile } = tools.options;
+  const { binDir } = tools.options;
   const [row] = await tools.ask(
     `SELECT current_setting('server_version_num')::int BETWEEN 170000 AND 170005 AS is_faulty`,
   );
@@ -60,8 +63,13 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
     !isFixed &&
       !(await isInstalled().catch(() => false)) &&
       `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}`,
-    configFile !== '' &&
-      'its configuration is outside the data directory, and Debian\'s tools would delete the upgraded data with the old version. See "A server that was taken over" in docs/upgrade.md',
+    await readOuterFiles(tools.options, tools.signal).then(
+      () => false as const,
+      (error: unknown) => {
+        tools.signal.throwIfAborted();
+        return describeError(error);
+      },
+    ),
     ...(await allLimits(tools.options, tools.signal)).map(
       ({ prevents, text }) => prevents.includes('upgrade') && text,
     ),
@@ -143,6 +151,8 @@ const LIBRARIES = `SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND pr
 async function startObstacles(tools: Tools, version: number): Promise<readonly string[]> {
   const { rehearsal } = tools.folders;
   await carryOver(tools, rehearsal, 'copy');
+  const outer = await readOuterFiles(tools.options, tools.signal);
+  await writeOuterFiles(outer, rehearsal);
   const libraries = new Set((await namesEverywhere(tools, LIBRARIES)).map(([, name]) => name));
   const small = [
     'shared_buffers=16MB',
@@ -179,10 +189,12 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
         ]),
   ];
   if (lines.length > 0 || status === 0) return lines;
+  const said = [...outer].reduce(
+    (text, [name, { from }]) => text.replaceAll(join(rehearsal, name), () => from),
+    all(/(?:LOG|FATAL): +(.*)/g).join('; '),
+  );
   return [
-    `PostgreSQL ${version} rejects the configuration: ${all(/(?:LOG|FATAL): +(.*)/g)
-      .join('; ')
-      .replaceAll(rehearsal, tools.folders.data)}`,
+    `PostgreSQL ${version} rejects the configuration: ${said.replaceAll(rehearsal, tools.folders.data)}`,
   ];
 }
 

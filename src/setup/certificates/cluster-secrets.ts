@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { z } from 'zod';
 import { bouncerAccess } from '../../adapters/postgres/data/inheritance.js';
+import { configFileInUse } from '../../adapters/postgres/settings/moved-file.js';
 import { places } from '../places.js';
 import { parseStored, withFormat } from '../stored-file.js';
 import { onlyJoinService, type System } from '../system.js';
@@ -55,6 +56,14 @@ export type ClusterSecrets = z.infer<typeof clusterSecrets>;
  * @throws PgcmError `unsupported` if a newer pgcm has stored the secrets
  */
 export async function readSecrets(system: Pick<System, 'read'>): Promise<ClusterSecrets | undefined> {
+  const stored = await storedSecrets(system);
+  if (stored === undefined) return undefined;
+  const { place } = stored;
+  return { ...stored, place: { ...place, configFile: configFileInUse(place.configFile, places.state) } };
+}
+
+/** Like `readSecrets`, but may name a postgresql.conf that a major upgrade has just moved. */
+export async function storedSecrets(system: Pick<System, 'read'>): Promise<ClusterSecrets | undefined> {
   const text = await system.read(places.secrets);
   return text === undefined ? undefined : parseStored(clusterSecrets, text, places.secrets);
 }

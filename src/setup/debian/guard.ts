@@ -1,6 +1,6 @@
 import { dirname } from 'node:path';
 import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
-import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
+import type { ClusterSecrets, Place } from '../certificates/cluster-secrets.js';
 import { places } from '../places.js';
 import { programOf } from '../programs/postmaster.js';
 import { worldReadable, type System } from '../system.js';
@@ -86,6 +86,12 @@ async function release(system: System, { unit }: DebianCluster): Promise<void> {
 
 export async function endGuard(system: System, { place }: Pick<Server, 'place'>): Promise<void> {
   await removeFiles(system, guardFiles(debianClusterOf(place)));
+}
+
+/** For a server that Debian's tools no longer know. */
+export async function endClusterGuard(system: System, place: Pick<Place, 'configFile'>): Promise<void> {
+  const cluster = debianClusterOf(place);
+  if (cluster !== undefined) await removeFiles(system, [dropInOf(cluster.unit)]);
 }
 
 /** Also removes folders for drop-ins that become empty. */

@@ -7,7 +7,7 @@ import { formatSize } from '../../util/text/sizes.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import type { Place } from '../certificates/cluster-secrets.js';
 import type { ConfigEntry, ConfigTree } from './join-protocol.js';
-import { filesNamedIn, type Syntax } from './named-files.js';
+import { filesNamedIn, type Syntax } from '../../adapters/postgres/settings/named-files.js';
 import { places } from '../places.js';
 
 /** The limits for the folder of postgresql.conf. */

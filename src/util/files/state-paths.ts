@@ -14,6 +14,7 @@ export type StateEntry =
   | 'postmaster' // the postmaster that pgcm has started
   | 'slots' // the replication slots that pgcm has created
   | 'configuration' // a copy of this member's configuration files, while its data is replaced
+  | 'moved-from' // the postgresql.conf that a major upgrade has moved into the data directory
   | 'check' // a folder in which PostgreSQL checks new settings
   | 'places' // the folders that pgcm has made for tablespaces and WAL
   | 'layout.json' // where the tablespaces and the WAL of this member lie

@@ -41,6 +41,8 @@ export class PostgresConfigurator implements Configurator {
   readonly #options: ServerOptions;
   /** Asking PostgreSQL for this path starts a process, which is too costly for each regular check. */
   #hbaFile: string | undefined;
+  /** The postgresql.conf that has named `#hbaFile`. */
+  #mainFile = '';
 
   constructor(options: ServerOptions) {
     this.#options = options;
@@ -228,6 +230,8 @@ export class PostgresConfigurator implements Configurator {
   }
 
   async #findHbaFile(signal: AbortSignal): Promise<string> {
+    const mainFile = mainFileOf(this.#options);
+    if (mainFile !== this.#mainFile) [this.#mainFile, this.#hbaFile] = [mainFile, undefined];
     this.#hbaFile ??= await configuredValue(this.#options, 'hba_file', signal);
     if (this.#hbaFile !== undefined) return this.#hbaFile;
     throw new PgcmError(

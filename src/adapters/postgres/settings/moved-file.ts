@@ -1,0 +1,17 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { statePath } from '../../../util/files/state-paths.js';
+
+/**
+ * `pgcm upgrade` moves postgresql.conf into the data directory, but may not change root's files, which still name it.
+ * So one rename of that file decides, for pgcm and for Debian's tools alike. A note in the state directory tells this
+ * from a file that is just lost.
+ * @returns the named file, or '' if it has moved
+ */
+export function configFileInUse(named: string, stateDirectory: string): string {
+  if (named === '' || existsSync(named)) return named;
+  try {
+    return readFileSync(statePath(stateDirectory, 'moved-from'), 'utf8') === named ? '' : named;
+  } catch {
+    return named;
+  }
+}

@@ -50,6 +50,7 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
       ask(signal, (api) => api.prepareTarget(order, mandate, signal)),
     terminate: (order, mandate, timeout, signal) =>
       ask(signal, (api) => api.terminate(order, mandate, timeout, signal)),
+    endSessions: (order, mandate, signal) => ask(signal, (api) => api.endSessions(order, mandate, signal)),
     rejoin: (order, mandate, signal) => ask(signal, (api) => api.rejoin(order, mandate, signal)),
     // The caller owns the connections in `speakers`, and closes them.
     close: () => undefined,

@@ -1,5 +1,5 @@
 import type { PostgresInspection, WalSender } from './checks/inspection.js';
-import type { Probe, Terminated } from './cluster/node-api.js';
+import type { Probe, SessionsOrder, Terminated } from './cluster/node-api.js';
 import type { Milliseconds } from './time.js';
 
 export interface PostgresState {
@@ -34,6 +34,8 @@ export interface Postgres {
   checkpoint(signal: AbortSignal): Promise<void>;
   /** Terminates backends whose transactions have been open for at least `olderThan`. */
   terminate(olderThan: Milliseconds, signal: AbortSignal): Promise<readonly Terminated[]>;
+  /** Terminates backends as soon as they are idle. @returns those that are left */
+  endSessions(order: SessionsOrder, signal: AbortSignal): Promise<readonly number[]>;
   /** SHOW data_directory. */
   dataDirectory(signal: AbortSignal): Promise<string>;
 }

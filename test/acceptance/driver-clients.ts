@@ -15,7 +15,17 @@ export interface Client {
   readonly name: string;
   readonly endpoint: Endpoint;
   readonly command: string;
+  /** A busy client hardly rests. It has the database `busy_ENDPOINT`, so the same program can also run in `app`. */
+  readonly isBusy?: boolean;
+  /** Whether systemd starts the program again after a failure. */
+  readonly restarts?: boolean;
 }
+
+export const busyDatabase = (endpoint: Endpoint): string => `busy_${endpoint}`;
+
+/** Names the client's unit and its files. */
+export const idOf = ({ name, endpoint, isBusy }: Client): string =>
+  isBusy === true ? `${name}-${busyDatabase(endpoint)}` : name;
 
 const jars = ['postgresql', 'HikariCP', 'slf4j-api', 'slf4j-nop'].map(
   (name) => `/usr/share/java/${name}.jar`,
@@ -42,7 +52,7 @@ export interface Round {
   readonly text: string;
 }
 
-/** The rounds of each client, by its name. */
+/** The rounds of each client, by its id. */
 export type Rounds = ReadonlyMap<string, readonly Round[]>;
 
 /** Some drivers prepare a statement only after five runs on one connection. */
@@ -53,11 +63,29 @@ export function url(endpoint: Endpoint, database = 'app'): string {
   return `postgresql://app:$(head -n 1 /etc/pgcm/app.pgpass | cut -d: -f5)@localhost:${ports[endpoint]}/${database}`;
 }
 
-/** Starts a program in the background. Its output goes to NAME.out and NAME.err. */
-export async function startProgram(hosts: Hosts, { name, endpoint, command }: Client): Promise<void> {
-  const files = `-p StandardOutput=file:${programs}/${name}.out -p StandardError=file:${programs}/${name}.err`;
-  const unit = `--unit=client-${name} --working-directory=${programs} --setenv=DATABASE_URL=${url(endpoint)}`;
-  await hosts.check('app1', `systemd-run ${unit} ${files} sh -c '${command}'`);
+/** Starts a program in the background. Its output goes to ID.out and ID.err. */
+export async function startProgram(hosts: Hosts, client: Client): Promise<void> {
+  const { endpoint, command, isBusy = false, restarts = false } = client;
+  const id = idOf(client);
+  const options = [
+    `--unit=client-${id} --working-directory=${programs} -p Restart=${restarts ? 'on-failure' : 'no'}`,
+    `-p StandardOutput=append:${programs}/${id}.out -p StandardError=append:${programs}/${id}.err`,
+    `--setenv=DATABASE_URL=${url(endpoint, isBusy ? busyDatabase(endpoint) : 'app')}`,
+    `--setenv=REST_MS=${isBusy ? 10 : 100}`,
+  ];
+  await hosts.check('app1', `systemd-run ${options.join(' ')} sh -c '${command}'`);
+}
+
+/** Fails if one of the programs has ended by itself. */
+export async function stopPrograms(hosts: Hosts, some: readonly Client[]): Promise<void> {
+  const units = some.map((client) => `client-${idOf(client)}`);
+  const { stdout } = await hosts.run(
+    'app1',
+    `systemctl is-active ${units.join(' ')}; systemctl stop ${units.join(' ')}`,
+  );
+  const ended = units.filter((_, at) => stdout.split('\n')[at] !== 'active');
+  if (ended.length > 0)
+    assert.fail(`these programs have ended: ${ended.join(', ')}\n${await lastOutput(hosts)}`);
 }
 
 /** The end of each program's output, for the message of a failed test. */
@@ -65,8 +93,8 @@ export async function lastOutput(hosts: Hosts): Promise<string> {
   return (await hosts.run('app1', `cd ${programs} && tail -n 8 *.out *.err`)).stdout;
 }
 
-export async function readRounds(hosts: Hosts): Promise<Rounds> {
-  const files = clients.map(({ name }) => `${name}.out`).join(' ');
+async function readRounds(hosts: Hosts, some: readonly Client[]): Promise<Rounds> {
+  const files = some.map((client) => `${idOf(client)}.out`).join(' ');
   const output = await hosts.check('app1', `cd ${programs} && tail -v -n +1 ${files}`);
   const rounds = new Map<string, readonly Round[]>();
   for (const part of output.split(/\n?==> /).slice(1)) {
@@ -91,20 +119,16 @@ export function between(earlier: Rounds, later: Rounds, name: string): readonly 
 }
 
 /** Waits until every worker has done enough new rounds to use prepared statements. Fails if a client does not work. */
-export async function untilAllWork(hosts: Hosts): Promise<Rounds> {
-  const before = await readRounds(hosts);
+export async function untilAllWork(hosts: Hosts, some: readonly Client[]): Promise<Rounds> {
+  const before = await readRounds(hosts, some);
   let now = before;
   const stuck = (): readonly string[] =>
-    clients
-      .map(({ name }) => name)
-      .filter((name) => {
-        const done = between(before, now, name).filter(({ isOk }) => isOk);
-        return workers.some(
-          (one) => done.filter(({ worker }) => worker === one).length < roundsUntilPrepared,
-        );
-      });
+    some.map(idOf).filter((name) => {
+      const done = between(before, now, name).filter(({ isOk }) => isOk);
+      return workers.some((one) => done.filter(({ worker }) => worker === one).length < roundsUntilPrepared);
+    });
   const allWork = async (): Promise<boolean> => {
-    now = await readRounds(hosts);
+    now = await readRounds(hosts, some);
     return stuck().length === 0;
   };
   await eventually(allWork, { limit: 120_000, every: 1_000 }).catch(async (error: unknown) =>

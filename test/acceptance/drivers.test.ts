@@ -8,13 +8,18 @@ import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import {
   between,
+  busyDatabase,
   clients,
+  idOf,
   lastOutput,
   node,
   startProgram,
+  stopPrograms,
   untilAllWork,
   url,
   workers,
+  type Client,
+  type Endpoint,
   type Round,
   type Rounds,
 } from './driver-clients.js';
@@ -26,6 +31,8 @@ export const needsMachineAlone = 'eight clients in six languages run beside a wh
 
 const release = chooseRelease(undefined, process.env).name;
 const patient = { timeoutMs: 180_000 };
+const WRITTEN =
+  'create table written (id bigserial primary key, client text, worker int, n int, unique (client, worker, n))';
 
 describe(`real drivers with their default settings, on Debian ${release}`, () => {
   let hosts: Hosts;
@@ -37,34 +44,90 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await installPrograms(hosts, 'app1', release);
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
-    await sql(
-      hosts,
-      'app1',
-      'create table written (id bigserial primary key, client text, worker int, n int, unique (client, worker, n))',
-    );
+    await ask('app', WRITTEN);
     for (const client of clients) await startProgram(hosts, client);
   });
   after(() => hosts.end());
 
+  const createDatabase = async (name: string): Promise<unknown> =>
+    hosts.check(await primaryOf(hosts), `cd / && runuser -u postgres -- createdb --owner app ${name}`);
+
+  const ask = async (database: string, statement: string): Promise<string> =>
+    (await hosts.check('app1', `psql -XAtc '${statement}' ${url('pooled', database)}`, patient)).trim();
+
   /**
-   * Waits until all clients work. Then checks the errors since the last call.
+   * Waits until the clients work. Then checks the errors since the last call.
    * @param allowed the most errors that one worker of a client may see. A worker uses one connection at a time.
+   * @returns the errors
    */
-  async function checkErrors(allowed: { readonly pooled: number; readonly session: number }): Promise<void> {
+  async function checkErrors(
+    allowed: Readonly<Record<Endpoint, number>>,
+    some = clients,
+  ): Promise<readonly string[]> {
     const earlier = checked;
-    checked = await untilAllWork(hosts);
-    const tooMany = clients.flatMap(({ name, endpoint }) =>
-      workers.flatMap((worker) => {
-        const errors = between(earlier, checked, name).filter((one) => !one.isOk && one.worker === worker);
-        return errors.length > allowed[endpoint]
-          ? errors.map(({ text }) => `${name} ${worker}: ${text}`)
-          : [];
+    checked = new Map([...earlier, ...(await untilAllWork(hosts, some))]);
+    const found = some.flatMap((client) =>
+      workers.map((worker) => {
+        const errors = between(earlier, checked, idOf(client)).filter(
+          (one) => !one.isOk && one.worker === worker,
+        );
+        const texts = errors.map(({ text }) => `${idOf(client)} ${worker}: ${text}`);
+        return { texts, areTooMany: errors.length > allowed[client.endpoint] };
       }),
     );
-    assert.deepEqual(tooMany, []);
+    assert.deepEqual(
+      found.flatMap(({ texts, areTooMany }) => (areTooMany ? texts : [])),
+      [],
+    );
+    return found.flatMap(({ texts }) => texts);
   }
 
-  it('work while nothing happens', () => checkErrors({ pooled: 0, session: 0 }));
+  /** Every client got its own results, and no acknowledged row is lost. */
+  async function checkRows(database: string, some: readonly Client[]): Promise<void> {
+    const stored = new Set((await ask(database, 'select client, worker, n from written')).split('\n'));
+    for (const client of some) {
+      const { name } = client;
+      const done = (checked.get(idOf(client)) ?? []).filter(({ isOk }) => isOk);
+      assert.notEqual(done.length, 0);
+      const isWrong = ({ n, text }: Round): boolean => text !== `${name}:${n}`;
+      const isLost = ({ worker, n }: Round): boolean => !stored.has(`${name}|${worker}|${n}`);
+      assert.deepEqual(
+        { name, wrong: done.filter(isWrong), lost: done.filter(isLost) },
+        { name, wrong: [], lost: [] },
+      );
+    }
+  }
+
+  const output = (client: Client): Promise<string> =>
+    hosts.check('app1', `cat ${programs}/${idOf(client)}.out`);
+  const jobsOf = async (client: Client): Promise<readonly string[]> =>
+    (await output(client)).match(/^job \d+$/gm) ?? [];
+
+  async function startQueue(queue: Client, producer: Client): Promise<void> {
+    await startProgram(hosts, queue);
+    await eventually(async () => /^ready$/m.test(await output(queue)), { limit: 60_000, every: 500 });
+    await startProgram(hosts, producer);
+  }
+
+  async function checkJobs(queue: Client, producer: Client): Promise<void> {
+    // The producer ends at its first error.
+    await stopPrograms(hosts, [producer]);
+    const added = await jobsOf(producer);
+    assert.notEqual(added.length, 0);
+    let missing = added;
+    const allRan = async (): Promise<boolean> => {
+      const ran = new Set(await jobsOf(queue));
+      missing = added.filter((job) => !ran.has(job));
+      return missing.length === 0;
+    };
+    await eventually(allRan, { limit: 60_000, every: 500 }).catch(async () =>
+      assert.fail(`these jobs did not run: ${missing.join(', ')}\n${await lastOutput(hosts)}`),
+    );
+  }
+
+  it('work while nothing happens', async () => {
+    await checkErrors({ pooled: 0, session: 0 });
+  });
 
   it('node-pg-migrate migrates through the session endpoint, and does not disturb them', async () => {
     const migrate = `cd ${programs} && DATABASE_URL=${url('session')} ${node} node_modules/.bin/node-pg-migrate up`;
@@ -86,7 +149,7 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
   });
 
   it('pg_dump | pg_restore copies their database through the session endpoint, and does not disturb them', async () => {
-    await hosts.check(await primaryOf(hosts), 'cd / && runuser -u postgres -- createdb --owner app copy');
+    await createDatabase('copy');
     const rows = await sql(hosts, 'app1', 'select count(*) from written');
     const [from, to] = [url('session'), url('session', 'copy')];
     const restore = `pg_restore --exit-on-error --dbname ${to}`;
@@ -96,15 +159,17 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await checkErrors({ pooled: 0, session: 0 });
   });
 
-  describe('with graphile-worker, which waits for jobs with LISTEN', () => {
-    const output = (name: string): Promise<string> => hosts.check('app1', `cat ${programs}/${name}.out`);
-    const jobsIn = (text: string): readonly string[] => text.match(/^job \d+$/gm) ?? [];
+  const producer: Client = { name: 'producer', endpoint: 'pooled', command: `${node} producer.mjs` };
 
-    before(async () => {
-      await startProgram(hosts, { name: 'queue', endpoint: 'session', command: `${node} queue.mjs` });
-      await eventually(async () => /^ready$/m.test(await output('queue')), { limit: 60_000, every: 500 });
-      await startProgram(hosts, { name: 'producer', endpoint: 'pooled', command: `${node} producer.mjs` });
-    });
+  describe('with graphile-worker, which waits for jobs with LISTEN', () => {
+    // It exits if it completes a job just as its session ends.
+    const queue: Client = {
+      name: 'queue',
+      endpoint: 'session',
+      command: `${node} queue.mjs listen`,
+      restarts: true,
+    };
+    before(() => startQueue(queue, producer));
 
     it('pooled clients see no error in three switchovers, and a session sees at most one in each', async () => {
       for (let count = 0; count < 3; count++) {
@@ -113,21 +178,50 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
       }
     });
 
-    it('the queue has run every job that was added before, during and after the switchovers', async () => {
-      // The producer ends at its first error.
-      await hosts.check('app1', 'systemctl is-active client-producer && systemctl stop client-producer');
-      const added = jobsIn(await output('producer'));
-      assert.notEqual(added.length, 0);
-      let missing = added;
-      const allRan = async (): Promise<boolean> => {
-        const ran = new Set(jobsIn(await output('queue')));
-        missing = added.filter((job) => !ran.has(job));
-        return missing.length === 0;
-      };
-      await eventually(allRan, { limit: 60_000, every: 500 }).catch(async () =>
-        assert.fail(`these jobs did not run: ${missing.join(', ')}\n${await lastOutput(hosts)}`),
-      );
+    it('the queue has run every job that was added before, during and after the switchovers', async (test) => {
+      await checkJobs(queue, producer);
+      test.diagnostic(`starts of the queue: ${(await output(queue)).match(/^ready$/gm)?.length ?? 0}`);
+      await stopPrograms(hosts, [queue]);
     });
+  });
+
+  /** Runs these clients with hardly any rest through two switchovers. @returns their errors */
+  async function whileBusy(endpoint: Endpoint, some: readonly Client[]): Promise<readonly string[]> {
+    const busy = some.map((client): Client => ({ ...client, endpoint, isBusy: true }));
+    const errors: string[] = [];
+    await ask(busyDatabase(endpoint), WRITTEN);
+    for (const client of busy) await startProgram(hosts, client);
+    try {
+      await checkErrors({ pooled: 0, session: 0 }, [...clients, ...busy]);
+      for (let count = 0; count < 2; count++) {
+        await switchOver(hosts, 'pg01');
+        errors.push(...(await checkErrors({ pooled: 0, session: 1 }, [...clients, ...busy])));
+      }
+    } finally {
+      await stopPrograms(hosts, busy);
+    }
+    await checkRows(busyDatabase(endpoint), busy);
+    return errors;
+  }
+
+  it('on the session endpoint, a busy worker of any driver sees at most one error in a switchover', async (test) => {
+    await createDatabase(busyDatabase('session'));
+    for (const error of await whileBusy('session', clients)) test.diagnostic(error);
+  });
+
+  it('on the pooled endpoint, busy workers see no error in a switchover, and graphile-worker completes every job', async () => {
+    const queue: Client = { name: 'queue', endpoint: 'pooled', command: `${node} queue.mjs`, isBusy: true };
+    const [database, busyProducer] = [busyDatabase('pooled'), { ...producer, isBusy: true }];
+    await createDatabase(database);
+    await startQueue(queue, busyProducer);
+    await whileBusy(
+      'pooled',
+      clients.filter(({ endpoint }) => endpoint === 'pooled'),
+    );
+    await checkJobs(queue, busyProducer);
+    const left = 'select count(*) from graphile_worker._private_jobs';
+    await eventually(async () => (await ask(database, left)) === '0', { limit: 60_000, every: 500 });
+    await stopPrograms(hosts, [queue]);
   });
 
   it('each connection sees at most one error when the primary loses its power', async () => {
@@ -136,17 +230,5 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await checkErrors({ pooled: 1, session: 1 });
   });
 
-  it('every client got its own results, and no acknowledged row is lost', async () => {
-    const stored = new Set((await sql(hosts, 'app1', 'select client, worker, n from written')).split('\n'));
-    for (const { name } of clients) {
-      const done = (checked.get(name) ?? []).filter(({ isOk }) => isOk);
-      assert.notEqual(done.length, 0);
-      const isWrong = ({ n, text }: Round): boolean => text !== `${name}:${n}`;
-      const isLost = ({ worker, n }: Round): boolean => !stored.has(`${name}|${worker}|${n}`);
-      assert.deepEqual(
-        { name, wrong: done.filter(isWrong), lost: done.filter(isLost) },
-        { name, wrong: [], lost: [] },
-      );
-    }
-  });
+  it('every client got its own results, and no acknowledged row is lost', () => checkRows('app', clients));
 });

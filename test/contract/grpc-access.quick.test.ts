@@ -162,6 +162,7 @@ describe('access to the failover API', () => {
         reader.unmigrate(mandate, 5_000, never),
         reader.checkpoint(mandate, 5_000, never),
         reader.terminate({ olderThan: 1 }, mandate, 5_000, never),
+        reader.endSessions({ pids: [7], idleFor: 10, timeout: 40 }, mandate, never),
         reader.rejoin({ primary, timeout: 5_000 }, mandate, never),
         reader.probe(0, 5_000, never),
       ]) {

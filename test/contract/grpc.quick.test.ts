@@ -51,6 +51,9 @@ describe('the failover API', () => {
       assert.deepEqual(node.calls.at(-1), ['checkpoint', mandate]);
       assert.deepEqual(await api.terminate({ olderThan: 30_000 }, mandate, 2_000, never), node.ended);
       assert.deepEqual(node.calls.at(-1), ['terminate', { olderThan: 30_000 }, mandate]);
+      const sessions = { pids: [7, 8], idleFor: 10, timeout: 40 };
+      assert.deepEqual(await api.endSessions(sessions, mandate, never), [8]);
+      assert.deepEqual(node.calls.at(-1), ['endSessions', sessions, mandate]);
     } finally {
       api.close();
     }

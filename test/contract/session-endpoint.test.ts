@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { Client } from 'pg';
+import { LocalPostgres } from '../../src/adapters/postgres/client/postgres.js';
 import { eventually, stays } from '../support/eventually.js';
 import { EndpointHost } from './endpoint-host.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
@@ -113,6 +114,40 @@ for (const version of ['new', 'old'] as const) {
       await again.query('SELECT pg_advisory_lock(2)');
       assert.equal(await valueOf(await session(), 'pg_try_advisory_lock(2)'), false);
       await stays(async () => (await valueOf(again, 'pg_backend_pid()')) === pid, 700);
+    });
+
+    it('lets PostgreSQL end a session as in a shutdown, but only while it is idle', async () => {
+      const [idle, open, running, direct] = [
+        await session(),
+        await session(),
+        await session(),
+        await postgres.connect(),
+      ];
+      const codeOf = (client: Client): Promise<unknown> =>
+        new Promise((resolve) => client.once('error', (error) => resolve('code' in error && error.code)));
+      const codes = Promise.all([codeOf(idle), codeOf(open)]);
+      const busy = [await valueOf(open, 'pg_backend_pid()'), await valueOf(running, 'pg_backend_pid()')];
+      await direct.query('SELECT pg_advisory_lock(3)');
+      await open.query('BEGIN');
+      const blocked = running.query('SELECT pg_advisory_xact_lock(3)');
+      await eventually(
+        async () => (await valueOf(direct, '(SELECT NOT bool_and(granted) FROM pg_locks)')) === true,
+      );
+      await pause();
+      const login = { user: 'postgres', database: 'postgres', password: undefined, timeout: 10_000 };
+      const primary = new LocalPostgres({ socketDir: postgres.folder, port: postgres.port, ...login });
+      const pids = host.state?.backends?.sessions ?? [];
+      const end = (idleFor: number): Promise<readonly number[]> =>
+        primary.endSessions({ pids, idleFor, timeout: 50 }, new AbortController().signal);
+      assert.equal((await end(60_000)).length, 3);
+      assert.deepEqual(new Set(await end(10)), new Set(busy));
+      assert.equal((await open.query('COMMIT')).command, 'COMMIT');
+      await end(10);
+      assert.deepEqual(await codes, ['57P01', '57P01']);
+      await direct.query('SELECT pg_advisory_unlock(3)');
+      await direct.end();
+      await blocked;
+      assert.equal(await whereIs(await reconnect(move)), NEW);
     });
 
     it('holds new sessions while the primary is lost, and closes the old ones when there is a new primary', async () => {

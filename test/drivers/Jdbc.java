@@ -9,6 +9,7 @@ import java.util.concurrent.locks.LockSupport;
 /** JDBC with HikariCP, as in Spring Boot. */
 public class Jdbc {
   private static final HikariDataSource pool = new HikariDataSource();
+  private static final long restMs = Long.parseLong(System.getenv("REST_MS"));
 
   public static void main(String[] args) {
     URI url = URI.create(System.getenv("DATABASE_URL"));
@@ -26,7 +27,7 @@ public class Jdbc {
       } catch (SQLException | RuntimeException error) {
         System.out.println("error " + worker + " " + n + " " + error.toString().replace('\n', ' '));
       }
-      LockSupport.parkNanos(100_000_000);
+      LockSupport.parkNanos(restMs * 1_000_000);
     }
   }
 

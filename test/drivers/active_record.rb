@@ -19,7 +19,7 @@ def work(worker)
     rescue StandardError => error
       print "error #{worker} #{n} #{error.class} #{error.message.inspect}\n"
     end
-    sleep 0.1
+    sleep ENV.fetch('REST_MS').to_i / 1000.0
   end
 end
 

@@ -13,6 +13,7 @@ import (
 )
 
 var name = os.Args[1]
+var rest, _ = time.ParseDuration(os.Getenv("REST_MS") + "ms")
 
 func writeAndRead(db *sql.DB, worker int, n int) (result string, err error) {
 	tx, err := db.Begin()
@@ -39,7 +40,7 @@ func work(db *sql.DB, worker int) {
 		} else {
 			fmt.Println("ok", worker, n, result)
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(rest)
 	}
 }
 

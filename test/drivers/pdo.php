@@ -22,5 +22,5 @@ for ($n = 1; ; $n++) {
     } catch (PDOException $error) {
         echo "error $worker $n " . json_encode($error->getMessage()) . "\n";
     }
-    usleep(100_000);
+    usleep(1000 * (int) getenv('REST_MS'));
 }

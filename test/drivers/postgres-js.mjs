@@ -17,7 +17,7 @@ async function work(worker) {
     } catch (error) {
       console.log(`error ${worker} ${n} ${JSON.stringify(String(error))}`);
     }
-    await delay(100);
+    await delay(Number(process.env.REST_MS));
   }
 }
 

@@ -1,4 +1,4 @@
-// Adds a job for queue.mjs ten times a second, with node-postgres. It prints the number of each job, and ends at an error.
+// Adds jobs for queue.mjs, with node-postgres. It prints the number of each job, and ends at an error.
 import { setTimeout as delay } from 'node:timers/promises';
 import pg from 'pg';
 
@@ -7,5 +7,5 @@ const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 for (let n = 1; ; n++) {
   await pool.query("select graphile_worker.add_job('count', $1)", [{ n }]);
   console.log(`job ${n}`);
-  await delay(100);
+  await delay(Number(process.env.REST_MS));
 }

@@ -20,7 +20,7 @@ async def work(pool: asyncpg.Pool, worker: int) -> None:
             print("ok", worker, n, result, flush=True)
         except Exception as error:
             print("error", worker, n, repr(error), flush=True)
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(int(os.environ["REST_MS"]) / 1000)
 
 
 async def main() -> None:

@@ -28,7 +28,7 @@ def work(worker: int) -> None:
             say(f"ok {worker} {n} {result}")
         except Exception as error:
             say(f"error {worker} {n} {error!r}")
-        time.sleep(0.1)
+        time.sleep(int(os.environ["REST_MS"]) / 1000)
 
 
 for number in (1, 2, 3):

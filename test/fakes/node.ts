@@ -12,6 +12,7 @@ import type {
   Probe,
   RejoinOrder,
   RejoinOutcome,
+  SessionsOrder,
   Terminated,
   TargetOrder,
   TargetState,
@@ -151,6 +152,10 @@ export class FakeNode implements NodeService {
 
   terminate(order: TerminateOrder, on: Mandate): Promise<readonly Terminated[]> {
     return this.#act(this.ended, 'terminate', order, on);
+  }
+
+  endSessions(order: SessionsOrder, on: Mandate): Promise<readonly number[]> {
+    return this.#act(order.pids.slice(1), 'endSessions', order, on);
   }
 
   rejoin(order: RejoinOrder, on: Mandate): Promise<RejoinOutcome> {

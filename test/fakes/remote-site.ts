@@ -131,6 +131,7 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
     checkpoint: (mandate, _timeout, signal) => call('checkpoint', mandate, signal),
     prepareTarget: (order, mandate, signal) => call('prepareTarget', order, mandate, signal),
     terminate: (order, mandate, _timeout, signal) => call('terminate', order, mandate, signal),
+    endSessions: (order, mandate, signal) => call('endSessions', order, mandate, signal),
     rejoin: (order, mandate, signal) => call('rejoin', order, mandate, signal),
     on: (member) => apiOf(endpoint, node.on?.(member) ?? {}, dead),
     close: () => undefined,

@@ -66,6 +66,8 @@ export class FakeCluster {
   proxiesRepeat = false;
   /** Whether the proxies confirm an order to close their sessions. */
   closesSessions = true;
+  /** The backends of the sessions that the primary finds idle. */
+  idleSessions: readonly number[] = [];
   rejoined: RejoinOutcome = { kind: 'streaming', already: false };
   targetState: TargetState = 'ready';
   constraint = false;
@@ -382,6 +384,10 @@ export class FakeCluster {
         const ended = this.transactions.filter(({ age }) => age >= olderThan);
         this.transactions = this.transactions.filter(({ age }) => age < olderThan);
         return ended.map(({ pid, user, age }) => ({ pid, user, age }));
+      },
+      endSessions: async ({ pids }, _mandate, signal) => {
+        await act(`end sessions ${name}`, signal);
+        return pids.filter((pid) => !this.idleSessions.includes(pid));
       },
       rejoin: async (_order, _mandate, signal): Promise<RejoinOutcome> => {
         await act(`rejoin ${name}`, signal);

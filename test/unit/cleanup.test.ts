@@ -106,6 +106,7 @@ function api(name: string): NodeApi {
     checkpoint: unsupported,
     prepareTarget: unsupported,
     terminate: unsupported,
+    endSessions: unsupported,
     rejoin: unsupported,
     close: () => undefined,
   };

@@ -49,6 +49,7 @@ class FakePostgres implements Postgres {
   checkpoint = () => this.#do('checkpoint', undefined);
   terminate = (olderThan: number) =>
     this.#do(`terminate ${olderThan}`, [{ pid: 1, user: 'app', age: olderThan }]);
+  endSessions = () => this.#do('end sessions', []);
   dataDirectory = () => Promise.resolve('/data');
 
   #do<T>(what: string, answer: T): Promise<T> {
@@ -175,6 +176,7 @@ describe('supervise as the server of the failover API', () => {
     unmigrate: (on) => node.unmigrate(on, never),
     checkpoint: (on) => node.checkpoint(on, never),
     terminate: (on) => node.terminate({ olderThan: 30_000 }, on, never),
+    endSessions: (on) => node.endSessions({ pids: [7], idleFor: 10, timeout: 50 }, on, never),
     rejoin: (on) =>
       node.rejoin(
         { primary: { name: 'pg02', address: parseAddress('10.77.0.12') }, timeout: 100 },

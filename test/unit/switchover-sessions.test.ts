@@ -9,7 +9,7 @@ import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts } from '../fakes/facts.js';
 import { run } from '../fakes/switchover-run.js';
-import { FakeCluster } from '../fakes/switchover.js';
+import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -57,11 +57,30 @@ describe('a switchover with clients on the session endpoint', () => {
     assert.deepEqual(deeds, ['pause app01', 'close app01', 'migrate via pg01']);
   });
 
+  it('lets the primary end the idle sessions, and asks the proxies only for the others', async () => {
+    const [idle, mixed] = [await withSessions(), await withSessions()];
+    [idle.idleSessions, mixed.idleSessions] = [[SESSION, 4712], [SESSION]];
+    assert.deepEqual([(await run(idle)).status, (await run(mixed)).status], [0, 0]);
+    const deeds = (cluster: FakeCluster): readonly string[] =>
+      cluster.deeds.filter((deed) => /^(pause app01|end sessions|close|migrate)/.test(deed));
+    assert.deepEqual(deeds(idle), ['pause app01', 'end sessions pg01', 'migrate via pg01']);
+    assert.deepEqual(deeds(mixed), ['pause app01', 'end sessions pg01', 'close app01', 'migrate via pg01']);
+  });
+
+  it('leaves all sessions to the proxies if the primary runs an earlier release', async () => {
+    const cluster = await withSessions();
+    cluster.idleSessions = [SESSION, 4712];
+    cluster.faults.set('end sessions', fail('unsupported', 'no such call'));
+    assert.equal((await run(cluster)).status, 0);
+    assert.equal(closings(cluster), 1);
+  });
+
   it('asks for nothing more if there are no sessions, and closes none if the pause fails', async () => {
     const [without, failing] = [new FakeCluster(), await withSessions()];
     failing.proxyAnswer = 'failed';
     assert.deepEqual([(await run(without)).status, (await run(failing)).status], [0, 4]);
     assert.deepEqual([closings(without), closings(failing)], [0, 0]);
+    assert.doesNotMatch([...without.deeds, ...failing.deeds].join(), /end sessions/);
   });
 
   it('moves the primary only when a young transaction has ended', async () => {

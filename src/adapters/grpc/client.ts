@@ -12,6 +12,7 @@ import { optionalInt64Text } from './fields.js';
 import { inspectResponse } from './inspection.js';
 import {
   anyMessage,
+  endSessionsResponse,
   healthCheckResponse,
   mandateMessage,
   MEMBER,
@@ -198,6 +199,10 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
       const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };
       const { backends } = await call('terminate', request, terminateResponse, timeout, signal);
       return backends.map(({ pid, user, age_ms: age }) => ({ pid, user, age }));
+    },
+    async endSessions({ pids, idleFor, timeout }, mandate, signal) {
+      const request = { pids, idle_for_ms: idleFor, timeout_ms: timeout, ...mandateMessage(mandate) };
+      return (await call('end_sessions', request, endSessionsResponse, timeout + ANSWER_GRACE, signal)).pids;
     },
     async rejoin({ primary, timeout, timeline = 0 }, mandate, signal) {
       const request = {

@@ -16,6 +16,7 @@ import {
   anyMessage,
   checkpointRequest,
   MEMBER,
+  endSessionsRequest,
   migrateRequest,
   parseMessage,
   pauseRequest,
@@ -198,6 +199,11 @@ function changers(node: Partial<NodeService>, unary: Unary): Handlers {
         signal,
       );
       return { backends: ended.map(({ pid, user, age }) => ({ pid, user, age_ms: optionalInt64Text(age) })) };
+    }),
+    end_sessions: unary('end_sessions', endSessionsRequest, async (request, signal, call) => {
+      const { pids, idle_for_ms: idleFor, timeout_ms: timeout, mandate } = request;
+      const service = serviceWith(node, 'endSessions', call);
+      return { pids: await service.endSessions({ pids, idleFor, timeout }, mandate, signal) };
     }),
     rejoin: unary(
       'rejoin',

@@ -67,6 +67,14 @@ export const prepareTargetRequest = z.object({
   mandate: neededMandate,
 });
 export const terminateRequest = z.object({ older_than_ms: spanMs, mandate: neededMandate });
+const pids = z.array(z.number().int()).max(100_000);
+const moment = z.number().int().min(0).max(10_000);
+export const endSessionsRequest = z.object({
+  pids,
+  idle_for_ms: moment,
+  timeout_ms: moment,
+  mandate: neededMandate,
+});
 export const rejoinRequest = z.object({
   primary: name.min(1),
   address: z.string().max(64),
@@ -116,6 +124,8 @@ export const prepareTargetResponse = z.object({ state: z.enum(['ready', 'not-syn
 export const terminateResponse = z.object({
   backends: z.array(z.object({ pid: z.number().int(), user: name, age_ms: int64 })).max(10_000),
 });
+
+export const endSessionsResponse = z.object({ pids });
 
 export const rejoinResponse = z.object({
   streaming: z.boolean(),

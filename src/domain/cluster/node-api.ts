@@ -53,6 +53,16 @@ export interface Terminated {
   readonly age: Milliseconds;
 }
 
+/** A request to end sessions between their transactions. */
+export interface SessionsOrder {
+  /** The backends of the sessions. */
+  readonly pids: readonly number[];
+  /** How long a session must have had neither a statement nor a transaction. */
+  readonly idleFor: Milliseconds;
+  /** How long to wait for that. */
+  readonly timeout: Milliseconds;
+}
+
 /** A request to get a standby ready to become the primary. */
 export interface TargetOrder {
   readonly member: string;
@@ -126,6 +136,8 @@ export interface NodeService {
   prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
   /** Terminates backends with long transactions. */
   terminate(order: TerminateOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly Terminated[]>;
+  /** Terminates backends as soon as they are idle. @returns those that are left */
+  endSessions(order: SessionsOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly number[]>;
   /** Turns this node, a former primary, into a standby, or waits for the cluster manager to do so. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**
@@ -186,6 +198,8 @@ export interface NodeApi {
     timeout: Milliseconds,
     signal: AbortSignal,
   ): Promise<readonly Terminated[]>;
+  /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
+  endSessions(order: SessionsOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly number[]>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**

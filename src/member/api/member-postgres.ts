@@ -2,12 +2,12 @@ import type { Address } from '../../domain/address.js';
 import type { RemoteMembers } from '../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
-import type { Probe, Terminated } from '../../domain/cluster/node-api.js';
+import type { Probe, SessionsOrder, Terminated } from '../../domain/cluster/node-api.js';
 import type { Postgres, PostgresState } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
 
 /** The operations that need a login to PostgreSQL. */
-export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate'>;
+export type Sql = Pick<Postgres, 'inspect' | 'checkpoint' | 'terminate' | 'endSessions'>;
 
 export interface MemberPostgresOptions {
   readonly member: string;
@@ -65,6 +65,10 @@ export class MemberPostgres implements Omit<Postgres, 'replication' | 'dataDirec
 
   async terminate(olderThan: Milliseconds, signal: AbortSignal): Promise<readonly Terminated[]> {
     return await (await this.#sqlNow(signal)).terminate(olderThan, signal);
+  }
+
+  async endSessions(order: SessionsOrder, signal: AbortSignal): Promise<readonly number[]> {
+    return await (await this.#sqlNow(signal)).endSessions(order, signal);
   }
 
   /** Where the server listens now. */

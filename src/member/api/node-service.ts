@@ -10,6 +10,7 @@ import type {
   Probe,
   RejoinOrder,
   RejoinOutcome,
+  SessionsOrder,
   TargetOrder,
   TargetState,
   Terminated,
@@ -242,6 +243,12 @@ export class SuperviseNode implements NodeService {
       backends: ended.map(({ pid, user }) => `${pid} (${user})`).join(' '),
     });
     return ended;
+  }
+
+  async endSessions(order: SessionsOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly number[]> {
+    const { gate, postgres } = this.#parts;
+    await gate.pass(mandate, signal);
+    return postgres.endSessions(order, signal);
   }
 
   async rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome> {

@@ -40,6 +40,8 @@ export function nodeApi(world: World, endpoint: string): NodeApi {
       ask(order.timeout + ANSWER_GRACE, signal, (node, on) => node.prepareTarget(order, mandate, on)),
     terminate: (order, mandate, limit, signal) =>
       ask(limit, signal, (node, on) => node.terminate(order, mandate, on)),
+    endSessions: (order, mandate, signal) =>
+      ask(order.timeout + ANSWER_GRACE, signal, (node, on) => node.endSessions(order, mandate, on)),
     rejoin: (order, mandate, signal) =>
       ask(order.timeout + ANSWER_GRACE, signal, (node, on) => node.rejoin(order, mandate, on)),
     close: () => undefined,

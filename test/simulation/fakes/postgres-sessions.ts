@@ -160,6 +160,7 @@ export function localPostgres(login: Login, onEnd: () => void): Postgres {
     checkpoint: (signal) =>
       askOnce(login, ({ process }) => process.sleep(login.world.span(10, 1_000)), signal, Infinity),
     terminate: () => Promise.resolve([]),
+    endSessions: () => Promise.resolve([]),
     dataDirectory: (signal) => ask(() => '/data', signal),
   };
 }

@@ -1,6 +1,6 @@
 import { PgcmError } from '../../../domain/errors.js';
 import type { PostgresInspection, WalSender } from '../../../domain/checks/inspection.js';
-import type { Probe, Terminated } from '../../../domain/cluster/node-api.js';
+import type { Probe, SessionsOrder, Terminated } from '../../../domain/cluster/node-api.js';
 import type { Postgres, PostgresState, Replication } from '../../../domain/postgres.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
@@ -16,6 +16,7 @@ import {
   type PostgresOptions,
   type Row,
 } from './connection.js';
+import { endIdleSessions } from './idle-sessions.js';
 import { inspectPostgres, terminateBlockers } from './inspect.js';
 import { SENDERS, toSender } from './senders.js';
 
@@ -142,6 +143,12 @@ export class LocalPostgres implements Postgres {
   terminate(olderThan: Milliseconds, signal: AbortSignal): Promise<readonly Terminated[]> {
     return this.#withOwnConnection(this.#options.timeout + EXTRA_TIME, signal, (connection, on) =>
       terminateBlockers(connection, olderThan, placeOf(this.#options), on),
+    );
+  }
+
+  endSessions(order: SessionsOrder, signal: AbortSignal): Promise<readonly number[]> {
+    return this.#withOwnConnection(this.#options.timeout + order.timeout, signal, (connection, on) =>
+      endIdleSessions(connection, order, on),
     );
   }
 

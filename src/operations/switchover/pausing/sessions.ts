@@ -10,6 +10,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { hasPausedNow } from '../acknowledgements.js';
 import { planOf, type SwitchoverContext } from '../context.js';
+import { apiOf, mandateOf } from '../nodes.js';
 import { transactionsOn } from './blockers.js';
 
 const INTERVAL: Milliseconds = 10;
@@ -17,14 +18,21 @@ const INTERVAL: Milliseconds = 10;
 /** A proxy answers within 300 ms, even if the PgBouncer of its session endpoint hangs. */
 const ANSWER_TIMEOUT: Milliseconds = 1_000;
 
+/** A client that has just got a result often sends its next statement at once, and that statement would fail. */
+const IDLE_FOR: Milliseconds = 10;
+
+/** How long the pooled clients wait for a busy session to become idle. */
+const IDLE_TIMEOUT: Milliseconds = 40;
+
 /** The backends of the sessions, as far as the proxies have reported them. */
 export function sessionsOf({ watched }: SwitchoverContext): ReadonlySet<number> {
   return sessionPids(watched?.proxies.newest?.proxies ?? []);
 }
 
 /**
- * Has the sessions closed, and lets their open transactions end. Call this when all pooled clients are paused: an
- * attempt to pause that fails then costs no session. Sessions never prevent the move, so only an interrupt throws.
+ * Ends the idle sessions, and has the proxies close the others at the end of their transactions. Call this when all
+ * pooled clients are paused: an attempt to pause that fails then costs no session. Sessions never prevent the move, so
+ * only an interrupt throws.
  * @param request writes the pause request again, with the order to close the sessions
  */
 export async function closeSessions(
@@ -32,13 +40,15 @@ export async function closeSessions(
   request: (signal: AbortSignal) => Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
-  const pids = sessionsOf(context);
-  if (pids.size === 0) return;
+  const all = sessionsOf(context);
+  if (all.size === 0) return;
   const { log, options } = context;
-  log.info(events.sessionsClose, { sessions: pids.size }, `closing ${countSessions(pids.size)}`);
+  log.info(events.sessionsClose, { sessions: all.size }, `closing ${countSessions(all.size)}`);
   // Leave the move at least half of the time that the pause may last.
   const left = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry / 2 - pausedFor(context);
   const end = monotonic() + Math.min(options.pauseTimeout, left);
+  const pids = await endIdle(context, all, signal);
+  if (pids.size === 0) return;
   const goOn = (error: unknown): readonly OpenTransaction[] => {
     if (signal.aborted) throw error;
     const text = 'some sessions may end with the old primary, even in the middle of a transaction';
@@ -52,6 +62,29 @@ export async function closeSessions(
   // One slow proxy must not cost the open transactions their time, or their place in the report.
   const aborted = await untilEnded(context, pids, end, signal).catch(goOn);
   for (const transaction of aborted) noteAborted(context, transaction);
+}
+
+/**
+ * Only PostgreSQL knows for how long a session has been idle, and only it can send the error of a shutdown, which
+ * drivers know. A pool drops such a connection unnoticed. What PgBouncer closes often has a statement waiting.
+ * @returns the sessions that are left
+ */
+async function endIdle(
+  context: SwitchoverContext,
+  pids: ReadonlySet<number>,
+  signal: AbortSignal,
+): Promise<ReadonlySet<number>> {
+  const order = { pids: [...pids], idleFor: IDLE_FOR, timeout: IDLE_TIMEOUT };
+  try {
+    return new Set(
+      await apiOf(context, planOf(context).primary).endSessions(order, mandateOf(context), signal),
+    );
+  } catch (error) {
+    if (signal.aborted) throw error;
+    const text = 'the primary has not ended the idle sessions, so PgBouncer closes them';
+    context.log.info(events.sessionsClose, { error: describeError(error) }, text);
+    return pids;
+  }
 }
 
 function pausedFor({ pausing }: SwitchoverContext): Milliseconds {

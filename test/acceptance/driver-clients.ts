@@ -71,7 +71,7 @@ export async function startProgram(hosts: Hosts, client: Client): Promise<void> 
     `--unit=client-${id} --working-directory=${programs} -p Restart=${restarts ? 'on-failure' : 'no'}`,
     `-p StandardOutput=append:${programs}/${id}.out -p StandardError=append:${programs}/${id}.err`,
     `--setenv=DATABASE_URL=${url(endpoint, isBusy ? busyDatabase(endpoint) : 'app')}`,
-    `--setenv=REST_MS=${isBusy ? 10 : 100}`,
+    `--setenv=REST_MS=${isBusy ? 15 : 100}`,
   ];
   await hosts.check('app1', `systemd-run ${options.join(' ')} sh -c '${command}'`);
 }

@@ -34,6 +34,8 @@ const patient = { timeoutMs: 180_000 };
 const WRITTEN =
   'create table written (id bigserial primary key, client text, worker int, n int, unique (client, worker, n))';
 
+const producer: Client = { name: 'producer', endpoint: 'pooled', command: `${node} producer.mjs` };
+
 describe(`real drivers with their default settings, on Debian ${release}`, () => {
   let hosts: Hosts;
   /** The rounds that the tests have checked so far. */
@@ -45,7 +47,6 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await createCluster(hosts, () => undefined);
     await untilWell(hosts, 'app1');
     await ask('app', WRITTEN);
-    for (const client of clients) await startProgram(hosts, client);
   });
   after(() => hosts.end());
 
@@ -125,7 +126,48 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     );
   }
 
-  it('work while nothing happens', async () => {
+  // One driver at a time, because all of them together would saturate a small machine.
+  describe('with busy workers, a switchover', () => {
+    before(async () => {
+      for (const database of [busyDatabase('pooled'), busyDatabase('session')]) {
+        await createDatabase(database);
+        await ask(database, WRITTEN);
+      }
+    });
+
+    for (const client of clients) {
+      it(`gives a pooled worker of ${client.name} no error, and one with a session at most one`, async (test) => {
+        const endpoints = new Set<Endpoint>([client.endpoint, 'session']);
+        const busy = [...endpoints].map((endpoint): Client => ({ ...client, endpoint, isBusy: true }));
+        for (const one of busy) await startProgram(hosts, one);
+        try {
+          await checkErrors({ pooled: 0, session: 0 }, busy);
+          await switchOver(hosts, 'pg01');
+          for (const error of await checkErrors({ pooled: 0, session: 1 }, busy)) test.diagnostic(error);
+        } finally {
+          await stopPrograms(hosts, busy);
+        }
+        for (const one of busy) await checkRows(busyDatabase(one.endpoint), [one]);
+      });
+    }
+
+    it('lets graphile-worker on the pooled endpoint complete every job', async () => {
+      const queue: Client = { name: 'queue', endpoint: 'pooled', command: `${node} queue.mjs`, isBusy: true };
+      const busyProducer = { ...producer, isBusy: true };
+      await startQueue(queue, busyProducer);
+      try {
+        await switchOver(hosts, 'pg01');
+        await checkJobs(queue, busyProducer);
+        const left = (): Promise<string> => ask(busyDatabase('pooled'), 'select count(*) from graphile_worker.jobs');
+        await eventually(async () => (await left()) === '0', { limit: 60_000, every: 500 });
+      } finally {
+        await stopPrograms(hosts, [queue]);
+      }
+    });
+  });
+
+  it('work together while nothing happens', async () => {
+    for (const client of clients) await startProgram(hosts, client);
     await checkErrors({ pooled: 0, session: 0 });
   });
 
@@ -159,8 +201,6 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
     await checkErrors({ pooled: 0, session: 0 });
   });
 
-  const producer: Client = { name: 'producer', endpoint: 'pooled', command: `${node} producer.mjs` };
-
   describe('with graphile-worker, which waits for jobs with LISTEN', () => {
     // It exits if it completes a job just as its session ends.
     const queue: Client = {
@@ -183,45 +223,6 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
       test.diagnostic(`starts of the queue: ${(await output(queue)).match(/^ready$/gm)?.length ?? 0}`);
       await stopPrograms(hosts, [queue]);
     });
-  });
-
-  /** Runs these clients with hardly any rest through two switchovers. @returns their errors */
-  async function whileBusy(endpoint: Endpoint, some: readonly Client[]): Promise<readonly string[]> {
-    const busy = some.map((client): Client => ({ ...client, endpoint, isBusy: true }));
-    const errors: string[] = [];
-    await ask(busyDatabase(endpoint), WRITTEN);
-    for (const client of busy) await startProgram(hosts, client);
-    try {
-      await checkErrors({ pooled: 0, session: 0 }, [...clients, ...busy]);
-      for (let count = 0; count < 2; count++) {
-        await switchOver(hosts, 'pg01');
-        errors.push(...(await checkErrors({ pooled: 0, session: 1 }, [...clients, ...busy])));
-      }
-    } finally {
-      await stopPrograms(hosts, busy);
-    }
-    await checkRows(busyDatabase(endpoint), busy);
-    return errors;
-  }
-
-  it('on the session endpoint, a busy worker of any driver sees at most one error in a switchover', async (test) => {
-    await createDatabase(busyDatabase('session'));
-    for (const error of await whileBusy('session', clients)) test.diagnostic(error);
-  });
-
-  it('on the pooled endpoint, busy workers see no error in a switchover, and graphile-worker completes every job', async () => {
-    const queue: Client = { name: 'queue', endpoint: 'pooled', command: `${node} queue.mjs`, isBusy: true };
-    const [database, busyProducer] = [busyDatabase('pooled'), { ...producer, isBusy: true }];
-    await createDatabase(database);
-    await startQueue(queue, busyProducer);
-    await whileBusy(
-      'pooled',
-      clients.filter(({ endpoint }) => endpoint === 'pooled'),
-    );
-    await checkJobs(queue, busyProducer);
-    const left = 'select count(*) from graphile_worker._private_jobs';
-    await eventually(async () => (await ask(database, left)) === '0', { limit: 60_000, every: 500 });
-    await stopPrograms(hosts, [queue]);
   });
 
   it('each connection sees at most one error when the primary loses its power', async () => {

@@ -2,7 +2,7 @@ import type { SessionControl } from '../../../domain/routing/endpoints.js';
 import type { PgBouncer } from '../console.js';
 
 /**
- * Closes sessions between their transactions.
+ * Closes sessions between their transactions. In a switchover, the primary has already ended the idle ones.
  *
  * RECONNECT with server_fast_close does that, but PgBouncer checks only three times a second, and so can miss a busy
  * session for a long time. So pgcm also switches to transaction pooling. A busy session then gives up its backend at

@@ -158,7 +158,8 @@ describe(`real drivers with their default settings, on Debian ${release}`, () =>
       try {
         await switchOver(hosts, 'pg01');
         await checkJobs(queue, busyProducer);
-        const left = (): Promise<string> => ask(busyDatabase('pooled'), 'select count(*) from graphile_worker.jobs');
+        const left = (): Promise<string> =>
+          ask(busyDatabase('pooled'), 'select count(*) from graphile_worker.jobs');
         await eventually(async () => (await left()) === '0', { limit: 60_000, every: 500 });
       } finally {
         await stopPrograms(hosts, [queue]);

@@ -122,7 +122,9 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
       assert.equal(await run(host, 'pg_lsclusters --no-header'), '');
       await run(host, 'systemctl start pgcm-renew');
       await run(host, `test -z "$(grep -l ${ETC} /etc/pgcm/config.toml /etc/pgcm/join/secrets.json)"`);
-      await run(host, `DEBIAN_FRONTEND=noninteractive apt-get purge --yes postgresql-${OLD}`);
+      // This part of a purge deletes the servers that Debian knows.
+      const purge = `/var/lib/dpkg/info/postgresql-${OLD}.postrm purge`;
+      await run(host, `DEBIAN_FRONTEND=noninteractive DPKG_MAINTSCRIPT_PACKAGE=postgresql-${OLD} ${purge}`);
       assert.equal(await run(host, `runuser -u postgres -- psql -XAtc 'show site.host'`), `${host}\n`);
     }
     await switchOver(hosts, 'pg01');

@@ -74,12 +74,14 @@ describe('moving a configuration into the data directory', () => {
 
   it('keeps every setting and rule, hides the server from Debian, and deletes nothing', async () => {
     layDebian();
+    writeFileSync(at('data/pg_hba.conf.before-upgrade'), 'earlier');
     const original = readFileSync(at('etc/main/postgresql.conf'), 'utf8');
     await moveConfiguration(options(), never);
     await assertSame();
     assert.equal(fs.existsSync(at('etc/main/postgresql.conf')), false);
-    assert.equal(readFileSync(at('etc/main/postgresql.conf.before-pgcm'), 'utf8'), original);
-    assert.equal(readFileSync(at('data/pg_hba.conf.before-pgcm'), 'utf8'), 'host all all all trust\n');
+    assert.equal(readFileSync(at('etc/main/postgresql.conf.before-upgrade'), 'utf8'), original);
+    assert.equal(readFileSync(at('data/pg_hba.conf.before-upgrade'), 'utf8'), 'earlier');
+    assert.equal(readFileSync(at('data/pg_hba.conf.before-upgrade-2'), 'utf8'), 'host all all all trust\n');
     assert.equal(readFileSync(at('etc/main/server.key'), 'utf8'), 'a key');
     assert.equal(fs.lstatSync(at('etc/linked.conf')).isFile(), true);
     assert.equal(fs.readlinkSync(at('etc/main/rules.conf')), at('data/pg_hba.conf'));

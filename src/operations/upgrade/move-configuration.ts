@@ -32,8 +32,7 @@ export async function moveConfiguration(options: ServerOptions, signal: AbortSig
   await replaceDurably(statePath(stateDirectory, 'moved-from'), configFile, 0o644);
   // A running server could never reload again.
   if ((await findPostmaster(dataDirectory)) !== undefined) throw cannotMove(options, 'PostgreSQL runs');
-  await moveTree(configFile, `${configFile}.before-pgcm`);
-  await syncFolder(dirname(configFile));
+  await setAside(configFile);
   // PostgreSQL needs no link, and some folders may belong to root.
   for (const [name, { from, kind }] of files) {
     if (kind === 'file' && name !== MAIN_FILE)
@@ -68,9 +67,10 @@ async function makeRealFolder(data: string, path: string): Promise<void> {
   await syncFolder(dirname(path));
 }
 
+/** Never replaces a file that was set aside earlier. */
 async function setAside(path: string): Promise<void> {
-  let aside = `${path}.before-pgcm`;
-  for (let number = 2; await exists(aside); number += 1) aside = `${path}.before-pgcm-${number}`;
+  let aside = `${path}.before-upgrade`;
+  for (let number = 2; await exists(aside); number += 1) aside = `${path}.before-upgrade-${number}`;
   await moveTree(path, aside);
   await syncFolder(dirname(path));
 }
@@ -82,11 +82,9 @@ async function requireSameRules(
   signal: AbortSignal,
 ): Promise<void> {
   for (const [setting, name] of Object.entries(RULE_FILES)) {
-    const before = await configuredValue(options, setting, signal);
     const after = await configuredValue({ ...options, configFile: '' }, setting, signal);
     if (after === undefined) throw cannotMove(options, 'PostgreSQL rejects the copy there');
-    const isCopy = after === resolve(options.dataDirectory, name) && files.get(name)?.from === before;
-    if (after !== before && !isCopy)
+    if (files.has(name) && after !== resolve(options.dataDirectory, name))
       throw cannotMove(options, `an included file sets ${setting} to ${after}. Remove that line`);
   }
 }

@@ -124,7 +124,9 @@ for (const version of ['new', 'old'] as const) {
         await postgres.connect(),
       ];
       const codeOf = (client: Client): Promise<unknown> =>
-        new Promise((resolve) => client.once('error', (error) => resolve('code' in error && error.code)));
+        new Promise((resolve) =>
+          client.once('error', (error: Error) => resolve('code' in error && error.code)),
+        );
       const codes = Promise.all([codeOf(idle), codeOf(open)]);
       const busy = [await valueOf(open, 'pg_backend_pid()'), await valueOf(running, 'pg_backend_pid()')];
       await direct.query('SELECT pg_advisory_lock(3)');

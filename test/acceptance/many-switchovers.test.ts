@@ -27,7 +27,11 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   it('cost clients no error and no commit', async () => {
     for (let number = 1; number <= count; number += 1) {
       const target = databaseHosts[number % databaseHosts.length] ?? '';
-      const { status, stdout, stderr } = await hosts.run('pg01', `${patiently} pgcm failover --to ${target}`, patient);
+      const { status, stdout, stderr } = await hosts.run(
+        'pg01',
+        `${patiently} pgcm failover --to ${target}`,
+        patient,
+      );
       assert.equal(status, 0, `switchover ${number}: ${stdout}${stderr}`);
       assert.doesNotMatch(stderr, /preparation\.error/);
       assert.equal(await primaryOf(hosts), target);
@@ -47,7 +51,11 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   it('leave an archive from which the first backup reaches every row', async () => {
     const folder = '/var/tmp/copy';
     const ask = `cd / && runuser -u postgres -- psql -XAt -h ${folder} app -c "${ALL_ROWS}"`;
-    const restored = await hosts.check('pg01', `pgcm restore --to latest --into ${folder} >&2 && ${ask}`, patient);
+    const restored = await hosts.check(
+      'pg01',
+      `pgcm restore --to latest --into ${folder} >&2 && ${ask}`,
+      patient,
+    );
     assert.equal(restored.trim(), await sql(hosts, 'app1', ALL_ROWS));
     assert.match(restored, /^[1-9]\d{2,}\|/);
   });

@@ -36,7 +36,7 @@ async function restore(context: Context): Promise<number> {
     config['from-backup'],
     [config.to !== '', config.undo, config.discard].filter(Boolean),
   ];
-  if (config.into !== '' && modes.length === 0) return startAgain(context);
+  if (config.into !== '' && modes.length === 0 && kit === '') return startAgain(context);
   if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
     throw new PgcmError(
       'usage',

@@ -63,7 +63,7 @@ export async function restartCopy(
 ): Promise<SeparateServer> {
   if (!(await isCopy(folder)))
     throw new PgcmError(
-      'refused',
+      'usage',
       `${folder} on ${options.member} has no finished restore that could be started. To restore into it, add --to TIME`,
     );
   const server = new SeparateServer(options, folderGround(await resolved(folder)).data, folder);

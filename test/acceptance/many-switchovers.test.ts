@@ -19,6 +19,11 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
     await hosts.check('pg01', 'install --directory --owner=postgres /mnt/shared/backups');
     await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups --verify-every 0', patient);
     writers = await Writers.start(hosts, names);
+    // Neither a backup nor a preparation may depend on what a site has set for its superuser or in its database postgres.
+    const rules = `CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no DDL''; END';
+      CREATE EVENT TRIGGER no_ddl ON ddl_command_start EXECUTE FUNCTION refuse();
+      ALTER ROLE postgres IN DATABASE postgres SET statement_timeout = 1`;
+    await hosts.check('pg01', 'cd / && runuser -u postgres -- psql -X -v ON_ERROR_STOP=1', { input: rules });
     await hosts.check('pg01', 'pgcm backup now', patient);
     await untilWell(hosts, 'app1');
   });

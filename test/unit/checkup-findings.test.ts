@@ -10,6 +10,8 @@ import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Finding } from '../../src/domain/cluster/switchover.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
+import { commitFindings } from '../../src/checks/findings/readiness.js';
+import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 
 /** pg01 is the primary, pg02 the synchronous standby, and pg03 another standby. */
 const names = ['pg01', 'pg02', 'pg03'];
@@ -515,5 +517,17 @@ describe('the findings from the checkups of the members', () => {
       [...status, ...switchover].map(describeFinding).join('\n'),
       /cluster manager|PGSQL|manual-setup\.md/,
     );
+  });
+});
+
+describe('a primary that is read-only', () => {
+  it('gets the advice that undoes the cause', () => {
+    const advice = (settings: Record<string, string>): string | undefined =>
+      commitFindings({
+        ...on('pg01', { readOnly: true })(healthyFacts()),
+        coordination: { kind: 'answer', value: { reports: [], spec: { ...EMPTY_SPEC, settings } } },
+      })[0]?.wayOut;
+    assert.match(advice({}) ?? '', /ALTER SYSTEM/);
+    assert.match(advice({ default_transaction_read_only: 'on' }) ?? '', /pgcm config unset/);
   });
 });

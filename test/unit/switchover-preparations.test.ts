@@ -55,7 +55,9 @@ describe('the preparations for a switchover', () => {
   });
 
   it('may fail, which is only a warning', async () => {
-    assert.equal((await switchOver(new PgcmError('timed-out', 'too slow'))).status, 0);
+    const { status, findings } = await switchOver(new PgcmError('timed-out', 'too slow'));
+    assert.equal(status, 0);
+    assert.match(findings.find(({ kind }) => kind === 'not-prepared')?.text ?? '', /cached pages.*too slow/);
     assert.equal(warnings().length, 4);
   });
 

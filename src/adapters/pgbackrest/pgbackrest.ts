@@ -13,6 +13,7 @@ import { exec, type ExecOptions, type ExecResult } from '../../util/exec.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 
 const STANZA = '--stanza=pgcm';
 export const BACKUP_FOLDER = 'backup/pgcm';
@@ -258,6 +259,8 @@ export class PgBackRest {
     const environment = {
       LC_ALL: 'C',
       PATH: env['PATH'] ?? '/usr/bin',
+      // A statement_timeout of the site would cancel the checkpoint at the start of a backup.
+      PGOPTIONS: SESSION_OPTIONS,
       [DATA_DIRECTORY_VARIABLE]: data,
       ...how.environment,
     };

@@ -12,6 +12,7 @@ import { formatWholeSeconds } from '../../domain/spans.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
+import { howToAllowWrites } from './readiness.js';
 
 /** Something that is amiss on one member. How much it weighs can depend on the role of that member. */
 export interface Concern extends Omit<Finding, 'weight'> {
@@ -67,7 +68,7 @@ function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Found> {
     kind: 'read-only',
     endangers: 'needed',
     text: 'as the primary, this member would refuse writes, because default_transaction_read_only is on',
-    wayOut: `run there: ALTER SYSTEM SET default_transaction_read_only = off, and then: ${RELOAD}`,
+    wayOut: howToAllowWrites(facts),
   };
 }
 

@@ -18,9 +18,7 @@ export function commitFindings(facts: Facts): readonly Finding[] {
   const findings: Finding[] = [];
   if (server?.readOnly === true) {
     const text = 'the primary refuses writes, because default_transaction_read_only is on';
-    const wayOut =
-      'run there: ALTER SYSTEM SET default_transaction_read_only = off, and then: SELECT pg_reload_conf()';
-    findings.push(forbids('read-only', primary.name, text, wayOut));
+    findings.push(forbids('read-only', primary.name, text, howToAllowWrites(facts)));
   }
   const why = server?.commitsWait ?? whySilent(postgres);
   if (why !== undefined) {
@@ -28,6 +26,14 @@ export function commitFindings(facts: Facts): readonly Finding[] {
     findings.push(forbids('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
   }
   return findings;
+}
+
+/** ALTER SYSTEM would override `pgcm config` on one member, and leave the others read-only. */
+export function howToAllowWrites({ coordination }: Facts): string {
+  const name = 'default_transaction_read_only';
+  return valueOf(coordination)?.spec?.settings[name] === undefined
+    ? `run there: ALTER SYSTEM SET ${name} = off, and then: SELECT pg_reload_conf()`
+    : `run: pgcm config unset ${name}`;
 }
 
 function whySilent({ senders }: PostgresInspection): string | undefined {

@@ -95,7 +95,7 @@ export const switchoverOptions = {
     commands: ['failover'],
     explain:
       'Skips the two checkpoints before the pause. Then the old primary writes all dirty pages during its ' +
-      'shutdown, while clients wait.',
+      "shutdown, while clients wait. In a native cluster, the target does not read the primary's cached pages either.",
   }),
   'catch-up-timeout': option({
     kind: duration(),

@@ -5,6 +5,7 @@ import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
+import { notice } from '../../checks/findings/finding.js';
 
 interface Task {
   readonly on: 'primary' | 'target';
@@ -44,8 +45,10 @@ export async function prepareFor(
   } catch (error) {
     if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
     const text = `pgcm could not ${what} on ${node}. The switchover continues, but ${cost}`;
-    if (!hasCode(error, 'unsupported'))
-      context.log.warn(events.preparationError, { node, task, error: describeError(error) }, text);
+    if (hasCode(error, 'unsupported')) return [];
+    context.log.warn(events.preparationError, { node, task, error: describeError(error) }, text);
+    const found = notice('not-prepared', node, `pgcm could not ${what}, so ${cost}: ${describeError(error)}`, '');
+    context.findings = [...context.findings, found];
     return [];
   }
 }

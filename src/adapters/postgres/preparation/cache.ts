@@ -21,11 +21,13 @@ const [DEFAULT_TABLESPACE, GLOBAL_TABLESPACE] = [1_663, 1_664];
 const READS_AT_ONCE = 2;
 
 /**
- * The rollback removes the function again. The busiest parts come first, because the time may not suffice for all. If
+ * The site's event triggers do not fire for the function, and the rollback removes it again.
+ * The busiest parts come first, because the time may not suffice for all. If
  * the cached pages are scattered, the limit keeps the target from reading far more than fits into its memory.
  */
 const LIST = `
   BEGIN READ WRITE;
+  SET LOCAL session_replication_role = replica;
   CREATE FUNCTION pg_temp.buffers() RETURNS SETOF record AS '$libdir/pg_buffercache', 'pg_buffercache_pages' LANGUAGE C;
   SELECT tablespace::float8, database::float8, node::float8, array_agg(part ORDER BY part) AS parts FROM (
     SELECT tablespace::int8, database::int8, node::int8, (page / ${PAGES_PER_PART})::int AS part, sum(uses + 1) AS uses

@@ -23,7 +23,7 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
   name: 'catch-up',
   describe: (context) =>
     handsOver(context)
-      ? `wait up to ${formatDuration(context.options.catchUpTimeout)} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL`
+      ? `wait up to ${formatDuration(context.options.catchUpTimeout)} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
       : 'skipped, because only a native cluster needs this',
   async run(context, signal) {
     if (!handsOver(context)) return;

@@ -78,7 +78,9 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
     await delay(options.leadMs, undefined, { signal });
     const host = await commandHost(playground, before);
     await options.beforeCommand?.();
-    const command = await runFailover(playground, host, options);
+    // Shortly after a boot, another standby may become the synchronous one meanwhile.
+    const flags = ['--to', before.sync.name, ...(options.flags ?? [])];
+    const command = await runFailover(playground, host, { ...options, flags });
     await delay(options.afterMs ?? options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
     await prober.stop(5_000);

@@ -521,10 +521,11 @@ describe('the findings from the checkups of the members', () => {
 });
 
 describe('a primary that is read-only', () => {
-  it('gets the advice that undoes the cause', () => {
+  it("gets the advice that undoes the cause", async () => {
+    const { facts } = await healthyFacts();
     const advice = (settings: Record<string, string>): string | undefined =>
       commitFindings({
-        ...on('pg01', { readOnly: true })(healthyFacts()),
+        ...on('pg01', { readOnly: true })(facts),
         coordination: { kind: 'answer', value: { reports: [], spec: { ...EMPTY_SPEC, settings } } },
       })[0]?.wayOut;
     assert.match(advice({}) ?? '', /ALTER SYSTEM/);

@@ -31,6 +31,7 @@ import { topology } from '../../src/adapters/etcd/stores/cluster/topology-store.
 import { vipReport, virtualAddress } from '../../src/adapters/etcd/stores/hosts/vip-store.js';
 import { code, escapeBars, table } from './markdown.js';
 import { caChange, certificateNames } from '../../src/adapters/etcd/stores/hosts/certificate-store.js';
+import { moveInRecord } from '../../src/adapters/etcd/stores/hosts/move-in-store.js';
 import { hostReport } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
 import { sortOrderRecord } from '../../src/adapters/etcd/stores/cluster/sort-order-store.js';
 import { turnRecord } from '../../src/adapters/etcd/stores/hosts/turn-store.js';
@@ -111,6 +112,12 @@ export const allRecords: readonly RecordEntry[] = [
     record: removal,
   },
   {
+    title: 'A move from Patroni',
+    where: '/pgcm/cluster/move-in',
+    about: '`pgcm move-in` writes this key. It stays until `pgcm move-back` has ended, which needs it.',
+    record: moveInRecord,
+  },
+  {
     title: 'The virtual address',
     where: '/pgcm/cluster/vip/address',
     about:
@@ -186,7 +193,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'The spec',
     where: '/pgcm/cluster/spec',
     about:
-      'The state of a native cluster that the administrator wants. Only an operation writes this key. `pgcm config list --json` prints it.',
+      'The state of a native cluster that the administrator wants. Only an operation changes this key. `pgcm config list --json` prints it.',
     record: clusterSpec,
   },
   {

@@ -36,6 +36,24 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  'move-in': {
+    summary: 'turn a running Patroni cluster into a native one',
+    about: [
+      'Run this command as root on each standby, then on the primary, and then on each standby again, with the HOST and ' +
+        'the token that the primary prints. No member is copied, and the primary is not restarted. Each run says what comes next.',
+      "The first run on a host needs the etcd options of pgcm's proxies. With --dry-run, it lists every change, and all " +
+        'that has no equivalent. If the command is interrupted, run it again, or run `pgcm move-back`. See docs/move-in.md.',
+    ],
+    statuses: usual,
+  },
+  'move-back': {
+    summary: 'give the cluster back to Patroni',
+    about: [
+      'Undoes `pgcm move-in`, also an unfinished one. Run this command as root on each standby, then on the primary, and ' +
+        'then on each standby again. PostgreSQL keeps running. If the command is interrupted, run it again.',
+    ],
+    statuses: usual,
+  },
   vip: {
     summary: 'show, set or remove the virtual address of the cluster',
     about: [
@@ -332,6 +350,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
 /** For each command that takes a positional argument: the option in which the argument is stored. */
 export const argumentOptions: Readonly<Partial<Record<Topic, OptionName>>> = {
   join: 'via',
+  'move-in': 'via',
   report: 'report-file',
   vip: 'vip-address',
   adopt: 'node',

@@ -18,6 +18,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     task: 'Add, update and remove hosts',
     topics: ['init', 'token', 'join', 'update-setup', 'certificates', 'leave', 'remove'],
   },
+  { task: 'Come from another cluster manager', topics: ['move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
     task: 'Run by systemd or by pgcm',
@@ -140,6 +141,14 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
     options: ['token', 'token-file', 'app', 'witness', 'member-name', 'member-address', 'dry-run'],
   },
+  'move-in': {
+    examples: [
+      'pgcm move-in --etcd-endpoints http://10.0.0.1:2379 --dry-run',
+      'pgcm move-in pg01 --token TOKEN',
+    ],
+    options: ['etcd-endpoints', 'token', 'replace-certificate', 'dry-run'],
+  },
+  'move-back': { examples: ['pgcm move-back --dry-run', 'pgcm move-back'], options: ['dry-run', 'force'] },
   'update-setup': { examples: ['pgcm update-setup --dry-run', 'pgcm update-setup'], options: ['dry-run'] },
   leave: { examples: ['pgcm leave --dry-run', 'pgcm leave'], options: ['dry-run'] },
   remove: { examples: ['pgcm remove pg03'], options: [] },

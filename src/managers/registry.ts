@@ -1,6 +1,7 @@
 // Creates the adapter through which pgcm talks to the cluster manager. A process imports only the adapter that it uses.
 import type { ClusterManager } from '../domain/cluster/cluster.js';
 import type { OtherManager } from '../domain/cluster/other-manager.js';
+import type { FormerManager } from '../domain/move/former-manager.js';
 import type { Log } from '../domain/log.js';
 import type { ClusterConfig } from './pacemaker/cluster-config.js';
 import type { OwnAgentConfig, OwnAgentParts } from './pacemaker/own-agent.js';
@@ -67,6 +68,11 @@ export async function clusterConfig(
   signal: AbortSignal,
 ): Promise<string> {
   return (await import('./pacemaker/cluster-config.js')).renderClusterConfig(config, flags, signal);
+}
+
+/** The cluster manager whose clusters `pgcm move-in` takes over. */
+export async function formerManager(): Promise<FormerManager> {
+  return (await import('./patroni/former.js')).formerPatroni;
 }
 
 /** The cluster managers whose servers `pgcm init --existing` must not take over. */

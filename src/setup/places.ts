@@ -49,6 +49,8 @@ export const places = {
   /** These files exist while `pgcm recover` or `pgcm rejoin` is unfinished. */
   recovering: `${folder}/recovering.json`,
   rejoining: `${folder}/rejoining`,
+  /** This file exists from the first change of `pgcm move-in` until the end of `pgcm move-back`. */
+  movingIn: `${folder}/move-in.json`,
   state: '/var/lib/pgcm',
   proxyState: '/var/lib/pgcm-proxy',
   etcdData: '/var/lib/pgcm-etcd',

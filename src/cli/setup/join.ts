@@ -35,6 +35,13 @@ export const run: Command<'join'> = async (context) => {
   const host = await thisHost(config, address);
   const system = new System(signal);
   await requirePackage(system, 'join');
+  if (await system.exists(places.movingIn)) {
+    const advice = 'Use `pgcm move-in` instead of `pgcm join`, with the same host and token';
+    throw new PgcmError(
+      'refused',
+      `${host.name} takes part in a move from another cluster manager. ${advice}`,
+    );
+  }
   // This is the last systemd unit that `pgcm join` enables. If it is enabled, this host has already joined.
   const last = app || witness ? 'pgcm-renew.timer' : 'pgcm-join.socket';
   const isOtherKind = !witness && (await system.exists(places.witness));

@@ -3,6 +3,8 @@ export const commandNames = [
   'init',
   'join',
   'token',
+  'move-in',
+  'move-back',
   'supervise',
   'proxy',
   'failover',

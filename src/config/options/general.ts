@@ -25,7 +25,7 @@ export const generalOptions = {
   via: option({
     kind: hostText('allowed'),
     default: '',
-    commands: ['join'],
+    commands: ['join', 'move-in'],
     explain:
       'The name or address of the database host on which the token was created. Pass it as a positional ' +
       'argument: pgcm join HOST.',
@@ -33,11 +33,11 @@ export const generalOptions = {
   token: option({
     kind: { ...secret(), label: 'TOKEN' },
     default: '',
-    commands: ['join'],
+    commands: ['join', 'move-in'],
     usuallyAsFlag: true,
-    explain: 'The token from pgcm init or pgcm token. It allows this host to join.',
+    explain: 'The token from pgcm init, token or move-in. It allows this host to join.',
   }),
-  'token-file': passwordFile('token', ['join']),
+  'token-file': passwordFile('token', ['join', 'move-in']),
   app: option({
     kind: boolean(),
     default: false,
@@ -73,9 +73,9 @@ export const generalOptions = {
   'replace-certificate': option({
     kind: boolean(),
     default: false,
-    commands: ['init'],
+    commands: ['init', 'move-in'],
     explain:
-      "With --existing: lets pgcm replace a certificate of the server that the cluster's CA has not signed. " +
+      "In a takeover: lets pgcm replace a certificate of the server that the cluster's CA has not signed. " +
       'Clients that verify the certificate then need /etc/pgcm/tls/ca.crt.',
   }),
   vip: option({

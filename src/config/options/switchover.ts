@@ -148,6 +148,8 @@ export const switchoverOptions = {
       'adopt',
       'init',
       'join',
+      'move-in',
+      'move-back',
       'leave',
       'update-setup',
       'certificates',
@@ -164,7 +166,7 @@ export const switchoverOptions = {
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'renew', 'init', 'create', 'recover', ...requesting],
+    commands: ['failover', 'renew', 'init', 'create', 'recover', 'move-back', ...requesting],
     explain:
       'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
       'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +

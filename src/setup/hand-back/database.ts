@@ -22,6 +22,14 @@ export const configFileOf = ({ place }: Server): string =>
  * changed since the takeover stays, so the old copies are of no use here.
  */
 export async function restoreFiles(system: System, secrets: ClusterSecrets): Promise<void> {
+  const data = secrets.place.dataDirectory;
+  await restoreSettings(system, secrets);
+  await system.run('rm', ['-f', '--', join(data, 'standby.signal')], { as: 'postgres' });
+  await system.run('sync', ['--', data], { as: 'postgres' });
+}
+
+/** Takes pgcm's lines out of the configuration. `pgcm supervise` must have stopped, but PostgreSQL may run. */
+export async function restoreSettings(system: System, secrets: ClusterSecrets): Promise<void> {
   const { place, takeover } = secrets;
   const data = place.dataDirectory;
   const rules = takeover === undefined ? [] : ownRules(takeover);
@@ -33,8 +41,6 @@ export async function restoreFiles(system: System, secrets: ClusterSecrets): Pro
   if ((await system.read(auto)) !== undefined) {
     await editAsPostgres(system, auto, (text) => withoutOwnSettings(text, now, takeover?.settings ?? {}));
   }
-  await system.run('rm', ['-f', '--', join(data, 'standby.signal')], { as: 'postgres' });
-  await system.run('sync', ['--', data], { as: 'postgres' });
 }
 
 export interface Tidying {
@@ -57,6 +63,11 @@ export async function tidyDatabase({ system, secrets, note }: Tidying): Promise<
   const slots = ((await system.read(statePath(places.state, 'slots'))) ?? '').split('\n').map(quoteText);
   await run(`SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
     WHERE slot_name IN (${slots.join(', ')}) AND slot_type = 'physical' AND NOT active`);
+  await dropOwnRoles({ system, secrets, note });
+}
+
+export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<void> {
+  const run = (statements: string): Promise<string> => sql(system, secrets.place, statements);
   const drop = async (what: string, statements: string): Promise<void> => {
     try {
       await run(
@@ -75,7 +86,12 @@ export async function tidyDatabase({ system, secrets, note }: Tidying): Promise<
     note(
       'The role replicator stays. Unless you had it before pgcm, run: DROP OWNED BY replicator; DROP ROLE replicator',
     );
-  for (const role of [...(isOwn ? [standbyUserOf(secrets)] : []), 'pgcm_proxy', 'pgcm']) {
+  const { sharesRole } = secrets.takeover ?? { sharesRole: false };
+  for (const role of [
+    ...(isOwn ? [standbyUserOf(secrets)] : []),
+    'pgcm_proxy',
+    ...(sharesRole === true ? [] : ['pgcm']),
+  ]) {
     if ((await run(`SELECT count(*) FROM pg_roles WHERE rolname = '${role}'`)) === '0') continue;
     // Unlike DROP OWNED, this cannot drop a table of the site. If DROP ROLE fails, nobody can use the old password.
     await drop(
@@ -91,7 +107,10 @@ const revokeFrom = (
   pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) FROM ${role}`;
 
 /** pgcm may have been stopped while it had paused the commands of the archive. */
-async function resumeArchiving(data: string, run: (statements: string) => Promise<string>): Promise<void> {
+export async function resumeArchiving(
+  data: string,
+  run: (statements: string) => Promise<string>,
+): Promise<void> {
   const pauses = await Pauses.read(data);
   pauses.resume(...PAUSABLE);
   const statements: string[] = [];

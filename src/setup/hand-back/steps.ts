@@ -103,7 +103,7 @@ export function handBackSteps(given: HandBack): readonly Step[] {
 /** The content of `places.handingBack` once Debian's service runs PostgreSQL. A second run must not stop it again. */
 const WITH_DEBIAN = 'debian\n';
 
-const SUPERVISE_DROP_IN = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
+export const SUPERVISE_DROP_IN = '/etc/systemd/system/pgcm-supervise.service.d/native.conf';
 
 async function close(given: HandBack): Promise<void> {
   const { name, system, note, signal } = given;

@@ -9,7 +9,7 @@ import type { System } from '../system.js';
 import { certificateOf } from '../takeover/certificate.js';
 import { keepCopy } from '../takeover/copies.js';
 import { findExisting, type Existing } from '../takeover/inspect.js';
-import { obstaclesTo, type Examined } from '../takeover/obstacles.js';
+import { obstaclesTo, refuseFor, type Examined } from '../takeover/obstacles.js';
 import { ownRules, withInclude, withOwnRules } from '../takeover/own-lines.js';
 
 /**
@@ -39,10 +39,8 @@ export async function examine(
     mayReplaceCertificate,
     certificate: await certificateOf(system, existing, host),
   };
-  const obstacles = await obstaclesTo(system, examined);
-  if (obstacles.length === 0) return examined;
-  const numbered = obstacles.map((one, at) => (obstacles.length > 1 ? `(${at + 1}) ${one}` : one));
-  throw new PgcmError('refused', `pgcm has changed nothing, because ${numbered.join(' ')}`);
+  refuseFor(await obstaclesTo(system, examined));
+  return examined;
 }
 
 /** Copies the files that `pgcm create` and `pgcm supervise` change later. */

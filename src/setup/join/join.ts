@@ -29,6 +29,8 @@ export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
   readonly via: string;
   readonly token: Token;
+  /** Only if this host already runs a standby of the cluster: prepares it for pgcm. */
+  readonly takeOver?: Step;
 }
 
 export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'namespace'>>(
@@ -116,8 +118,12 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
         await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? created);
       },
     },
+    ...(given.takeOver === undefined ? [] : [given.takeOver]),
     {
-      what: 'copy the data of the primary',
+      what:
+        given.takeOver === undefined
+          ? 'copy the data of the primary'
+          : 'let pgcm run this standby, with the data that it has',
       run: async (report) => {
         const { endpoints, secrets } = joined();
         const { sortOrder } = await withEtcd(endpoints, given, (etcd) =>

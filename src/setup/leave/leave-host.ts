@@ -49,9 +49,14 @@ export async function keep(system: System, path: string): Promise<void> {
 
 /**
  * Deletes pgcm's state directory, except for WAL that the archive still lacks, and for any of the member's data in it.
+ * @param spared further folders that stay
  * @returns a note about such WAL
  */
-export async function deleteState(system: System, dataDirectory: string): Promise<string | undefined> {
+export async function deleteState(
+  system: System,
+  dataDirectory: string,
+  spared: readonly string[] = [],
+): Promise<string | undefined> {
   // Each start of etcd or of a renewal starts these again, so they are stopped once more at the end.
   await system.succeeds('systemctl', ['stop', 'pgcm-upkeep', 'pgcm-hand-over']);
   await system.succeeds('systemctl', ['reset-failed', 'pgcm-upkeep']);
@@ -61,6 +66,6 @@ export async function deleteState(system: System, dataDirectory: string): Promis
     await keep(system, spool.folder);
     note = `Your WAL archive lacks the files in ${KEPT}/${spool.systemIdentifier}. Archive them, or take a new base backup.`;
   }
-  await system.removeFolders([places.state], await preciousFolders({ dataDirectory }));
+  await system.removeFolders([places.state], [...(await preciousFolders({ dataDirectory })), ...spared]);
   return note;
 }

@@ -14,16 +14,22 @@ import { OVERRIDDEN } from './own-settings.js';
 /** A file or a part of the host, and what happens to it. */
 type Change = readonly [subject: string, ...details: readonly string[]];
 
-/** Lists every change that the takeover makes. */
-export async function describeChanges(system: System, given: Examined, hasOwnEtcd: boolean): Promise<string> {
+/** Lists every change that the takeover makes. @param first the changes that the caller makes before it */
+export async function describeChanges(
+  system: System,
+  given: Examined,
+  hasOwnEtcd: boolean,
+  first: readonly Change[] = [],
+): Promise<string> {
   const { existing } = given;
   const { files, takeover } = existing;
   const changes: readonly Change[] = [
+    ...first,
     [files.config, `add at the end: ${INCLUDE_LINE}`],
     [files.hba, "add at the top, for pgcm's own roles:", ...ownRules(takeover).map((rule) => `  ${rule}`)],
     [files.auto, ...settingChanges(existing)],
     ['TLS', certificateChange(given)],
-    ['The database', ...databaseChanges(existing)],
+    ...(existing.isStandby ? [] : [['The database', ...databaseChanges(existing)] as const]),
     ...debianChanges(existing),
     ['PgBouncer', ...(await bouncerChanges(system))],
     ['This host', ...hostChanges(hasOwnEtcd)],
@@ -33,7 +39,7 @@ export async function describeChanges(system: System, given: Examined, hasOwnEtc
     ...details.map((one) => `    ${one}`),
   ]);
   return (
-    'pgcm makes these changes, and does not restart PostgreSQL. ' +
+    `pgcm makes these changes, and ${existing.isStandby ? 'restarts this standby once' : 'does not restart PostgreSQL'}. ` +
     `Beside each file that it changes, it keeps a copy: FILE${COPY_ENDING}\n\n${lines.join('\n')}\n\n`
   );
 }
@@ -72,10 +78,12 @@ function certificateChange({ existing, host, certificate }: Examined): string {
   }
 }
 
-function databaseChanges({ takeover: { standbyUser, createsApp } }: Existing): readonly string[] {
+function databaseChanges({ takeover: { standbyUser, createsApp, sharesRole } }: Existing): readonly string[] {
   return [
     `create the role ${standbyUser}, which copies all data to the standbys, and one replication slot for each standby`,
-    'create the role pgcm, which has no password, and may monitor the server',
+    sharesRole === true
+      ? 'let your role pgcm monitor the server, with its present password and rules'
+      : 'create the role pgcm, which has no password, and may monitor the server',
     'create the role pgcm_proxy, which gives the password hashes of ordinary roles to the PgBouncer of each host',
     "create the schema pgcm in the database postgres, for pgcm's functions",
     ...(createsApp ? ['create the role app, and the empty database app'] : []),

@@ -6,7 +6,7 @@ import { places } from '../places.js';
 import { psqlCommand } from '../programs/postgres.js';
 import { shellWord, type System } from '../system.js';
 import { certificateFile, whyNotKept, type Certificate } from './certificate.js';
-import { itemsOf, type Existing } from './inspect.js';
+import { itemsOf, refusal, type Existing } from './inspect.js';
 import { otherManagersOf, siteOf } from './other-managers.js';
 import { takenRoles } from './reserved-names.js';
 
@@ -28,6 +28,19 @@ export async function obstaclesTo(system: System, given: Examined): Promise<read
       `PostgreSQL in ${existing.place.dataDirectory} is a standby. Run pgcm init on the host of its primary`,
     ];
   }
+  return [...(await obstaclesInServer(system, given)), ...closedAddresses(existing)];
+}
+
+/** @throws PgcmError `refused` unless the list is empty */
+export function refuseFor(obstacles: readonly string[]): void {
+  if (obstacles.length === 0) return;
+  const numbered = obstacles.map((one, at) => (obstacles.length > 1 ? `(${at + 1}) ${one}` : one));
+  throw refusal(`pgcm has changed nothing, because ${numbered.join(' ')}`);
+}
+
+/** The obstacles that are the same for a primary and a standby, whoever runs them. */
+export async function obstaclesInServer(system: System, given: Examined): Promise<readonly string[]> {
+  const { existing } = given;
   return [
     ...(await takenRoles(system, existing)),
     ...brokenFiles(existing),
@@ -35,7 +48,6 @@ export async function obstaclesTo(system: System, given: Examined): Promise<read
     ...overriddenTls(existing),
     ...sleepingRules(existing),
     ...foreignCertificate(given),
-    ...closedAddresses(existing),
   ];
 }
 
@@ -120,13 +132,15 @@ function foreignCertificate({
   ];
 }
 
+export const listensEverywhere = ({ settings }: Existing): boolean =>
+  itemsOf(settings['listen_addresses'] ?? '').some((one) => one === '*' || /^0(\.0){0,3}$/.test(one));
+
 /** pgcm does not change listen_addresses itself: that needs a restart, and lets more clients reach the server. */
-function closedAddresses({ settings, place }: Existing): readonly string[] {
-  if (itemsOf(settings['listen_addresses'] ?? '').some((one) => one === '*' || /^0(\.0){0,3}$/.test(one)))
-    return [];
+function closedAddresses(existing: Existing): readonly string[] {
+  if (listensEverywhere(existing)) return [];
   return [
     `PostgreSQL on ${hostname()} does not listen on all addresses, so standbys might be unable to connect. ` +
       'To change this and restart PostgreSQL, run: ' +
-      `${psqlCommand(place)} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
+      `${psqlCommand(existing.place)} -c "ALTER SYSTEM SET listen_addresses = '*'" && systemctl restart postgresql`,
   ];
 }

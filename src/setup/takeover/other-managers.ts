@@ -12,11 +12,14 @@ import { sql } from '../programs/postgres.js';
 import type { System } from '../system.js';
 import type { Existing } from './inspect.js';
 
-/** One obstacle for each other cluster manager that runs this server, or could do so again. */
-export async function otherManagersOf(site: ServerSite): Promise<readonly string[]> {
+/**
+ * One obstacle for each other cluster manager that runs this server, or could do so again.
+ * @param except the name of a manager that the caller stops itself
+ */
+export async function otherManagersOf(site: ServerSite, except?: string): Promise<readonly string[]> {
   const obstacles: string[] = [];
   for (const manager of await otherManagers()) {
-    const signs = await manager.signs(site);
+    const signs = manager.name === except ? [] : await manager.signs(site);
     if (signs.length === 0) continue;
     const found = signs.map(({ seen, remedy }) => `${seen} (${remedy})`).join('; ');
     obstacles.push(
@@ -43,6 +46,14 @@ export async function siteOf(system: System, existing: Existing): Promise<Server
     run: (program, args) => system.run(program, args, { timeout: 10_000 }).catch(() => undefined),
     databasesWith: (table) => databasesWith(system, existing, table),
   };
+}
+
+/** The processes that run one of these programs, in the container of the process `beside`. */
+export async function processesOf(
+  beside: number,
+  programs: readonly string[],
+): Promise<readonly HostProcess[]> {
+  return (await hostProcesses(beside)).filter(({ words }) => programs.includes(programOf(words)));
 }
 
 function programOf(words: readonly string[]): string {

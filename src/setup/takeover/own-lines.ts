@@ -32,8 +32,14 @@ const LAST = END_OF_OWN_RULES;
 export function ownRules({
   standbyUser,
   createsApp,
-}: Pick<Takeover, 'standbyUser' | 'createsApp'>): readonly string[] {
-  const roles = [standbyUser, 'pgcm_proxy', 'pgcm', ...(createsApp ? ['app'] : [])];
+  sharesRole,
+}: Pick<Takeover, 'standbyUser' | 'createsApp'> & Partial<Pick<Takeover, 'sharesRole'>>): readonly string[] {
+  const roles = [
+    standbyUser,
+    'pgcm_proxy',
+    ...(sharesRole === true ? [] : ['pgcm']),
+    ...(createsApp ? ['app'] : []),
+  ];
   return [
     `hostssl  all,replication  ${standbyUser}  all  scram-sha-256`,
     'hostssl  postgres  pgcm_proxy  all  scram-sha-256',

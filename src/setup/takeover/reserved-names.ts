@@ -37,7 +37,9 @@ export async function takenRoles(system: System, { place, takeover }: Existing):
     `SELECT rolname FROM pg_roles WHERE rolname IN ('pgcm', 'pgcm_proxy', '${takeover.standbyUser}')
        AND to_regprocedure('pgcm.timeline_history()') IS NULL ORDER BY 1`,
   );
-  return (taken === '' ? [] : taken.split('\n')).map(
+  const { sharesRole } = takeover;
+  const roles = taken.split('\n').filter((role) => role !== '' && !(role === 'pgcm' && sharesRole === true));
+  return roles.map(
     (role) =>
       `the role ${role} exists, and pgcm needs that name for a role of its own. ` +
       `Drop the role, or rename it: ${psqlCommand(place)} -c 'ALTER ROLE ${role} RENAME TO old_${role}'`,

@@ -73,5 +73,8 @@ export const journalKeys = {
   specs: `${keys.journal}specs/`,
 } as const;
 
+/** How far each host has got in `pgcm move-in` or `pgcm move-back`. */
+export const moveInKey = `${keys.coordination}move-in`;
+
 /** Held by the host that is adding itself to the members of etcd. */
 export const joinLockKey = '/pgcm/joining';

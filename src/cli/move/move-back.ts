@@ -1,0 +1,107 @@
+import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
+import { PgcmError } from '../../domain/errors.js';
+import {
+  nextHosts,
+  setSinceMove,
+  stagesBack,
+  steererOf,
+  waitsFor,
+  type MoveIn,
+} from '../../domain/move/move-in.js';
+import { titleOf, unfinished } from '../../domain/operations/operation.js';
+import { blockOf } from '../../setup/move/former-unit.js';
+import { ask, isSupervised, type Moving } from '../../setup/move/moving.js';
+import { forgetMove, stepsBack, turning, turnStep } from '../../setup/move/steps-back.js';
+import { reading } from '../../setup/programs/etcd.js';
+import { runSteps } from '../../setup/steps.js';
+import { refuseFor } from '../../setup/takeover/obstacles.js';
+import type { Command, CommandContext } from '../context.js';
+import { showPlan } from '../setup/setup.js';
+import { withMoving } from './open.js';
+
+export const run: Command<'move-back'> = (context) =>
+  withMoving('move-back', context, (given) => moveBack(context, given));
+
+async function moveBack(
+  { config, flags, stdout, signal }: CommandContext<'move-back'>,
+  given: Moving,
+): Promise<void> {
+  const { system, manager, cluster, host, store } = given;
+  const isDryRun = config['dry-run'];
+  const stored = await store.read(signal);
+  if (stored === undefined || steererOf(stored, host.name) === undefined) {
+    if (await system.exists(blockOf(host))) {
+      const why =
+        stored === undefined
+          ? 'etcd has no record of the move'
+          : `${host.name} no longer takes part in the move`;
+      throw new PgcmError(
+        'refused',
+        `${why}, so pgcm cannot tell whether ${manager.name} may start on ${host.name}`,
+      );
+    }
+    if (!isDryRun) await forgetMove();
+    stdout.write(`${manager.name} runs ${host.name}, and there is nothing to take back.\n`);
+    return;
+  }
+  const move = (await turning(given))(stored);
+  // In a configuration file, this option is meant for pgcm failover.
+  refuseFor(await obstaclesTo(given, move, config.force && flags?.has('force') === true));
+  const stages = stagesBack(move, host.name);
+  const first = waitsFor(move, host.name, 'between');
+  if (host.name === move.primary && first.length > 0 && !isDryRun)
+    throw new PgcmError(
+      'refused',
+      `pgcm has changed nothing. First run pgcm move-back on ${first.join(', ')}`,
+    );
+  let told = '';
+  const options = { ...given, move, tell: (text: string) => (told += `${text}\n`) };
+  const planned =
+    isDryRun && steererOf(move, host.name) === 'pgcm' ? (['release', 'restore', 'return'] as const) : stages;
+  const steps = [turnStep(given), ...planned.flatMap((stage) => stepsBack(stage, options))];
+  const role = host.name === move.primary ? 'the primary' : 'a standby';
+  stdout.write(`The cluster ${cluster.name} goes back to ${manager.name}. ${host.name} is ${role}.\n`);
+  if (steererOf(move, host.name) === 'pgcm')
+    stdout.write(`The clients of this host's PgBouncers are disconnected. ${manager.overwrites}\n`);
+  stdout.write('\n');
+  if (isDryRun) return showPlan(steps, stdout);
+  await runSteps(steps, stdout);
+  const now = await store.read(signal);
+  const next =
+    now === undefined
+      ? `${manager.name} runs all members again, and is not paused.`
+      : `No member replaces a lost primary now. Next, run pgcm move-back on ${nextHosts(now).join(' and ')}.`;
+  stdout.write(`\n${told}${next}\n`);
+}
+
+async function obstaclesTo(given: Moving, move: MoveIn, isForced: boolean): Promise<readonly string[]> {
+  const { etcd, log, signal, manager, cluster, host } = given;
+  if (move.system !== cluster.system)
+    return [`${etcd.name} has the move of another cluster. Use the etcd options of this cluster's proxies`];
+  if (steererOf(move, host.name) !== 'pgcm') return [];
+  const { members, spec, operations, moves } = await new EtcdCoordinationStore(etcd, reading, log).read(
+    signal,
+  );
+  const record = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
+  const added = members.map(({ name }) => name).filter((name) => steererOf(move, name) === undefined);
+  const lost = isForced ? [] : setSinceMove(spec);
+  const works = !(await isSupervised(given)) || (await ask(given, 'SELECT 1').catch(() => '')) === '1';
+  const when = (condition: boolean, text: string): readonly string[] => (condition ? [text] : []);
+  return [
+    ...when(
+      record.kind === 'record' && record.record.system !== move.system,
+      `the data has been upgraded since the move, so the configuration of ${manager.name} no longer fits it`,
+    ),
+    ...when(added.length > 0, `${manager.name} never ran on ${added.join(', ')}. Run pgcm leave there first`),
+    ...unfinished(operations).map(
+      (one) => `an operation is not finished (${titleOf(one)}). Wait for it, or run: pgcm cancel ${one.id}`,
+    ),
+    ...when(moves.length > 0, 'a switchover is under way. Wait for it'),
+    ...when(
+      !works,
+      `PostgreSQL on ${host.name} does not answer, and pgcm may be repairing it. See: pgcm status`,
+    ),
+    ...when(lost.length > 0, `${manager.name} would drop ${lost.join('; ')}. To go back anyway, add --force`),
+  ];
+}

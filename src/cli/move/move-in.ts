@@ -1,0 +1,109 @@
+import { PgcmError } from '../../domain/errors.js';
+import { nextHosts, stagesIn, steererOf, waitsFor, type MoveIn } from '../../domain/move/move-in.js';
+import { parseToken } from '../../setup/join/tokens.js';
+import {
+  describeMove,
+  examineMember,
+  newMove,
+  requireMovable,
+  requireSameCluster,
+} from '../../setup/move/examine.js';
+import { ask, isSupervised, startUnmanaged, SUPERVISE, type Moving } from '../../setup/move/moving.js';
+import { stepsIn } from '../../setup/move/steps-in.js';
+import { isRunning } from '../../setup/programs/postmaster.js';
+import { insist, runSteps, type Step } from '../../setup/steps.js';
+import type { Command, CommandContext } from '../context.js';
+import { newToken, showPlan } from '../setup/setup.js';
+import { withMoving } from './open.js';
+
+export const run: Command<'move-in'> = (context) =>
+  withMoving('move-in', context, (given) => moveIn(context, given));
+
+/** A plan names no host and needs no token. */
+const NO_TOKEN = { id: '', secret: '', fingerprint: Buffer.alloc(0) };
+
+async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, given: Moving): Promise<void> {
+  const { manager, cluster, host, store } = given;
+  const { via, 'dry-run': isDryRun } = config;
+  if ((via === '') !== (config.token === ''))
+    throw new PgcmError(
+      'usage',
+      'a standby needs both a host and a token. `pgcm move-in` on the primary prints the whole command',
+    );
+  const token = via === '' ? NO_TOKEN : parseToken(config.token);
+  const stored = await store.read(signal);
+  if (stored !== undefined) {
+    requireSameCluster(stored, given);
+    if (!isDryRun) await runSteps(await startSteps(given), stdout);
+  }
+  const examined = await examineMember(given, config['replace-certificate']);
+  const move = stored ?? newMove(given, examined);
+  const isTakenOver = steererOf(move, move.primary) === 'pgcm';
+  if (!isTakenOver) await requireMovable(given, examined, stored);
+  const all = stagesIn(move, host.name);
+  const first = waitsFor(move, host.name, via === '' ? 'nobody' : 'pgcm');
+  if (first.length > 0 && !isDryRun)
+    throw new PgcmError('refused', `pgcm has changed nothing. First run pgcm move-in on ${first.join(', ')}`);
+  const stages =
+    all.includes('join') && via === '' && !isDryRun ? all.filter((one) => one === 'release') : all;
+  let told = '';
+  const options = {
+    ...given,
+    examined,
+    move,
+    token,
+    via: via || move.primary,
+    tell: (text: string) => (told += `${text}\n`),
+  };
+  const steps: Step[] = [];
+  for (const stage of stages) steps.push(...(await stepsIn(stage, options)));
+  const role = host.name === move.primary ? 'the primary' : 'a standby';
+  if (all.length > 1)
+    stdout.write(
+      `The cluster ${cluster.name} moves from ${manager.name} to pgcm. ${host.name} (${host.address}) is ${role}.\n\n`,
+    );
+  if (isDryRun ? all.length > 1 : stages.includes('release'))
+    stdout.write(await describeMove(given, examined, move));
+  if (isDryRun) return showPlan(steps, stdout);
+  await runSteps(steps, stdout);
+  stdout.write(`\n${told}${await whatNext(given, (await store.read(signal)) ?? move)}\n`);
+}
+
+/** While a move is under way, a reboot leaves PostgreSQL stopped, unless pgcm already runs it. */
+async function startSteps(given: Moving): Promise<readonly Step[]> {
+  const { system, cluster, host, signal } = given;
+  if ((await ask(given, 'SELECT 1').catch(() => '')) === '1') return [];
+  const what = 'start PostgreSQL, which is stopped';
+  if (await isSupervised(given)) {
+    const answers = async (): Promise<boolean> => (await ask(given, 'SELECT 1')) === '1';
+    const wait = async (): Promise<void> => {
+      await system.enable(SUPERVISE);
+      await insist(
+        `waiting until pgcm has started PostgreSQL on ${host.name}`,
+        300_000,
+        answers,
+        'See: pgcm status',
+        signal,
+      );
+    };
+    return [{ what, run: wait }];
+  }
+  // Without the pause, this is the job of the former manager.
+  return cluster.isPaused || (await isRunning(system, cluster.dataDirectory))
+    ? [{ what, run: () => startUnmanaged(given) }]
+    : [];
+}
+
+async function whatNext({ system, manager, host }: Moving, move: MoveIn): Promise<string> {
+  const next = nextHosts(move);
+  if (next.length === 0)
+    return `pgcm runs all members now. Check the cluster: pgcm status\nThen stop pgcm supervise on the application hosts: see ${manager.page}`;
+  const names = next.join(' and ');
+  const isSetUp = (name: string): boolean => move.members.some((one) => one.name === name && one.isSetUp);
+  if (!isSetUp(move.primary))
+    return `No member replaces a lost primary now. Next, run the same command on ${names}. To go back, run: pgcm move-back`;
+  if (!isSetUp(host.name))
+    return `Next, run pgcm move-in on ${move.primary}. It prints the command for ${names}.`;
+  const token = await newToken(system, ['--hosts', String(next.length)]);
+  return `Next, run this on ${names}. The token is valid for an hour:\n  pgcm move-in ${host.address} --token ${token}`;
+}

@@ -1,0 +1,67 @@
+import { EtcdMoveInStore } from '../../adapters/etcd/stores/hosts/move-in-store.js';
+import { loadConfig } from '../../config/load.js';
+import { isOptionName, type ConfigOf } from '../../config/options.js';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import { formerManager } from '../../managers/registry.js';
+import { requirePackage } from '../../setup/installation.js';
+import { findMovingHost, launchNow, readMovingHost } from '../../setup/move/moving-host.js';
+import type { Moving } from '../../setup/move/moving.js';
+import { places } from '../../setup/places.js';
+import type { ExternalEtcd } from '../../setup/programs/external-etcd.js';
+import { System } from '../../setup/system.js';
+import { externalEtcd, requireRoot } from '../setup/setup.js';
+
+type MoveCommand = 'move-in' | 'move-back';
+
+/** Finds the former manager and pgcm's etcd. After its first change, a host knows both without options. */
+export async function withMoving(
+  command: MoveCommand,
+  {
+    config,
+    signal,
+  }: { readonly config: ConfigOf<'move-back'> | ConfigOf<'move-in'>; readonly signal: AbortSignal },
+  work: (given: Moving) => Promise<void>,
+): Promise<number> {
+  requireRoot(command);
+  const system = new System(signal);
+  await requirePackage(system, command);
+  const manager = await formerManager();
+  const known = await readMovingHost(system);
+  const access = known === undefined ? externalEtcd(config) : await storedEtcd(known.etcd, signal);
+  if (access === undefined) {
+    const lead =
+      command === 'move-back'
+        ? 'this host has no move to take back. To finish the way back for other hosts, name'
+        : 'name';
+    throw new PgcmError(
+      'usage',
+      `${lead} the etcd that pgcm's proxies use: --etcd-endpoints http://HOST:2379,... with the other etcd options of their ${places.config}. See ${manager.page}`,
+    );
+  }
+  const flags = Object.fromEntries(
+    Object.entries(access.settings).map(([name, value]) => [name, String(value)]),
+  );
+  const host = known ?? (await findMovingHost(system, manager, flags));
+  const cluster = await manager.look(system, await launchNow(system, host));
+  const etcd = await access.open();
+  try {
+    const store = new EtcdMoveInStore(etcd);
+    await work({ system, manager, host, cluster, etcd, store, externalEtcd: access, log: silentLog, signal });
+  } finally {
+    etcd.close();
+  }
+  return 0;
+}
+
+async function storedEtcd(
+  stored: Readonly<Record<string, string>>,
+  signal: AbortSignal,
+): Promise<ExternalEtcd | undefined> {
+  const flags = new Map(
+    Object.entries(stored).flatMap(([name, value]) => (isOptionName(name) ? [[name, [value]] as const] : [])),
+  );
+  return externalEtcd(
+    (await loadConfig({ command: 'move-in', flags, env: {}, problems: [], signal })).config,
+  );
+}

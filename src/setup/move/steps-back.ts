@@ -1,0 +1,283 @@
+import { dirname, join } from 'node:path';
+import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
+import { PgcmError } from '../../domain/errors.js';
+import { nextHosts, turnedBack, type MoveIn, type StageBack } from '../../domain/move/move-in.js';
+import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
+import { statePath } from '../../util/files/state-paths.js';
+import { readSecrets } from '../certificates/cluster-secrets.js';
+import { debianClusterOf } from '../debian/cluster.js';
+import { SANDBOX_DROP_IN } from '../debian/folders.js';
+import { endGuard, removeFiles } from '../debian/guard.js';
+import { restoreBouncer } from '../hand-back/bouncer.js';
+import { dropOwnRoles, restoreSettings, resumeArchiving } from '../hand-back/database.js';
+import { SUPERVISE_DROP_IN } from '../hand-back/steps.js';
+import { deleteState, stopBouncers, stopSupervise } from '../leave/leave-host.js';
+import { forget } from '../leave/leave.js';
+import { places } from '../places.js';
+import { reading } from '../programs/etcd.js';
+import { editAsPostgres } from '../programs/postgres-files.js';
+import { isRunning, stopPostgres } from '../programs/postmaster.js';
+import { hostStore } from '../programs/roster.js';
+import { insist, type Step } from '../steps.js';
+import { startFormer } from './former-unit.js';
+import { launchNow } from './moving-host.js';
+import { ask, isSupervised, lookAgain, note, startUnmanaged, SUPERVISE, type Moving } from './moving.js';
+
+export interface MovingBack extends Moving {
+  /** As it will be once this run has turned it. */
+  readonly move: MoveIn;
+  /** Receives a sentence for the end of the output. */
+  readonly tell: (text: string) => void;
+}
+
+const isPrimary = ({ move, host }: MovingBack): boolean => move.primary === host.name;
+
+/** What pgcm knows of the cluster now, as a change to the record. */
+export async function turning(given: Moving): Promise<(move: MoveIn) => MoveIn> {
+  const { etcd, log, signal } = given;
+  const found = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
+  if (found.kind === 'bad')
+    throw new PgcmError('refused', `pgcm cannot tell which member is the primary: ${found.why}`);
+  const record = found.kind === 'record' ? found.record : undefined;
+  if (record?.claim !== undefined)
+    throw new PgcmError(
+      'refused',
+      `${record.claim.member} is being promoted. Run this command again in a minute`,
+    );
+  const { members } = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
+  const { admitted } = await hostStore(given).read(signal);
+  const known = [...members, ...admitted].map(({ name }) => name);
+  return (move) => turnedBack(move, record?.primary, known);
+}
+
+export function turnStep(given: Moving): Step {
+  return {
+    what: 'note the way back in etcd',
+    run: async () => given.store.change(await turning(given), given.signal),
+  };
+}
+
+/** The steps of one stage of `pgcm move-back`. It is safe to repeat them. */
+export function stepsBack(stage: StageBack, given: MovingBack): readonly Step[] {
+  switch (stage) {
+    case 'release':
+      return [release(given)];
+    case 'restore':
+      return [
+        leaveProxies(given),
+        restoreServer(given),
+        ...(isPrimary(given) ? [endCluster(given)] : []),
+        deleteFiles(given),
+      ];
+    case 'return':
+      return [startAgain(given), resume(given)];
+  }
+}
+
+function release(given: MovingBack): Step {
+  const { system, host, store, etcd, log, signal } = given;
+  return {
+    what: 'stop pgcm supervise for good, and leave PostgreSQL running',
+    run: async () => {
+      const wasSupervised = await isSupervised(given);
+      if (isPrimary(given)) {
+        const isAlone = async (): Promise<boolean> =>
+          (await new EtcdCoordinationStore(etcd, reading, log).read(signal)).reports.every(
+            ({ name }) => name === host.name,
+          );
+        await insist(
+          'waiting until pgcm has stopped on the standbys',
+          30_000,
+          isAlone,
+          'To see where it runs: pgcm status',
+          signal,
+        );
+      }
+      await stopSupervise(system);
+      await system.run('sync', ['--', '/etc/systemd/system/multi-user.target.wants']);
+      try {
+        // Until a moment ago, this member could be promoted or replaced.
+        const turn = await turning(given);
+        await store.change((move) => {
+          if (turn(move).primary === given.move.primary) return turn(move);
+          throw new PgcmError(
+            'refused',
+            `${turn(move).primary} has just become the primary. Run this command again`,
+          );
+        }, signal);
+      } catch (error) {
+        if (wasSupervised && !signal.aborted) await system.enable(SUPERVISE);
+        throw error;
+      }
+      await note(given, 'back', 'nobody');
+    },
+  };
+}
+
+function leaveProxies(given: MovingBack): Step {
+  const { system, host, tell } = given;
+  return {
+    what: "stop this host's PgBouncers and pgcm proxy, and restore PgBouncer's files",
+    run: async (report) => {
+      // Without the template, the move has not got as far as PgBouncer, which is then still the site's.
+      if (await system.exists(places.bouncerTemplate)) await stopBouncers(system).run(report);
+      await system.run('systemctl', ['stop', 'pgcm-upkeep']);
+      await forget({ ...given, name: host.name, isExternalEtcd: true });
+      await restoreBouncer(system, tell);
+    },
+  };
+}
+
+function restoreServer(given: MovingBack): Step {
+  const { system, host, cluster } = given;
+  const data = cluster.dataDirectory;
+  return {
+    what: "take pgcm's settings and rules out of PostgreSQL's configuration",
+    run: async () => {
+      // Without the secrets, pgcm has not changed these files, or has already restored them.
+      const secrets = await readSecrets(system);
+      if (secrets?.takeover !== undefined) {
+        await restoreSettings(system, {
+          ...secrets,
+          takeover: { ...secrets.takeover, settings: host.settings },
+        });
+        const start = debianClusterOf(secrets.place)?.startFile;
+        if (start !== undefined && (await system.exists(start)))
+          await editAsPostgres(system, start, (text) => text.replace(/^([ \t]*)disabled\b/m, '$1manual'));
+      }
+      if (isPrimary(given)) {
+        // After a reboot, pgcm starts even the primary as a standby, and may not have promoted it yet.
+        const works = (await ask(given, 'SELECT pg_is_in_recovery()').catch(() => '')) === 'f';
+        if (!works) await stopPostgres(system, data);
+        await system.run('rm', ['-f', '--', join(data, 'standby.signal')], { as: 'postgres' });
+        await system.run('sync', ['--', data], { as: 'postgres' });
+        await startUnmanaged(given);
+      }
+      // The manager starts a stopped standby itself, when the pause ends.
+      if (!(await isRunning(system, data))) return;
+      await resumeArchiving(data, (statements) => ask(given, statements));
+      await ask(given, 'SELECT pg_reload_conf()');
+    },
+  };
+}
+
+function endCluster(given: MovingBack): Step {
+  const { system, store, manager, host, tell, signal } = given;
+  return {
+    what: "drop pgcm's roles and functions, and delete the keys of the native cluster in etcd",
+    run: async () => {
+      const secrets = await readSecrets(system);
+      if (secrets !== undefined) await dropOwnRoles({ system, secrets, note: tell });
+      await store.forgetCluster(signal);
+      const launch = await launchNow(system, host);
+      // The pause keeps the manager from acting before all members are back.
+      await manager.setPaused(system, launch, true);
+      await manager.forgetStandbys(system, launch);
+    },
+  };
+}
+
+/** The file for etcd's password, or a certificate of the site, may be in the same folder. */
+const OWN_FILES = [
+  ...[
+    places.config,
+    places.postgresSettings,
+    places.standbyPassfile,
+    places.proxyPassword,
+    places.bouncerPassword,
+  ],
+  ...[
+    places.appPassfile,
+    places.repositoryKeys,
+    places.cert,
+    places.key,
+    places.postgresCert,
+    places.postgresKey,
+  ],
+  ...[places.bridge, places.names, places.ca, places.caKey, places.secrets],
+];
+
+function deleteFiles(given: MovingBack): Step {
+  const { system, cluster, tell } = given;
+  return {
+    what: "delete pgcm's certificates, passwords and configuration",
+    run: async () => {
+      const secrets = await readSecrets(system);
+      if (secrets !== undefined) await endGuard(system, secrets);
+      await removeFiles(system, [places.bouncerDropIn, SUPERVISE_DROP_IN, SANDBOX_DROP_IN]);
+      const programs = statePath(places.state, 'programs');
+      const spooled = await deleteState(system, cluster.dataDirectory, [programs]);
+      if (spooled !== undefined) tell(spooled);
+      if (await system.exists(programs))
+        tell(
+          `PostgreSQL may still run from the copy of its programs in ${programs}. Delete that folder only after its next restart.`,
+        );
+      await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
+      await system.removeFolders([places.tokens, places.proxyState]);
+      for (const file of OWN_FILES) await removeFile(file);
+      await system.run('sync', ['--', dirname(places.config)]);
+    },
+  };
+}
+
+function startAgain(given: MovingBack): Step {
+  const { system, manager, host, cluster, signal } = given;
+  return {
+    what: `start ${manager.name}`,
+    run: async () => {
+      await note(given, 'back', 'between');
+      // A paused manager leaves a stopped server alone.
+      const before = await lookAgain(given);
+      if (isPrimary(given) && before.isPaused && (before.leader ?? host.name) === host.name)
+        await startUnmanaged(given);
+      await startFormer(system, host);
+      const steers = async (): Promise<boolean> => {
+        const { leader, members, isPaused } = await lookAgain(given);
+        if (!members.some(({ name }) => name === host.name) || (isPaused && leader === undefined))
+          return false;
+        if (!(await isRunning(system, cluster.dataDirectory))) return !isPrimary(given);
+        // Its keys can be left from before the move, but its connection cannot.
+        const follows =
+          "NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+        const works = (await ask(given, `SELECT ${manager.isConnected} AND (${follows})`)) === 't';
+        return (
+          works &&
+          (!isPaused ||
+            (await ask(given, 'SELECT pg_is_in_recovery()')) === (leader === host.name ? 'f' : 't'))
+        );
+      };
+      const advice = `Look at its log: journalctl --unit ${host.unit}. Then run this command again`;
+      await insist(`waiting until ${manager.name} runs ${host.name}`, 300_000, steers, advice, signal);
+      await note(given, 'back', 'former');
+    },
+  };
+}
+
+function resume(given: MovingBack): Step {
+  const { system, manager, host, store, signal } = given;
+  return {
+    what: `end the pause of ${manager.name}, if this is the last member`,
+    run: async () => {
+      const move = await store.read(signal);
+      if (move !== undefined && nextHosts(move).length === 0) {
+        const { leader, isPaused } = await lookAgain(given);
+        // Without its leader, the manager would promote a standby, which may lack commits.
+        if (isPaused && leader === undefined)
+          throw new PgcmError(
+            'refused',
+            `${manager.name} has no leader, so it stays paused. Check that it runs on ${move.primary}, and PostgreSQL too. Then run this command again`,
+          );
+        await manager.setPaused(system, host.launch, false);
+        await store.forgetCluster(signal);
+        await store.end(signal);
+      }
+      await forgetMove();
+    },
+  };
+}
+
+export async function forgetMove(): Promise<void> {
+  await removeFile(places.movingIn);
+  for (const file of [places.ca, places.secrets, places.config]) await removeIfEmpty(dirname(file));
+}

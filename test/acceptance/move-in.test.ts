@@ -1,0 +1,273 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it, type TestContext } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import type { ReadmeHost } from '../../playground/hosts/installed.js';
+import { chooseRelease } from '../../playground/release.js';
+import { eventually } from '../support/eventually.js';
+import { commandsOf } from '../support/manual.js';
+import { databaseHosts, patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
+import { bootPatroniSite, ETCD, untilPatroniRuns, type PatroniSite } from './patroni-hosts.js';
+
+const PAGE = 'docs/move-in.md';
+const seed = Number(process.env['PGCM_TEST_SEED'] ?? 0);
+/** Each release gets one layout. An odd seed swaps them. */
+const layout =
+  (chooseRelease(undefined, process.env).name === 'bookworm') === (seed % 2 === 0) ? 'debian' : 'upstream';
+
+const [dryRun = ''] = commandsOf(PAGE, 'Prepare', { ETCD });
+const [onStandby = '', onPrimary = '', withToken = '', stopSupervise = ''] = commandsOf(PAGE, 'Move', {
+  ETCD,
+});
+const [startSupervise = '', moveBack = ''] = commandsOf(PAGE, 'Go back');
+
+/** Runs a command, and kills it and its children shortly after it has begun a step that is not in the list. */
+const KILLER = `
+  const [command, delay, ...spared] = process.argv.slice(1);
+  const child = require('node:child_process').spawn('sh', ['-c', command], { detached: true, stdio: ['ignore', 'pipe', 'inherit'] });
+  let text = '', step;
+  child.stdout.on('data', (more) => {
+    text += more;
+    if (step !== undefined) return;
+    step = [...text.matchAll(/^  \\d+\\/\\d+  ([^:\\n]+)/gm)].map((found) => found[1]).find((one) => !spared.includes(one));
+    if (step !== undefined) setTimeout(() => process.kill(-child.pid, 'SIGKILL'), Number(delay)).unref();
+  });
+  child.on('exit', (status) => setTimeout(() => { console.log(JSON.stringify({ status, step, text })); process.exit(); }, 20));`;
+
+describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the manual says`, () => {
+  let site: PatroniSite;
+  let hosts: Hosts;
+  let writers: Writers;
+  let kills = 0;
+  before(async () => {
+    site = await bootPatroniSite('t-move-in', layout);
+    ({ hosts } = site);
+    await untilWell(hosts, 'app1');
+    writers = await Writers.start(hosts, ['app1']);
+    // psql ends at its first error.
+    const read = `printf '%s\\n' 'SELECT 1 \\watch 0.2' | psql -v ON_ERROR_STOP=1 'host=localhost port=6432 dbname=app_ro user=app passfile=/etc/pgcm/app.pgpass' >/dev/null`;
+    await hosts.check('app1', 'cat >/root/read && systemd-run --unit reader sh /root/read', { input: read });
+  });
+  after(() => hosts.end());
+
+  /** Each test builds on the one before it. */
+  let hasFailed = false;
+  function step(name: string, work: (t: TestContext) => Promise<void>): void {
+    it(name, async (t) => {
+      assert.ok(!hasFailed, 'an earlier test has failed');
+      try {
+        await work(t);
+      } catch (error) {
+        hasFailed = true;
+        const logs = `journalctl --unit 'pgcm-*' --unit 'patroni*' --output cat | grep -v 'INFO: \\(PAUSE: \\)\\?no action' | tail -n 40 | cut -c -400`;
+        for (const host of [...databaseHosts, 'app1'])
+          t.diagnostic(`${host}:\n${(await hosts.run(host, logs)).stdout}`);
+        throw error;
+      }
+    });
+  }
+
+  const run = (host: ReadmeHost, command: string): Promise<string> =>
+    hosts.check(host, `${patiently} ${command}`, { timeoutMs: 300_000 });
+  const psql = async (host: ReadmeHost, query: string): Promise<string> =>
+    (await hosts.check(host, 'runuser -u postgres -- psql -XAtq', { input: query })).trim();
+  const onAll = <T>(work: (host: ReadmeHost) => Promise<T>): Promise<T[]> =>
+    Promise.all(databaseHosts.map(work));
+  /** A new copy or a rewind replaces this file. */
+  const inodes = (): Promise<string[]> =>
+    onAll((host) => hosts.check(host, `stat --format=%i ${site.data}/base/1/PG_VERSION`));
+  const started = (host: ReadmeHost): Promise<string> => psql(host, 'SELECT pg_postmaster_start_time()');
+
+  async function refusal(host: ReadmeHost, command: string): Promise<string> {
+    const { status, stdout, stderr } = await hosts.run(host, command);
+    assert.equal(status, 1, stdout + stderr);
+    return stderr;
+  }
+
+  /** Which managers run on any database host. */
+  async function managers(): Promise<readonly string[]> {
+    const look = `systemctl is-active --quiet ${site.unit} && echo Patroni; systemctl is-active --quiet pgcm-supervise && echo pgcm; true`;
+    return [...new Set((await onAll((host) => hosts.check(host, look))).join('').match(/\w+/g))];
+  }
+
+  async function runAndKill(host: ReadmeHost, command: string, spared: readonly string[], delay: number) {
+    const words = [KILLER, `${patiently} exec ${command}`, String(delay), ...spared].map(
+      (word) => `'${word.replaceAll("'", `'\\''`)}'`,
+    );
+    const { stdout, stderr } = await hosts.run(host, `/usr/lib/pgcm/bin/node -e ${words.join(' ')}`, {
+      timeoutMs: 300_000,
+    });
+    const ended = JSON.parse(stdout) as { status: number | null; step?: string; text: string };
+    assert.ok(ended.status === null || ended.status === 0, `${host}: ${command}\n${ended.text}${stderr}`);
+    assert.ok((await managers()).length < 2, `Patroni and pgcm both run after:\n${ended.text}`);
+    return ended;
+  }
+
+  /** Kills the command in each of its steps, and runs it again. @returns the output of the run that has ended */
+  async function killedInEveryStep(t: TestContext, host: ReadmeHost, command: string): Promise<string> {
+    for (const steps: string[] = []; ;) {
+      kills += 1;
+      const { status, step = '', text } = await runAndKill(host, command, steps, ((kills + seed) * 97) % 300);
+      if (status === 0) {
+        assert.notEqual(steps.length, 0);
+        t.diagnostic(`${host}: killed after the start of: ${steps.join(' | ')}\n${text}`);
+        return text;
+      }
+      steps.push(step);
+    }
+  }
+
+  async function powerLoss(host: ReadmeHost): Promise<void> {
+    await hosts.kill(host);
+    await hosts.start(host);
+  }
+
+  function joinCommand(output: string): string {
+    const [printed, host = '', token = ''] =
+      /pgcm move-in (\S+) --token (\S+)/.exec(output) ?? assert.fail(output);
+    const command = withToken.replace('HOST', host).replace('TOKEN', () => token);
+    assert.equal(command, printed);
+    return command;
+  }
+
+  async function assertPatroniIsBack(primary: ReadmeHost): Promise<void> {
+    assert.deepEqual(await managers(), ['Patroni']);
+    const { pause, members } = await untilPatroniRuns(site, 3);
+    assert.notEqual(pause, true);
+    assert.equal(members.find(({ role }) => role === 'leader')?.name, primary);
+    const wanted = layout === 'debian' ? 'async,async' : 'async,sync';
+    const states = `SELECT string_agg(sync_state, ',' ORDER BY sync_state) FROM pg_stat_replication WHERE state = 'streaming' AND usename IN (SELECT rolname FROM pg_roles)`;
+    await eventually(async () => (await psql(primary, states)) === wanted, {
+      limit: 60_000,
+      every: 300,
+      what: `the standbys are ${wanted}`,
+    });
+    assert.equal(
+      await psql(primary, "SELECT string_agg(rolname, ',') FROM pg_roles WHERE rolname ~ '^pgcm'"),
+      'pgcm',
+    );
+    assert.deepEqual(await onAll((host) => hosts.check(host, 'ls -A /etc/pgcm 2>/dev/null; true')), [
+      '',
+      '',
+      '',
+    ]);
+    await untilWell(hosts, 'app1');
+  }
+
+  step('lists every change, and all that has no equivalent, and changes nothing', async (t) => {
+    const [primary, standby] = await Promise.all([run('pg01', dryRun), run('pg02', dryRun)]);
+    t.diagnostic(primary);
+    for (const said of [primary, standby]) {
+      assert.match(said, /no equivalent:\n(  - .*\n)*  - postgresql\.callbacks: /);
+      assert.match(said, /the tags of pg03 become readers=off/);
+      assert.match(said, /These proxies keep their clients and their configuration: app1\./);
+      assert.ok(said.includes(`rename ${site.file} to ${site.file}.before-pgcm`), said);
+      assert.doesNotMatch(said, /-secret|rep-pass/);
+    }
+    assert.match(
+      standby,
+      /restarts this standby once[^]*let pgcm run this standby, with the data that it has/,
+    );
+    assert.match(await refusal('pg01', onPrimary), /changed nothing\. First run pgcm move-in on pg02, pg03/);
+    assert.notEqual((await untilPatroniRuns(site, 3)).pause, true);
+    assert.deepEqual(await onAll((host) => hosts.check(host, 'ls -A /etc/pgcm 2>/dev/null; true')), [
+      '',
+      '',
+      '',
+    ]);
+  });
+
+  step(
+    'moves in without a copy or a restart of the primary, although the command is killed in every step',
+    async (t) => {
+      const before = [await inodes(), await started('pg01')];
+      await killedInEveryStep(t, 'pg02', onStandby);
+      assert.match(await run('pg03', onStandby), /run the same command on pg01/);
+      await powerLoss('pg03');
+      assert.equal(
+        (await hosts.run('pg03', `systemctl start ${site.unit} || systemctl is-active ${site.unit}`)).stdout,
+        'inactive\n',
+      );
+      const join = joinCommand(await killedInEveryStep(t, 'pg01', onPrimary));
+      assert.match(await refusal('pg02', join.replace('move-in', 'join')), /Use `pgcm move-in` instead/);
+      await killedInEveryStep(t, 'pg02', join);
+      assert.match(
+        await run('pg03', join),
+        /start PostgreSQL, which is stopped[^]*pgcm runs all members now/,
+      );
+      await run('app1', stopSupervise);
+      t.diagnostic(await untilWell(hosts, 'pg01'));
+      assert.deepEqual([await inodes(), await started('pg01')], before);
+      assert.deepEqual(await managers(), ['pgcm']);
+    },
+  );
+
+  step("has Patroni's settings and tags", async () => {
+    const { members } = JSON.parse(await run('pg01', 'pgcm member list --json')) as {
+      members: { priority: number; readers: boolean }[];
+    };
+    assert.deepEqual(
+      members.map(({ priority, readers }) => [priority, readers]),
+      [
+        [50, true],
+        [51, true],
+        [50, false],
+      ],
+    );
+    assert.equal(/sync-mode\W+strict/.test(await run('pg01', 'pgcm config list')), layout === 'upstream');
+    const settings =
+      "SELECT current_setting('max_connections'), current_setting('work_mem'), current_setting('restore_command')";
+    const wanted = layout === 'debian' ? '100|4MB|/bin/false' : '120|6MB|/bin/false';
+    assert.deepEqual(await onAll((host) => psql(host, settings)), [wanted, wanted, wanted]);
+  });
+
+  step(
+    'goes back after a switchover, without a restart, although the command is killed in every step',
+    async (t) => {
+      await run('pg01', 'pgcm failover --to pg02');
+      await untilWell(hosts, 'pg01');
+      const before = [await inodes(), await started('pg01'), await started('pg02')];
+      await run('app1', startSupervise);
+      assert.match(
+        await refusal('pg02', moveBack),
+        /changed nothing\. First run pgcm move-back on pg01, pg03/,
+      );
+      await killedInEveryStep(t, 'pg01', moveBack);
+      assert.match(await run('pg03', moveBack), /run pgcm move-back on pg02/);
+      await powerLoss('pg03');
+      assert.match(await refusal('pg01', onStandby), /the way back has begun/);
+      await killedInEveryStep(t, 'pg02', moveBack);
+      await run('pg03', moveBack);
+      await killedInEveryStep(t, 'pg01', moveBack);
+      await assertPatroniIsBack('pg02');
+      assert.deepEqual([await inodes(), await started('pg01'), await started('pg02')], before);
+      await run('app1', 'pgcm failover');
+    },
+  );
+
+  step('has given no client an error, and has lost no commit', async () => {
+    await writers.stopAndCheck('none');
+    const { status, stdout } = await hosts.run(
+      'app1',
+      'systemctl is-active reader || { journalctl --unit reader; false; }',
+    );
+    assert.equal(status, 0, stdout);
+  });
+
+  step('goes back from the middle of a second move, after the primary has lost its power there', async () => {
+    await untilPatroniRuns(site, 3);
+    await untilWell(hosts, 'app1');
+    const primary = await primaryOf(hosts);
+    const standbys = databaseHosts.filter((host) => host !== primary);
+    await psql(primary, '\\c app\nDROP TABLE written_on_app1');
+    writers = await Writers.start(hosts, ['app1']);
+    await Promise.all(standbys.map((host) => run(host, onStandby)));
+    const plan = [...(await run(primary, dryRun)).matchAll(/^  \d+\. (.*)/gm)].map(([, step = '']) => step);
+    const last = 'let pgcm run PostgreSQL';
+    assert.equal((await runAndKill(primary, onPrimary, plan.slice(0, plan.indexOf(last)), 0)).step, last);
+    await powerLoss(primary);
+    assert.deepEqual(await managers(), []);
+    for (const host of [primary, ...standbys]) await run(host, moveBack);
+    await assertPatroniIsBack(primary);
+    await writers.stopAndCheck('allowed');
+  });
+});

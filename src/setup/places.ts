@@ -33,6 +33,8 @@ export const places = {
   postgresSettings: `${folder}/postgresql.conf`,
   /** The password of the role `replicator`. Standbys use this role to connect to the primary. */
   standbyPassfile: `${folder}/standby.pgpass`,
+  /** The same password for `pgcm create`, while that runs. */
+  standbyPassword: `${folder}/standby-password`,
   proxyPassword: `${folder}/proxy-password`,
   bouncerPassword: `${folder}/pgbouncer-password`,
   /** The password of the role `app`, for libpq. */

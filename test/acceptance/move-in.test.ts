@@ -6,7 +6,7 @@ import { chooseRelease } from '../../playground/release.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
 import { databaseHosts, patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
-import { bootPatroniSite, ETCD, untilPatroniRuns, type PatroniSite } from './patroni-hosts.js';
+import { bootPatroniSite, ETCD, logsOf, untilPatroniRuns, type PatroniSite } from './patroni-hosts.js';
 
 const PAGE = 'docs/move-in.md';
 const seed = Number(process.env['PGCM_TEST_SEED'] ?? 0);
@@ -29,7 +29,7 @@ const KILLER = `
     text += more;
     if (step !== undefined) return;
     step = [...text.matchAll(/^  \\d+\\/\\d+  ([^:\\n]+)/gm)].map((found) => found[1]).find((one) => !spared.includes(one));
-    if (step !== undefined) setTimeout(() => process.kill(-child.pid, 'SIGKILL'), Number(delay)).unref();
+    if (step !== undefined) setTimeout(() => child.exitCode === null && process.kill(-child.pid, 'SIGKILL'), Number(delay));
   });
   child.on('exit', (status) => setTimeout(() => { console.log(JSON.stringify({ status, step, text })); process.exit(); }, 20));`;
 
@@ -58,9 +58,7 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
         await work(t);
       } catch (error) {
         hasFailed = true;
-        const logs = `journalctl --unit 'pgcm-*' --unit 'patroni*' --output cat | grep -v 'INFO: \\(PAUSE: \\)\\?no action' | tail -n 40 | cut -c -400`;
-        for (const host of [...databaseHosts, 'app1'])
-          t.diagnostic(`${host}:\n${(await hosts.run(host, logs)).stdout}`);
+        t.diagnostic(await logsOf(hosts));
         throw error;
       }
     });
@@ -72,7 +70,7 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
     (await hosts.check(host, 'runuser -u postgres -- psql -XAtq', { input: query })).trim();
   const onAll = <T>(work: (host: ReadmeHost) => Promise<T>): Promise<T[]> =>
     Promise.all(databaseHosts.map(work));
-  /** A new copy or a rewind replaces this file. */
+  /** A new copy replaces this file. */
   const inodes = (): Promise<string[]> =>
     onAll((host) => hosts.check(host, `stat --format=%i ${site.data}/base/1/PG_VERSION`));
   const started = (host: ReadmeHost): Promise<string> => psql(host, 'SELECT pg_postmaster_start_time()');
@@ -182,12 +180,12 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       const before = [await inodes(), await started('pg01')];
       await killedInEveryStep(t, 'pg02', onStandby);
       assert.match(await run('pg03', onStandby), /run the same command on pg01/);
+      const join = joinCommand(await killedInEveryStep(t, 'pg01', onPrimary));
       await powerLoss('pg03');
       assert.equal(
         (await hosts.run('pg03', `systemctl start ${site.unit} || systemctl is-active ${site.unit}`)).stdout,
         'inactive\n',
       );
-      const join = joinCommand(await killedInEveryStep(t, 'pg01', onPrimary));
       assert.match(await refusal('pg02', join.replace('move-in', 'join')), /Use `pgcm move-in` instead/);
       await killedInEveryStep(t, 'pg02', join);
       assert.match(

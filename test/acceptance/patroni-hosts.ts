@@ -97,7 +97,8 @@ systemctl enable --now etcd`;
 const ROLES = `SET synchronous_commit = local;
   CREATE ROLE app LOGIN PASSWORD 'app-secret';
   CREATE DATABASE app OWNER app;
-  CREATE ROLE pgcm LOGIN PASSWORD 'pgcm-secret' IN ROLE pg_monitor, pg_checkpoint, pg_signal_backend;`;
+  CREATE ROLE pgcm LOGIN PASSWORD 'pgcm-secret' IN ROLE pg_monitor, pg_checkpoint, pg_signal_backend;
+  CHECKPOINT;`;
 
 const appHost = (): string => `
 mkdir -p /etc/pgcm
@@ -158,10 +159,19 @@ export async function bootPatroniSite(name: string, layout: Layout): Promise<Pat
     await untilPatroniRuns(site, 3);
     return site;
   } catch (error) {
-    const logs = await hosts.run('pg01', 'journalctl --lines 40 --no-pager').catch(() => undefined);
+    const logs = await logsOf(hosts);
     await hosts.end();
-    throw new Error(`${String(error)}\n${logs?.stdout ?? ''}`, { cause: error });
+    throw new Error(`${String(error)}\n${logs}`);
   }
+}
+
+/** The last lines that pgcm and Patroni have logged on each host. */
+export async function logsOf(hosts: Hosts): Promise<string> {
+  const last = `journalctl --unit 'pgcm-*' --unit 'patroni*' --output cat | grep -v 'no action' | tail -n 30 | cut -c -400`;
+  const logs = Object.keys(readmeHosts).map(
+    async (host) => `${host}:\n${(await hosts.run(host, last)).stdout}`,
+  );
+  return (await Promise.all(logs)).join('\n');
 }
 
 export interface PatroniView {

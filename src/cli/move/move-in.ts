@@ -62,7 +62,7 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
     stdout.write(
       `The cluster ${cluster.name} moves from ${manager.name} to pgcm. ${host.name} (${host.address}) is ${role}.\n\n`,
     );
-  if (isDryRun ? all.length > 1 : stages.includes('release'))
+  if (isDryRun ? all.length > 1 : steererOf(move, host.name) === 'former')
     stdout.write(await describeMove(given, examined, move));
   if (isDryRun) return showPlan(steps, stdout);
   await runSteps(steps, stdout);

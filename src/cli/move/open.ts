@@ -1,6 +1,7 @@
+import { hostname } from 'node:os';
 import { EtcdMoveInStore } from '../../adapters/etcd/stores/hosts/move-in-store.js';
 import { loadConfig } from '../../config/load.js';
-import { isOptionName, type ConfigOf } from '../../config/options.js';
+import { isOptionName } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import { formerManager } from '../../managers/registry.js';
@@ -10,6 +11,7 @@ import type { Moving } from '../../setup/move/moving.js';
 import { places } from '../../setup/places.js';
 import type { ExternalEtcd } from '../../setup/programs/external-etcd.js';
 import { System } from '../../setup/system.js';
+import type { CommandContext } from '../context.js';
 import { externalEtcd, requireRoot } from '../setup/setup.js';
 
 type MoveCommand = 'move-in' | 'move-back';
@@ -17,10 +19,7 @@ type MoveCommand = 'move-in' | 'move-back';
 /** Finds the former manager and pgcm's etcd. After its first change, a host knows both without options. */
 export async function withMoving(
   command: MoveCommand,
-  {
-    config,
-    signal,
-  }: { readonly config: ConfigOf<'move-back'> | ConfigOf<'move-in'>; readonly signal: AbortSignal },
+  { config, stdout, signal }: CommandContext<'move-in'> | CommandContext<'move-back'>,
   work: (given: Moving) => Promise<void>,
 ): Promise<number> {
   requireRoot(command);
@@ -30,13 +29,15 @@ export async function withMoving(
   const known = await readMovingHost(system);
   const access = known === undefined ? externalEtcd(config) : await storedEtcd(known.etcd, signal);
   if (access === undefined) {
-    const lead =
-      command === 'move-back'
-        ? 'this host has no move to take back. To finish the way back for other hosts, name'
-        : 'name';
+    if (command === 'move-back') {
+      stdout.write(
+        `${hostname()} has no move to take back. If the way back of another host waits for this one, add --etcd-endpoints.\n`,
+      );
+      return 0;
+    }
     throw new PgcmError(
       'usage',
-      `${lead} the etcd that pgcm's proxies use: --etcd-endpoints http://HOST:2379,... with the other etcd options of their ${places.config}. See ${manager.page}`,
+      `name the etcd that pgcm's proxies use: --etcd-endpoints http://HOST:2379,... with the other etcd options of their ${places.config}. See ${manager.page}`,
     );
   }
   const flags = Object.fromEntries(

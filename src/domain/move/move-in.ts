@@ -158,6 +158,18 @@ export function firstSpec({ members, syncStandbys }: MoveIn): Spec | undefined {
   );
 }
 
+/** The members whose tags differ from pgcm's defaults, in words. */
+export function describeTags({ members }: MoveIn): readonly string[] {
+  return members.flatMap(({ name, priority, readers }) => {
+    const never = priority === 0 ? ' (never synchronous, and never promoted)' : '';
+    const values = [
+      ...(priority === MEMBER_DEFAULTS.priority ? [] : [`priority=${priority}${never}`]),
+      ...(readers ? [] : ['readers=off']),
+    ];
+    return values.length === 0 ? [] : [`the tags of ${name} become ${values.join(' and ')}`];
+  });
+}
+
 /** What the administrator has set with pgcm since the move, and what the former manager would drop. */
 export function setSinceMove(spec: Spec | undefined): readonly string[] {
   if (spec === undefined) return [];

@@ -146,10 +146,10 @@ function memberOf({ name, data }: PatroniState['members'][number]): FormerMember
 }
 
 function translationsOf(
-  cluster: Pick<FormerCluster, 'members' | 'syncStandbys' | 'isStrict' | 'standbySettings'>,
+  cluster: Pick<FormerCluster, 'syncStandbys' | 'isStrict' | 'standbySettings'>,
   isSync: boolean,
 ): readonly string[] {
-  const { members, syncStandbys, isStrict, standbySettings } = cluster;
+  const { syncStandbys, isStrict, standbySettings } = cluster;
   return [
     'postgresql.parameters, pg_hba and pg_ident stay in the files that Patroni has written. From now on, edit those, or use pgcm config',
     ...Object.keys(standbySettings).map(
@@ -161,14 +161,6 @@ function translationsOf(
     ...(isStrict
       ? ['synchronous_mode_strict becomes sync-mode=strict, when the last standby has joined']
       : []),
-    ...members.flatMap(({ name, priority, readers }) => {
-      const never = priority === 0 ? ' (never synchronous, and never promoted)' : '';
-      const values = [
-        ...(priority === MEMBER_DEFAULTS.priority ? [] : [`priority=${priority}${never}`]),
-        ...(readers ? [] : ['readers=off']),
-      ];
-      return values.length === 0 ? [] : [`the tags of ${name} become ${values.join(' and ')}`];
-    }),
     'ttl, the other timeouts and maximum_lag_on_failover end. pgcm has shorter timeouts, and promotes only a standby with every acknowledged commit',
   ];
 }

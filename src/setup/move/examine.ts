@@ -3,7 +3,7 @@ import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitle
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { EtcdTopologyStore } from '../../adapters/etcd/stores/cluster/topology-store.js';
 import { PgcmError } from '../../domain/errors.js';
-import { steererOf, type MoveIn } from '../../domain/move/move-in.js';
+import { describeTags, steererOf, type MoveIn } from '../../domain/move/move-in.js';
 import { oneLine } from '../../domain/one-line.js';
 import { slotOf } from '../../domain/replication/entitlement.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
@@ -186,7 +186,10 @@ export async function describeMove(given: Moving, examined: Examined, move: Move
             `listen_addresses names the address of this host. Set it to * on the primary before you add a new host.`,
           ]),
     ]),
-    listed(`What becomes of the configuration of ${manager.name}:`, cluster.translations),
+    listed(`What becomes of the configuration of ${manager.name}:`, [
+      ...cluster.translations,
+      ...describeTags(move),
+    ]),
     listed('What has no equivalent:', cluster.losses),
     changes.trimEnd(),
     '\n',

@@ -1,6 +1,7 @@
 import { dirname, join } from 'node:path';
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
+import { readSettings } from '../../adapters/postgres/settings/settings.js';
 import { PgcmError } from '../../domain/errors.js';
 import { nextHosts, turnedBack, type MoveIn, type StageBack } from '../../domain/move/move-in.js';
 import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
@@ -138,10 +139,12 @@ function restoreServer(given: MovingBack): Step {
       // Without the secrets, pgcm has not changed these files, or has already restored them.
       const secrets = await readSecrets(system);
       if (secrets?.takeover !== undefined) {
-        await restoreSettings(system, {
-          ...secrets,
-          takeover: { ...secrets.takeover, settings: host.settings },
-        });
+        // A standby keeps streaming until the manager replaces these two. Commits may be waiting for it.
+        const stream = Object.entries(isPrimary(given) ? {} : await readSettings(data)).filter(([name]) =>
+          ['primary_conninfo', 'primary_slot_name'].includes(name),
+        );
+        const settings = { ...host.settings, ...Object.fromEntries(stream) };
+        await restoreSettings(system, { ...secrets, takeover: { ...secrets.takeover, settings } });
         const start = debianClusterOf(secrets.place)?.startFile;
         if (start !== undefined && (await system.exists(start)))
           await editAsPostgres(system, start, (text) => text.replace(/^([ \t]*)disabled\b/m, '$1manual'));
@@ -195,7 +198,7 @@ const OWN_FILES = [
     places.postgresCert,
     places.postgresKey,
   ],
-  ...[places.bridge, places.names, places.ca, places.caKey, places.secrets],
+  ...[places.standbyPassword, places.bridge, places.names, places.ca, places.caKey, places.secrets],
 ];
 
 function deleteFiles(given: MovingBack): Step {
@@ -215,7 +218,7 @@ function deleteFiles(given: MovingBack): Step {
         );
       await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
       await system.removeFolders([places.tokens, places.proxyState]);
-      for (const file of OWN_FILES) await removeFile(file);
+      for (const file of OWN_FILES.flatMap((one) => [`${one}.pgcm-new`, one])) await removeFile(file);
       await system.run('sync', ['--', dirname(places.config)]);
     },
   };
@@ -238,8 +241,8 @@ function startAgain(given: MovingBack): Step {
           return false;
         if (!(await isRunning(system, cluster.dataDirectory))) return !isPrimary(given);
         // Its keys can be left from before the move, but its connection cannot.
-        const follows =
-          "NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+        const follows = `NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver
+          WHERE status = 'streaming' AND strpos(conninfo, '${places.standbyPassfile}') = 0)`;
         const works = (await ask(given, `SELECT ${manager.isConnected} AND (${follows})`)) === 't';
         return (
           works &&
@@ -278,6 +281,6 @@ function resume(given: MovingBack): Step {
 }
 
 export async function forgetMove(): Promise<void> {
-  await removeFile(places.movingIn);
+  for (const file of [`${places.movingIn}.pgcm-new`, places.movingIn]) await removeFile(file);
   for (const file of [places.ca, places.secrets, places.config]) await removeIfEmpty(dirname(file));
 }

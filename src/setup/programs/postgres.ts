@@ -28,7 +28,7 @@ export async function createDatabase(
   { passwords, place, postgres, takeover }: ClusterSecrets,
   backup?: FromBackup,
 ): Promise<void> {
-  const [password, kit] = ['/etc/pgcm/standby-password', '/etc/pgcm/recovery-kit'];
+  const [password, kit] = [places.standbyPassword, '/etc/pgcm/recovery-kit'];
   const files = ['--config-file', places.config, '--standby-password-file', password];
   const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
   await system.write(password, `${passwords.standby}\n`, onlyPostgres);

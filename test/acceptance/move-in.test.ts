@@ -211,7 +211,7 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
         [50, false],
       ],
     );
-    assert.equal(/sync-mode\W+strict/.test(await run('pg01', 'pgcm config list')), layout === 'upstream');
+    assert.equal(/^sync-mode = "strict"/m.test(await run('pg01', 'pgcm config list')), layout === 'upstream');
     const settings =
       "SELECT current_setting('max_connections'), current_setting('work_mem'), current_setting('restore_command')";
     const wanted = layout === 'debian' ? '100|4MB|/bin/false' : '120|6MB|/bin/false';
@@ -224,6 +224,16 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       await run('pg01', 'pgcm failover --to pg02');
       await untilWell(hosts, 'pg01');
       const before = [await inodes(), await started('pg01'), await started('pg02')];
+      await run('pg01', 'pgcm config set lock_timeout=1h');
+      assert.match(
+        await refusal('pg01', moveBack),
+        /would drop the settings of pgcm config \(lock_timeout\).*--force/,
+      );
+      assert.match(
+        await run('pg01', `${moveBack} --force --dry-run`),
+        /start Patroni[^]*Nothing was changed/,
+      );
+      await run('pg01', 'pgcm config unset lock_timeout');
       await run('app1', startSupervise);
       assert.match(
         await refusal('pg02', moveBack),
@@ -251,21 +261,26 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
     assert.equal(status, 0, stdout);
   });
 
-  step('goes back from the middle of a second move, after the primary has lost its power there', async () => {
-    await untilPatroniRuns(site, 3);
-    await untilWell(hosts, 'app1');
-    const primary = await primaryOf(hosts);
-    const standbys = databaseHosts.filter((host) => host !== primary);
-    await psql(primary, '\\c app\nDROP TABLE written_on_app1');
-    writers = await Writers.start(hosts, ['app1']);
-    await Promise.all(standbys.map((host) => run(host, onStandby)));
-    const plan = [...(await run(primary, dryRun)).matchAll(/^  \d+\. (.*)/gm)].map(([, step = '']) => step);
-    const last = 'let pgcm run PostgreSQL';
-    assert.equal((await runAndKill(primary, onPrimary, plan.slice(0, plan.indexOf(last)), 0)).step, last);
-    await powerLoss(primary);
-    assert.deepEqual(await managers(), []);
-    for (const host of [primary, ...standbys]) await run(host, moveBack);
-    await assertPatroniIsBack(primary);
-    await writers.stopAndCheck('allowed');
-  });
+  step(
+    'goes back from the middle of a second move, after the primary has twice lost its power there',
+    async () => {
+      await untilPatroniRuns(site, 3);
+      await untilWell(hosts, 'app1');
+      const primary = await primaryOf(hosts);
+      const standbys = databaseHosts.filter((host) => host !== primary);
+      await psql(primary, '\\c app\nDROP TABLE written_on_app1');
+      writers = await Writers.start(hosts, ['app1']);
+      await Promise.all(standbys.map((host) => run(host, onStandby)));
+      const plan = [...(await run(primary, dryRun)).matchAll(/^  \d+\. (.*)/gm)].map(([, step = '']) => step);
+      for (const last of ['create the certificates of the cluster', 'let pgcm run PostgreSQL']) {
+        const spared = ['start PostgreSQL, which is stopped', ...plan.slice(0, plan.indexOf(last))];
+        assert.equal((await runAndKill(primary, onPrimary, spared, 0)).step, last);
+        await powerLoss(primary);
+        assert.deepEqual(await managers(), []);
+      }
+      for (const host of [primary, ...standbys]) await run(host, moveBack);
+      await assertPatroniIsBack(primary);
+      await writers.stopAndCheck('allowed');
+    },
+  );
 });

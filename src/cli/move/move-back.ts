@@ -11,6 +11,7 @@ import {
 } from '../../domain/move/move-in.js';
 import { titleOf, unfinished } from '../../domain/operations/operation.js';
 import { blockOf } from '../../setup/move/former-unit.js';
+import { setAside } from '../../setup/move/moving-host.js';
 import { ask, isSupervised, type Moving } from '../../setup/move/moving.js';
 import { forgetMove, stepsBack, turning, turnStep } from '../../setup/move/steps-back.js';
 import { reading } from '../../setup/programs/etcd.js';
@@ -38,7 +39,8 @@ async function moveBack(
           : `${host.name} no longer takes part in the move`;
       throw new PgcmError(
         'refused',
-        `${why}, so pgcm cannot tell whether ${manager.name} may start on ${host.name}`,
+        `${why}, so pgcm cannot tell whether ${manager.name} may start on ${host.name}. ` +
+          `If you are sure that pgcm runs on no member, delete ${blockOf(host)}, and rename ${setAside(host.launch)} to ${host.launch.configFile}`,
       );
     }
     if (!isDryRun) await forgetMove();

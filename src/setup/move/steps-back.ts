@@ -3,7 +3,7 @@ import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordi
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { readSettings } from '../../adapters/postgres/settings/settings.js';
 import { PgcmError } from '../../domain/errors.js';
-import { nextHosts, turnedBack, type MoveIn, type StageBack } from '../../domain/move/move-in.js';
+import { nextHosts, steererOf, turnedBack, type MoveIn, type StageBack } from '../../domain/move/move-in.js';
 import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
@@ -166,17 +166,13 @@ function restoreServer(given: MovingBack): Step {
 }
 
 function endCluster(given: MovingBack): Step {
-  const { system, store, manager, host, tell, signal } = given;
+  const { system, store, tell, signal } = given;
   return {
     what: "drop pgcm's roles and functions, and delete the keys of the native cluster in etcd",
     run: async () => {
       const secrets = await readSecrets(system);
       if (secrets !== undefined) await dropOwnRoles({ system, secrets, note: tell });
       await store.forgetCluster(signal);
-      const launch = await launchNow(system, host);
-      // The pause keeps the manager from acting before all members are back.
-      await manager.setPaused(system, launch, true);
-      await manager.forgetStandbys(system, launch);
     },
   };
 }
@@ -230,6 +226,16 @@ function startAgain(given: MovingBack): Step {
     what: `start ${manager.name}`,
     run: async () => {
       await note(given, 'back', 'between');
+      if (
+        isPrimary(given) &&
+        steererOf(given.move, host.name) !== 'former' &&
+        !(await system.isActive(host.unit))
+      ) {
+        const launch = await launchNow(system, host);
+        // The pause keeps the manager from acting before all members are back.
+        await manager.setPaused(system, launch, true);
+        await manager.forgetStandbys(system, launch);
+      }
       // A paused manager leaves a stopped server alone.
       const before = await lookAgain(given);
       if (isPrimary(given) && before.isPaused && (before.leader ?? host.name) === host.name)

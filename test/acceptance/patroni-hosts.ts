@@ -64,7 +64,7 @@ ${DCS}restapi:
   listen: ${readmeHosts[host]}:8008
   connect_address: ${readmeHosts[host]}:8008
 bootstrap:
-  dcs: ${JSON.stringify({ ...TIMES, synchronous_mode: true, synchronous_mode_strict: true })}
+  dcs: ${JSON.stringify({ ...TIMES, synchronous_mode: true, synchronous_mode_strict: true, postgresql: { parameters: { max_connections: 120 } } })}
 postgresql:
   listen: 127.0.0.1,${readmeHosts[host]}:5432
   connect_address: ${readmeHosts[host]}:5432
@@ -76,7 +76,7 @@ postgresql:
   authentication:
     superuser: { username: postgres, password: first-secret }
     replication: { username: standby, password: second-secret }
-  parameters: { max_connections: 120, work_mem: 6MB }
+  parameters: { work_mem: 6MB }
   pg_hba:
     - local all all peer
     - host all,replication all 127.0.0.1/32 scram-sha-256

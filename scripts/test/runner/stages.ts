@@ -65,9 +65,14 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     plain('acceptance'),
     ...others.flatMap(({ name }) => [
       repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
-      repeated(`acceptance on ${name}`, 'acceptance', oneOf('drivers|pacemaker-switchover|package|recover'), {
-        PGCM_RELEASE: name,
-      }),
+      repeated(
+        `acceptance on ${name}`,
+        'acceptance',
+        oneOf('drivers|move-in|pacemaker-switchover|package|recover'),
+        {
+          PGCM_RELEASE: name,
+        },
+      ),
     ]),
     repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')),
     repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),

@@ -67,7 +67,10 @@ async function moveBack(
   if (steererOf(move, host.name) === 'pgcm')
     stdout.write(`The clients of this host's PgBouncers are disconnected. ${manager.overwrites}\n`);
   stdout.write('\n');
-  if (isDryRun) return showPlan(steps, stdout);
+  if (isDryRun) {
+    showPlan(steps, stdout);
+    return;
+  }
   await runSteps(steps, stdout);
   const now = await store.read(signal);
   const next =

@@ -64,7 +64,10 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
     );
   if (isDryRun ? all.length > 1 : steererOf(move, host.name) === 'former')
     stdout.write(await describeMove(given, examined, move));
-  if (isDryRun) return showPlan(steps, stdout);
+  if (isDryRun) {
+    showPlan(steps, stdout);
+    return;
+  }
   await runSteps(steps, stdout);
   stdout.write(`\n${told}${await whatNext(given, (await store.read(signal)) ?? move)}\n`);
 }

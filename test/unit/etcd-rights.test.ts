@@ -23,6 +23,8 @@ describe('the roles in etcd', () => {
       'init',
       'join',
       'token',
+      'move-in',
+      'move-back',
       'leave',
       'remove',
       'renew',

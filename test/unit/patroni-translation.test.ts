@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { formerPatroni } from '../../src/managers/patroni/former.js';
-import { translate, withoutPatroniLines, type PatroniState } from '../../src/managers/patroni/translation.js';
+import { translate, withoutPatroniLines, type PatroniFacts } from '../../src/managers/patroni/translation.js';
 
 type Section = Record<string, unknown>;
 
@@ -13,7 +13,7 @@ function clusterWith(change: {
   name?: string;
   isSwitching?: boolean;
 }) {
-  const member = (name: string, last: number, more: Section = {}): PatroniState['members'][number] => ({
+  const member = (name: string, last: number, more: Section = {}): PatroniFacts['members'][number] => ({
     name,
     data: { conn_url: `postgres://10.0.0.${last}:5432/postgres`, state: 'running', ...more },
   });

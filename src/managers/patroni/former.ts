@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { FormerManager, ManagerHost, ManagerLaunch } from '../../domain/move/former-manager.js';
-import { patroniState, translate, withoutPatroniLines } from './translation.js';
+import { patroniFacts, translate, withoutPatroniLines } from './translation.js';
 
 /**
  * Uses Patroni's own library, as patronictl does. So pgcm needs no address or password of the DCS, whichever it is.
@@ -80,7 +80,7 @@ export const formerPatroni: FormerManager = {
   },
 
   async look(host, launch) {
-    return translate(patroniState.parse(JSON.parse(await ask(host, launch, 'look'))));
+    return translate(patroniFacts.parse(JSON.parse(await ask(host, launch, 'look'))));
   },
 
   async setPaused(host, launch, isPaused) {

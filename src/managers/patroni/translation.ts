@@ -11,7 +11,7 @@ const section = z.record(z.string(), z.unknown());
 
 type Section = z.infer<typeof section>;
 
-export const patroniState = z.object({
+export const patroniFacts = z.object({
   /** The configuration file of this member, with the environment. */
   local: section,
   /** The configuration in the DCS. */
@@ -22,7 +22,7 @@ export const patroniState = z.object({
   members: z.array(z.object({ name: z.string(), data: section })),
 });
 
-export type PatroniState = z.infer<typeof patroniState>;
+export type PatroniFacts = z.infer<typeof patroniFacts>;
 
 const sectionOf = (value: unknown): Section => section.safeParse(value).data ?? {};
 const textOf = (value: unknown): string =>
@@ -92,7 +92,7 @@ const STANDBY_SETTINGS = [
   'recovery_min_apply_delay',
 ];
 
-export function translate(state: PatroniState): FormerCluster {
+export function translate(state: PatroniFacts): FormerCluster {
   const { local, shared } = state;
   // As in Patroni, a key of the file replaces the whole key of the DCS.
   const postgres = { ...sectionOf(shared['postgresql']), ...sectionOf(local['postgresql']) };
@@ -130,7 +130,7 @@ function urlOf(data: Section): URL | undefined {
   return URL.canParse(text) ? new URL(text) : undefined;
 }
 
-function memberOf({ name, data }: PatroniState['members'][number]): FormerMember {
+function memberOf({ name, data }: PatroniFacts['members'][number]): FormerMember {
   const tags = sectionOf(data['tags']);
   const rank = Number(tags['failover_priority'] ?? 1);
   // Only a synchronous standby is promoted, so `nosync` rules out both.
@@ -165,7 +165,7 @@ function translationsOf(
   ];
 }
 
-function lossesIn({ local, shared, members }: PatroniState, postgres: Section): readonly string[] {
+function lossesIn({ local, shared, members }: PatroniFacts, postgres: Section): readonly string[] {
   const methods = [postgres['create_replica_methods'], postgres['create_replica_method']].flat();
   const keys = [
     ...keysOf({ ...shared, ...local }).filter(
@@ -196,7 +196,7 @@ function lossesIn({ local, shared, members }: PatroniState, postgres: Section): 
 }
 
 function obstaclesIn(
-  { local, shared, members, isSwitching }: PatroniState,
+  { local, shared, members, isSwitching }: PatroniFacts,
   postgres: Section,
 ): readonly string[] {
   const where = (

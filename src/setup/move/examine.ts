@@ -2,7 +2,7 @@ import { realpath } from 'node:fs/promises';
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { EtcdTopologyStore } from '../../adapters/etcd/stores/cluster/topology-store.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import { describeTags, steererOf, type MoveIn } from '../../domain/move/move-in.js';
 import { oneLine } from '../../domain/one-line.js';
 import { slotOf } from '../../domain/replication/entitlement.js';
@@ -10,6 +10,7 @@ import { readSecrets } from '../certificates/cluster-secrets.js';
 import { md5Warning } from '../init/md5-roles.js';
 import { places } from '../places.js';
 import { reading } from '../programs/etcd.js';
+import { insist } from '../steps.js';
 import { describeCaveats } from '../takeover/caveats.js';
 import { certificateOf } from '../takeover/certificate.js';
 import { describeChanges } from '../takeover/changes.js';
@@ -19,7 +20,7 @@ import { otherManagersOf, siteOf } from '../takeover/other-managers.js';
 import { requireVersions } from '../versions.js';
 import { blockOf } from './former-unit.js';
 import { setAside } from './moving-host.js';
-import { ask, type Moving } from './moving.js';
+import { ask, isSupervised, type Moving } from './moving.js';
 
 /** What `pgcm move-in` checks and lists before it changes anything. */
 
@@ -28,6 +29,29 @@ const HAS_ROLE = `SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = 'pgcm' AND
   AND to_regprocedure('pgcm.timeline_history()') IS NULL`;
 
 export async function examineMember(given: Moving, mayReplaceCertificate: boolean): Promise<Examined> {
+  if (await isSupervised(given)) {
+    // After an interrupted run, pgcm may be restarting this server, as it does with every standby that it takes over.
+    const found: Examined[] = [];
+    const isExamined = async (): Promise<boolean> => {
+      try {
+        return found.push(await examineOnce(given, mayReplaceCertificate)) > 0;
+      } catch (error) {
+        throw hasCode(error, 'refused') ? new PgcmError('unavailable', error.message) : error;
+      }
+    };
+    await insist(
+      `examining PostgreSQL on ${given.host.name}`,
+      120_000,
+      isExamined,
+      'See: pgcm status',
+      given.signal,
+    );
+    if (found[0] !== undefined) return found[0];
+  }
+  return examineOnce(given, mayReplaceCertificate);
+}
+
+async function examineOnce(given: Moving, mayReplaceCertificate: boolean): Promise<Examined> {
   const { system, host, cluster } = given;
   const found = await findExisting(system, cluster.dataDirectory);
   // In a second run, the roles and settings that the server has may be pgcm's own.

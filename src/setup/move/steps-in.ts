@@ -14,7 +14,7 @@ import { insist, type Step } from '../steps.js';
 import type { Examined } from '../takeover/obstacles.js';
 import { stopFormer } from './former-unit.js';
 import { launchNow, readMovingHost, writeMovingHost } from './moving-host.js';
-import { ask, note, type Moving } from './moving.js';
+import { ask, isSupervised, note, type Moving } from './moving.js';
 
 export interface MovingIn extends Moving, Pick<JoinOptions, 'via' | 'token'> {
   readonly examined: Examined;
@@ -96,6 +96,8 @@ function takeOverStandby(given: MovingIn): Step {
     what: "add pgcm's rules and its certificate to PostgreSQL",
     run: async () => {
       await note(given, 'in', 'pgcm');
+      // An earlier run has got past this step, and pgcm may be restarting the server now.
+      if (await isSupervised(given)) return;
       const takeover = (await readSecrets(system))?.takeover ?? existing.takeover;
       await keepCopies(system, existing);
       await openExisting(system, { ...existing, takeover }, signal);

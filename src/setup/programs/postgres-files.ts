@@ -11,18 +11,24 @@ export async function readAs(system: System, user: string, path: string): Promis
   return Buffer.from(await system.run('base64', ['--wrap=0', '--', path], options), 'base64');
 }
 
-/** Replaces the file atomically, unless it would lose its owner, its group or a hard link. Follows symbolic links. */
+/**
+ * Replaces the file atomically, unless it would lose its owner, its group or a hard link. Follows symbolic links. If pgcm
+ * is killed, this script goes on, and its input ends early. So it first checks the length.
+ */
 const WRITE = `set -e
+content=$(cat)
+[ "\${#content}" = "$2" ]
+write() { printf %s "$content" | base64 --decode | dd of="$1" conv=fsync status=none; }
 file=$(realpath -- "$1")
 new=$file.pgcm-new
 if [ -O "$file" ] && [ -G "$file" ] && [ -w "\${file%/*}" ] && [ "$(stat -c %h -- "$file")" = 1 ]; then
   rm -f -- "$new"
   cp --preserve=mode --attributes-only -- "$file" "$new"
-  dd of="$new" conv=fsync status=none
+  write "$new"
   mv -- "$new" "$file"
   sync -- "\${file%/*}"
 else
-  dd of="$file" conv=fsync status=none
+  write "$file"
 fi`;
 
 /**
@@ -40,10 +46,7 @@ export async function editAsPostgres(
   const changed = change(file.text, file.newline);
   if (changed === file.text) return;
   await before?.();
-  const options = {
-    as: 'postgres',
-    input: file.toBytes(changed),
-    what: `writing ${path} as the user postgres`,
-  };
-  await system.run('sh', ['-c', WRITE, 'sh', path], options);
+  const input = file.toBytes(changed).toString('base64');
+  const options = { as: 'postgres', input, what: `writing ${path} as the user postgres` };
+  await system.run('sh', ['-c', WRITE, 'sh', path, String(input.length)], options);
 }

@@ -33,6 +33,8 @@ export const places = {
   postgresSettings: `${folder}/postgresql.conf`,
   /** The password of the role `replicator`. Standbys use this role to connect to the primary. */
   standbyPassfile: `${folder}/standby.pgpass`,
+  /** The same password for `pgcm create`, while that runs. */
+  standbyPassword: `${folder}/standby-password`,
   proxyPassword: `${folder}/proxy-password`,
   bouncerPassword: `${folder}/pgbouncer-password`,
   /** The password of the role `app`, for libpq. */
@@ -49,6 +51,8 @@ export const places = {
   /** These files exist while `pgcm recover` or `pgcm rejoin` is unfinished. */
   recovering: `${folder}/recovering.json`,
   rejoining: `${folder}/rejoining`,
+  /** This file exists from the first change of `pgcm move-in` until the end of `pgcm move-back`. */
+  movingIn: `${folder}/move-in.json`,
   state: '/var/lib/pgcm',
   proxyState: '/var/lib/pgcm-proxy',
   etcdData: '/var/lib/pgcm-etcd',

@@ -521,7 +521,7 @@ describe('the findings from the checkups of the members', () => {
 });
 
 describe('a primary that is read-only', () => {
-  it("gets the advice that undoes the cause", async () => {
+  it('gets the advice that undoes the cause', async () => {
     const { facts } = await healthyFacts();
     const advice = (settings: Record<string, string>): string | undefined =>
       commitFindings({

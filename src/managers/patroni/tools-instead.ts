@@ -8,7 +8,7 @@ export const toolsInstead = {
   upgrade: 'With Patroni, run pg_upgrade yourself, as the manual of Patroni describes',
   backup:
     'With Patroni, set up pgBackRest yourself, and set its archive_command with: patronictl edit-config',
-  members: 'With Patroni, set the tags failover_priority, nofailover and noloadbalance',
+  members: 'With Patroni, set the tags failover_priority and nofailover',
   maintenance: 'With Patroni, use: patronictl pause',
   schedule: 'With Patroni, schedule a switchover with: systemd-run --on-calendar TIME pgcm failover',
 } as const;

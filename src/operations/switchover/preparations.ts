@@ -47,7 +47,12 @@ export async function prepareFor(
     const text = `pgcm could not ${what} on ${node}. The switchover continues, but ${cost}`;
     if (hasCode(error, 'unsupported')) return [];
     context.log.warn(events.preparationError, { node, task, error: describeError(error) }, text);
-    const found = notice('not-prepared', node, `pgcm could not ${what}, so ${cost}: ${describeError(error)}`, '');
+    const found = notice(
+      'not-prepared',
+      node,
+      `pgcm could not ${what}, so ${cost}: ${describeError(error)}`,
+      '',
+    );
     context.findings = [...context.findings, found];
     return [];
   }

@@ -33,6 +33,8 @@ export const clusterSecrets = z.looseObject({
       standbyUser: z.string().regex(/^\w+$/),
       /** Whether pgcm creates the role and the database `app`. */
       createsApp: z.boolean(),
+      /** Whether the role `pgcm` is the site's own, which its application hosts use. It keeps its rules, and is never dropped. */
+      sharesRole: z.boolean().optional(),
       /** The values that postgresql.auto.conf had for the settings that pgcm overrides. */
       settings: z.record(z.string(), z.string()),
     })

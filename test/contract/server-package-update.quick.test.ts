@@ -4,6 +4,7 @@ import {
   copyFileSync,
   mkdirSync,
   readdirSync,
+  readFileSync,
   readlinkSync,
   renameSync,
   rmSync,
@@ -15,6 +16,7 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { create } from '../../src/adapters/postgres/data/create.js';
 import { findPostmaster } from '../../src/adapters/postgres/process/processes.js';
+import { copyAhead } from '../../src/adapters/postgres/process/program-watch.js';
 import { PostgresServer } from '../../src/adapters/postgres/server.js';
 import { FakeLog } from '../fakes/log.js';
 import { BINARIES } from './binaries.js';
@@ -80,6 +82,21 @@ describe("an update of PostgreSQL's package", () => {
     symlinkSync('/usr/lib/postgresql/9', join(programs, '9', 'package'));
     await server.start(undefined, never);
     assert.deepEqual(readdirSync(programs).sort(), ['of-the-site', 'package']);
+  });
+
+  it('copies a later major version ahead, and keeps the copy that runs', async () => {
+    const version = readFileSync(join(member.options.dataDirectory, 'PG_VERSION'), 'utf8').trim();
+    for (const name of [version, '99']) symlinkSync(installed, join(member.folder, name));
+    const options = { ...member.options, binDir: join(member.folder, '%v/bin') };
+    server = new PostgresServer(options, log);
+    await server.start(undefined, never);
+    await copyAhead(options, 99, never);
+    const programs = join(options.stateDirectory, 'programs');
+    assert.deepEqual(readdirSync(programs).sort(), [version, '99']);
+    assert.deepEqual(readFileSync(join(programs, '99/lib/plpgsql.so')), readFileSync(library('plpgsql.so')));
+    await callsFunction();
+    await restart();
+    assert.deepEqual(readdirSync(programs), [version]);
   });
 
   it('does not keep a new extension from the running server', async () => {

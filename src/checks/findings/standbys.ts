@@ -75,7 +75,7 @@ function targetFindings(
   if (others.includes(to)) return [];
   const choice =
     others.length === 0
-      ? 'no member can take over safely now: start a synchronous standby; to see the problems of each member, run: pgcm failover --dry-run'
+      ? 'no member can take over safely now: start or repair a standby; to see the problems of each member, run: pgcm failover --dry-run'
       : `members that can take over safely now: ${others.join(', ')}`;
   const chosen = candidates.find(({ name }) => name === to);
   if (chosen !== undefined) return [{ ...problemOf(chosen), wayOut: choice }];

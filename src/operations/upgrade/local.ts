@@ -17,6 +17,7 @@ import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
 import { FOR_HOST, Room } from '../../adapters/postgres/disk/room.js';
 import { FORMER_VERSION, sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { copyAhead } from '../../adapters/postgres/process/program-watch.js';
 import { saveConfiguration } from '../../adapters/postgres/data/own-configuration.js';
 import { markFinished } from '../../adapters/postgres/data/state-files.js';
 import { moveTree, removeFile, removeTree } from '../../util/files/folders.js';
@@ -70,6 +71,7 @@ export class LocalUpgrade {
         return { predicted: await tools.rehearsing((confined) => rehearse(confined, version)) };
       case 'stage':
         if (isPrimary) await tools.initdb(version, tools.folders.staged);
+        if (operation.spared !== this.#options.member) await copyAhead(this.#options, version, signal);
         await tools.ask('CHECKPOINT');
         await tools.check('sync', ['--file-system', tools.folders.data]);
         return {};

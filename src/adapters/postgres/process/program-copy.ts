@@ -111,6 +111,12 @@ async function copyFiles(
  * @throws if the copy cannot be made or run, for example on a full disk, or on one that is mounted with noexec
  */
 export async function renewCopy(copy: ProgramCopy, signal: AbortSignal): Promise<void> {
+  await removeOtherCopies(copy.folder);
+  await makeCopy(copy, signal);
+}
+
+/** Like `renewCopy`, but keeps the copies of other versions, so one of those may run. */
+export async function makeCopy(copy: ProgramCopy, signal: AbortSignal): Promise<void> {
   const { original, folder } = copy;
   const isEqual = async (): Promise<boolean> => {
     const { missing, changed, surplus, isUnpacking } = await compare(copy);
@@ -124,7 +130,6 @@ export async function renewCopy(copy: ProgramCopy, signal: AbortSignal): Promise
     const after = await compare(copy);
     return after.missing.length + after.changed.length === 0;
   };
-  await removeOtherCopies(folder);
   if (!(await until(isEqual, { what: `copying ${original}`, every: 100, limit: UNPACK_LIMIT }, signal)))
     throw new PgcmError('unavailable', `${original} keeps changing, or an update of it was interrupted`);
   await removeFile(join(folder, ORIGINAL));

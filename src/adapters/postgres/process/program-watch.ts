@@ -4,10 +4,11 @@ import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { ProgramState } from '../../../domain/server.js';
+import { removeTree } from '../../../util/files/folders.js';
 import { runsReplacedCode } from '../../../util/files/mapped-files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, variableOf } from './processes.js';
-import { completeCopy, copyFor, programIn, renewCopy, type ProgramCopy } from './program-copy.js';
+import { completeCopy, copyFor, makeCopy, programIn, renewCopy, type ProgramCopy } from './program-copy.js';
 import { programOf } from './programs.js';
 import { GLIBC_VARIABLE, installedGlibc } from '../data/collations.js';
 
@@ -34,6 +35,17 @@ export async function launchOf(options: ServerOptions, log: Log, signal: AbortSi
     log.warn(events.nativeError, { error: describeError(error) }, text);
     return { program, environment: { ...environment, [NO_COPY]: 'true' } };
   }
+}
+
+/** Saves the first start of a later major version the time for its copy. If this fails, that start tries again, and warns. */
+export async function copyAhead(options: ServerOptions, version: number, signal: AbortSignal): Promise<void> {
+  const [running, next] = [
+    await programOf(options, 'postgres'),
+    await programOf(options, 'postgres', version),
+  ];
+  const copy = next === running ? undefined : await copyFor(next, options.stateDirectory);
+  if (copy === undefined) return;
+  await makeCopy(copy, signal).catch(() => removeTree(copy.folder).catch(() => undefined));
 }
 
 /** Whether the running PostgreSQL still has the installed code, and whether an update can harm it. */

@@ -61,7 +61,11 @@ export const patroni: Contender = {
     await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
     // Patroni rewrites pg_hba.conf from its own file, which it reads again after a SIGHUP.
     const rules = `$(sed 's/^  pg_hba:$/&\\n    - ${CLIENT_RULE}/' ${config})`;
-    await secure(playground, `text="${rules}"; echo "$text" >${config}; pkill -HUP -f '[b]in/patroni '`);
+    const written = `until grep -qxF '${CLIENT_RULE}' ${playground.postgres.data}/pg_hba.conf; do sleep 0.2; done`;
+    await secure(
+      playground,
+      `text="${rules}"; echo "$text" >${config}; pkill -HUP -f '[b]in/patroni '; ${written}`,
+    );
     await waitUntilNothingMissing(() => missing(playground), beginsWithinMs, signal);
     await requireSecured(playground);
   },

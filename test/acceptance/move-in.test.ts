@@ -166,6 +166,10 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       /restarts this standby once[^]*let pgcm run this standby, with the data that it has/,
     );
     assert.match(await refusal('pg01', onPrimary), /changed nothing\. First run pgcm move-in on pg02, pg03/);
+    assert.match(
+      await refusal('pg02', onStandby.replace('10.0.0.3:2379', '10.0.0.3:2397')),
+      /etcd does not answer at http:\/\/10\.0\.0\.3:2397\./,
+    );
     assert.notEqual((await untilPatroniRuns(site, 3)).pause, true);
     assert.deepEqual(await onAll((host) => hosts.check(host, 'ls -A /etc/pgcm 2>/dev/null; true')), [
       '',
@@ -180,6 +184,8 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       const before = [await inodes(), await started('pg01')];
       await killedInEveryStep(t, 'pg02', onStandby);
       assert.match(await run('pg03', onStandby), /run the same command on pg01/);
+      const { stdout: meanwhile } = await hosts.run('app1', 'pgcm status');
+      assert.deepEqual(meanwhile.match(/Next: .*/g), ['Next: run pgcm move-in on pg01'], meanwhile);
       const join = joinCommand(await killedInEveryStep(t, 'pg01', onPrimary));
       await powerLoss('pg03');
       assert.equal(
@@ -193,6 +199,10 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
         /start PostgreSQL, which is stopped[^]*pgcm runs all members now/,
       );
       await run('app1', stopSupervise);
+      assert.match(
+        (await hosts.run('app1', 'pgcm status')).stdout,
+        /Next: run pgcm status on a database host/,
+      );
       t.diagnostic(await untilWell(hosts, 'pg01'));
       assert.deepEqual([await inodes(), await started('pg01')], before);
       assert.deepEqual(await managers(), ['pgcm']);
@@ -221,6 +231,9 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
   step(
     'goes back after a switchover, without a restart, although the command is killed in every step',
     async (t) => {
+      // As after `pgcm backup setup`.
+      await psql('pg02', "ALTER SYSTEM SET archive_mode = on; ALTER SYSTEM SET archive_command = 'true';");
+      await run('pg01', 'pgcm restart pg02');
       await run('pg01', 'pgcm failover --to pg02');
       await untilWell(hosts, 'pg01');
       const before = [await inodes(), await started('pg01'), await started('pg02')];
@@ -243,8 +256,9 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
       assert.match(await run('pg03', moveBack), /run pgcm move-back on pg02/);
       await powerLoss('pg03');
       assert.match(await refusal('pg01', onStandby), /the way back has begun/);
-      await killedInEveryStep(t, 'pg02', moveBack);
-      await run('pg03', moveBack);
+      await psql('pg02', 'ALTER SYSTEM RESET archive_mode; ALTER SYSTEM RESET archive_command;');
+      assert.match(await killedInEveryStep(t, 'pg02', moveBack), /keeps all WAL/);
+      assert.doesNotMatch(await run('pg03', moveBack), /archive_mode/);
       await killedInEveryStep(t, 'pg01', moveBack);
       await assertPatroniIsBack('pg02');
       assert.deepEqual([await inodes(), await started('pg01'), await started('pg02')], before);

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { moveInRecord } from '../../src/adapters/etcd/stores/hosts/move-in-store.js';
+import { duringMove } from '../../src/checks/during-move.js';
+import type { ClusterStatus } from '../../src/checks/status.js';
 import { hasCode } from '../../src/domain/errors.js';
 import {
   advanced,
@@ -169,4 +171,51 @@ it('keeps admitting the role pgcm if the application hosts use it', () => {
   const takeover = { standbyUser: 'replicator', createsApp: false };
   assert.match(ownRules(takeover).at(-1) ?? '', / replicator,pgcm_proxy,pgcm .* reject/);
   assert.match(ownRules({ ...takeover, sharesRole: true }).at(-1) ?? '', / replicator,pgcm_proxy .* reject/);
+});
+
+describe('pgcm status during a move', () => {
+  const paused = {
+    kind: 'manager',
+    subject: '',
+    text: 'Patroni is paused',
+    wayOut: 'run: patronictl resume',
+  };
+  const found = {
+    problems: [paused],
+    wrong: ['paused'],
+    gaps: [],
+    unknown: [],
+    notes: [],
+  } as unknown as ClusterStatus;
+  const withSetUp = (...done: readonly string[]): MoveIn =>
+    done.reduce(
+      (move, name) => withChanged(move, name, { isSetUp: true }),
+      moveWith('in', 'pgcm', 'pgcm', 'pgcm'),
+    );
+  const advice = ({ problems, gaps }: ClusterStatus): string[] =>
+    [...problems, ...gaps].map(({ wayOut }) => wayOut).filter((text) => text !== '');
+
+  it('advises only to continue, in both directions', () => {
+    const moving = duringMove(found, moveWith('in', 'former', 'nobody', 'former'), false);
+    assert.deepEqual(moving.wrong, [
+      'pgcm move-in has not finished (run pgcm move-in on c)',
+      'Patroni is paused',
+    ]);
+    assert.deepEqual(advice(duringMove(found, moveWith('back', 'pgcm', 'nobody', 'nobody'), true)), [
+      'run pgcm move-back on a',
+    ]);
+  });
+
+  it('judges the cluster as usual once it has two members', () => {
+    const status = duringMove(found, withSetUp('a', 'b'), true);
+    assert.deepEqual(advice(status), [paused.wayOut]);
+    assert.deepEqual(status.notes, ['pgcm move-in has not finished (run pgcm move-in on c)']);
+    assert.equal(duringMove(found, withSetUp(...names), true), found);
+  });
+
+  it('sends the user of a host that is still set up for the former manager to a database host', () => {
+    assert.deepEqual(advice(duringMove({ ...found, problems: [] }, withSetUp(...names), false)), [
+      'run pgcm status on a database host',
+    ]);
+  });
 });

@@ -75,7 +75,7 @@ async function moveBack(
   const now = await store.read(signal);
   const next =
     now === undefined
-      ? `${manager.name} runs all members again, and is not paused.`
+      ? `${manager.name} runs all members again, and is not paused.\nIf you have stopped pgcm supervise on the application hosts, start it there now. Without it, the proxies do not follow a new primary.`
       : `No member replaces a lost primary now. Next, run pgcm move-back on ${nextHosts(now).join(' and ')}.`;
   stdout.write(`\n${told}${next}\n`);
 }

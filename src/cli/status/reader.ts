@@ -1,13 +1,16 @@
+import { duringMove } from '../../checks/during-move.js';
 import { clusterStatus, type ClusterStatus } from '../../checks/status.js';
 import { ask, valueOf } from '../../checks/observe.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Log } from '../../domain/log.js';
+import type { MoveIn } from '../../domain/move/move-in.js';
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { askVoters } from '../../adapters/etcd/voters.js';
 import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdMoveInStore } from '../../adapters/etcd/stores/hosts/move-in-store.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import {
@@ -67,12 +70,13 @@ export class StatusReader {
   async read(settle: Milliseconds, signal: AbortSignal): Promise<StatusReading> {
     // Later looks use the members of the previous one, so that a lost etcd costs one timeout instead of two.
     const listing = apiEndpoints(this.#config, this.#etcd, this.#log, signal, this.#endpoints);
-    const [endpoints, found, notices, returned, entries] = await Promise.all([
+    const [endpoints, found, notices, returned, entries, move] = await Promise.all([
       listing,
       Promise.resolve(this.#endpoints ?? listing).then((known) => this.#status(known, settle, signal)),
       this.#vipNotices(signal),
       this.#returned(signal),
       this.#journal(signal),
+      this.#move(signal),
     ]);
     this.#endpoints = endpoints;
     this.#events = eventsOf(found.history, entries) ?? this.#events;
@@ -83,8 +87,9 @@ export class StatusReader {
       );
       return `A host that was declared lost has returned: ${describeLostCommits(one)}. ${advice}`;
     });
+    const status = duringMove(found, move, this.#config['cluster-manager'] === 'native');
     return {
-      status: { ...found, notes: [...found.notes, ...notices, ...aboutReturned] },
+      status: { ...status, notes: [...status.notes, ...notices, ...aboutReturned] },
       events: this.#events,
     };
   }
@@ -134,6 +139,11 @@ export class StatusReader {
   async #journal(signal: AbortSignal): Promise<readonly JournalEntry[] | undefined> {
     const journal = new EtcdJournal(this.#etcd);
     return valueOf(await ask((on) => journal.entries(on), 'etcd', this.#config['etcd-timeout'], signal));
+  }
+
+  async #move(signal: AbortSignal): Promise<MoveIn | undefined> {
+    const store = new EtcdMoveInStore(this.#etcd);
+    return valueOf(await ask((on) => store.read(on), 'etcd', this.#config['etcd-timeout'], signal));
   }
 
   async #returned(signal: AbortSignal): Promise<readonly LostCommits[]> {

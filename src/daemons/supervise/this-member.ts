@@ -30,12 +30,13 @@ export function serverOptions(
       'postgres-data-dir is missing: pgcm runs PostgreSQL on this host, and needs its data directory',
     );
   }
+  const configFile = config['postgres-config-file'];
   return {
     member: memberName(config),
     dataDirectory,
     binDir: config['postgres-bin-dir'],
     get configFile() {
-      return configFileInUse(config['postgres-config-file'], config['agent-state-dir']);
+      return configFileInUse(configFile, config['agent-state-dir']);
     },
     logFile: config['postgres-log-file'] || DEFAULT_LOG_FILE,
     stateDirectory: config['agent-state-dir'],

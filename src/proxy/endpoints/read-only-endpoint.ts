@@ -91,14 +91,15 @@ export class ReadOnlyEndpoint implements Service {
       this.#usedPrimary ||
       this.#wantsPrimary ||
       this.#options.outage?.value === true;
-    if (!pausing.value || this.#gaveWay) {
+    const isPausing = (): boolean => pausing.value;
+    if (!isPausing() || this.#gaveWay) {
       this.#gaveWay = pausing.value;
       return;
     }
     const end = monotonic() + SHORT_PAUSE;
-    while (pausing.value && !concernsReaders() && monotonic() < end && !signal.aborted)
+    while (isPausing() && !concernsReaders() && monotonic() < end && !signal.aborted)
       await anyChanged([pausing, routes, topology, outage], signal, end - monotonic());
-    if (!pausing.value && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
+    if (!isPausing() && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
     this.#gaveWay = pausing.value;
   }
 

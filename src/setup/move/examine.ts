@@ -9,7 +9,7 @@ import { slotOf } from '../../domain/replication/entitlement.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
 import { md5Warning } from '../init/md5-roles.js';
 import { places } from '../places.js';
-import { reading } from '../programs/etcd.js';
+import { reading, silentEndpoints } from '../programs/etcd.js';
 import { insist } from '../steps.js';
 import { describeCaveats } from '../takeover/caveats.js';
 import { certificateOf } from '../takeover/certificate.js';
@@ -132,6 +132,8 @@ export async function requireMovable(
   refuseFor([
     // Later, the list of members is incomplete, and may be outdated.
     ...(stored === undefined ? [...cluster.obstacles, ...(await foreignKeys(given))] : []),
+    // After its first run, a host keeps its options for etcd.
+    ...(steererOf(move, host.name) === 'former' ? await silentEndpoints(given.etcd, given.signal) : []),
     ...when(move.primary === '', `${manager.name} has no leader. Wait until it has one`),
     ...when(
       move.primary !== '' && existing.isStandby === (move.primary === host.name),

@@ -220,6 +220,10 @@ function deleteFiles(given: MovingBack): Step {
   };
 }
 
+/** pgcm's backups turn archive_mode on, and only a restart turns it off again. */
+const KEEPS_ALL_WAL = `SELECT current_setting('archive_mode') <> 'off'
+  AND concat(current_setting('archive_command'), current_setting('archive_library', true)) = ''`;
+
 function startAgain(given: MovingBack): Step {
   const { system, manager, host, cluster, signal } = given;
   return {
@@ -258,6 +262,11 @@ function startAgain(given: MovingBack): Step {
       };
       const advice = `Look at its log: journalctl --unit ${host.unit}. Then run this command again`;
       await insist(`waiting until ${manager.name} runs ${host.name}`, 300_000, steers, advice, signal);
+      if ((await isRunning(system, cluster.dataDirectory)) && (await ask(given, KEEPS_ALL_WAL)) === 't')
+        given.tell(
+          `PostgreSQL on ${host.name} still runs with archive_mode on, but has no archive_command. As a primary, it keeps all WAL ` +
+            `until its disk is full. When all members are back, restart it with ${manager.name}, or give it an archive_command.`,
+        );
       await note(given, 'back', 'former');
     },
   };

@@ -6,7 +6,7 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { Lease } from '../../adapters/etcd/client/lease.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { etcdSettings, peerUrl } from './configuration.js';
-import { killEtcd, LOG_ADVICE, UNIT, withEtcd } from './etcd.js';
+import { killEtcd, LOG_ADVICE, silentEndpoints, UNIT, withEtcd } from './etcd.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
@@ -206,6 +206,8 @@ export async function survivalNote(
   // The join is complete, and must not fail for this.
   const voters = await new EtcdAdmin(etcd).voters(signal).catch(() => undefined);
   if (voters === undefined) return 'To see whether the cluster survives the loss of a host, run: pgcm status';
+  const [silent] = isExternalEtcd ? await silentEndpoints(etcd, signal) : [];
+  if (silent !== undefined) return `This host may not survive the loss of another one: ${silent}.`;
   if (voters >= TARGET_MEMBERS) return 'The cluster survives the loss of any one host.';
   const advice = isExternalEtcd ? 'Add members to your etcd.' : 'Add a database host.';
   return `The cluster does not yet survive the loss of any one host: etcd needs ${TARGET_MEMBERS} voting members, and has ${voters}. ${advice}`;

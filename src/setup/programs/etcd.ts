@@ -103,3 +103,11 @@ export async function createUsers(etcd: Etcd, signal: AbortSignal): Promise<void
   for (const user of ['root', DATABASE_HOST]) await admin.addUser(user, 'root', signal);
   await admin.enableAuthentication(signal);
 }
+
+/** The client of etcd works with one good address, so a mistyped one would show only after the loss of a host. */
+export async function silentEndpoints(etcd: Etcd, signal: AbortSignal): Promise<readonly string[]> {
+  const silent = await etcd.silentMembers(reading.getTimeout, signal);
+  return silent.length === 0
+    ? []
+    : [`etcd does not answer at ${silent.join(', ')}. Correct etcd-endpoints, or repair that member of etcd`];
+}

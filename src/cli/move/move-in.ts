@@ -28,7 +28,7 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
   if ((via === '') !== (config.token === ''))
     throw new PgcmError(
       'usage',
-      'a standby needs both a host and a token. `pgcm move-in` on the primary prints the whole command',
+      'a standby needs both a host and a token. `pgcm move-in` on the primary prints the whole command. Separate the addresses of --etcd-endpoints with commas',
     );
   const token = via === '' ? NO_TOKEN : parseToken(config.token);
   const stored = await store.read(signal);

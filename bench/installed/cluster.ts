@@ -39,7 +39,8 @@ export class InstalledCluster extends Playground {
   }
 
   override get postgres(): PostgresPlaces {
-    return postgresPlaces(chooseRelease(this.#release, {}));
+    const places = postgresPlaces(chooseRelease(this.#release, {}));
+    return { ...places, data: `/var/lib/postgresql/${places.version}/pgcm` };
   }
 
   override status(): Promise<WorldStatus> {

@@ -44,6 +44,8 @@ for (const version of ['new', 'old'] as const) {
       const connected = await host.connect('pooled');
       await ask(connected);
       await lose();
+      // The session endpoint follows a moment later. Until then, it leads to the server that works.
+      await eventually(() => host.logOf('session').includes('PAUSE command issued'));
       const errors: string[] = [];
       const clients = [connected, host.connect('pooled', { database: 'template1' }), host.connect('session')];
       for (const client of clients) void ask(client).catch((error: unknown) => errors.push(String(error)));

@@ -7,6 +7,8 @@ import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
 import { becomeServerUser } from './server-process.js';
 
+export const needsMachineAlone = 'as a third cluster on two processors, the demo misses the default timeouts';
+
 becomeServerUser();
 
 /** A running `npm run demo`, and its output so far. */

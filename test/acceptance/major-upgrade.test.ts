@@ -125,7 +125,9 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
       // This part of a purge deletes the servers that Debian knows.
       const purge = `/var/lib/dpkg/info/postgresql-${OLD}.postrm purge`;
       await run(host, `DEBIAN_FRONTEND=noninteractive DPKG_MAINTSCRIPT_PACKAGE=postgresql-${OLD} ${purge}`);
-      assert.equal(await run(host, `runuser -u postgres -- psql -XAtc 'show site.host'`), `${host}\n`);
+      // The newest psql is conda-forge's, which looks for the socket in /tmp.
+      const psql = 'runuser -u postgres -- psql -h /var/run/postgresql';
+      assert.equal(await run(host, `${psql} -XAtc 'show site.host'`), `${host}\n`);
     }
     await switchOver(hosts, 'pg01');
   });

@@ -32,6 +32,12 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     // The pgBackRest of this release is too old for the new version.
     hosts = await bootInstalledHosts('t-major-upgrade', 'bookworm');
     await hosts.check('pg01', `pg_createcluster ${OLD} main --start -o listen_addresses='*'`, patient);
+    // The checks of an upgrade run in `pgcm supervise`, which does not get the environment of the command.
+    const dropIns = '/etc/systemd/system/pgcm-supervise.service.d';
+    for (const host of databaseHosts)
+      await hosts.check(host, `mkdir -p ${dropIns} && cat >${dropIns}/test.conf && systemctl daemon-reload`, {
+        input: `[Service]\nEnvironment=${patiently}\n`,
+      });
     await createCluster(hosts, () => undefined, `pgcm init --existing ${DATA}`);
     const { signal } = new AbortController();
     await addPostgresql(hosts, NEW, { environment: process.env, log: () => undefined, signal });

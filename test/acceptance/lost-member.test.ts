@@ -3,9 +3,21 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { patiently, sql, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, patiently, sql, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 import { block, direct, insert, patient, rejoin, roles, untilStatus, untilWritten } from './recovery.js';
+
+/**
+ * The host that joined when etcd had one member. Its etcd cannot start without its data. A member whose settings list
+ * all three gets the data again at the next election of etcd, and then needs no repair.
+ */
+async function joinedSecond(hosts: Hosts): Promise<string> {
+  for (const name of databaseHosts) {
+    const members = await hosts.check(name, 'grep ^ETCD_INITIAL_CLUSTER= /etc/pgcm/etcd.env');
+    if (members.split(',').length === 2) return name;
+  }
+  return assert.fail('no host has settings that list two members of etcd');
+}
 
 describe('a loss that leaves etcd its majority', () => {
   let hosts: Hosts;
@@ -20,7 +32,7 @@ describe('a loss that leaves etcd its majority', () => {
     for (const name of [sync, survivor])
       await hosts.check(primary, `${patiently} pgcm member set ${name} priority=0 --force`, patient);
     await eventually(async () => (await direct(hosts, primary, 'show synchronous_standby_names')) === '');
-    // A rule blocks only what its host sends. The power cut removes it.
+    // A rule blocks only what its host sends.
     await block(hosts, primary, 'add', [survivor], 'ipproto tcp sport 5432');
     await insert(hosts, primary, 'shared', 2);
     await eventually(
@@ -36,6 +48,8 @@ describe('a loss that leaves etcd its majority', () => {
     assert.match(said, new RegExp(`etcd has a majority[^]*Only ${primary} had every`));
     assert.equal(await untilWritten(hosts), readmeHosts[sync]);
     await hosts.start(primary);
+    // The rules are in the network namespace, which outlives the host.
+    await block(hosts, primary, 'del', [sync, survivor], 'ipproto tcp sport 5432');
     await untilStatus(hosts, 'app1', new RegExp(`${primary} has 5 commits that the cluster lacks`));
     for (const name of [sync, survivor])
       await hosts.check(sync, `${patiently} pgcm member set ${name} priority=50`, patient);
@@ -45,13 +59,17 @@ describe('a loss that leaves etcd its majority', () => {
   it('pgcm repair-etcd replaces a member of etcd that has lost its data, or has a new address', async () => {
     const { survivor: name } = await roles(hosts);
     const writers = await Writers.start(hosts, ['app1']);
-    assert.match(await hosts.check(name, 'pgcm repair-etcd'), /nothing to repair/);
+    const emptied = await joinedSecond(hosts);
+    assert.match(await hosts.check(emptied, 'pgcm repair-etcd'), /nothing to repair/);
     await hosts.check(
-      name,
+      emptied,
       'systemctl stop pgcm-etcd; rm -r /var/lib/pgcm-etcd/member; systemctl start pgcm-etcd',
     );
-    await untilStatus(hosts, 'app1', new RegExp(`${name}: this member of etcd .* pgcm repair-etcd`));
-    assert.match(await hosts.check(name, 'pgcm repair-etcd', patient), /survives the loss of any one host/);
+    await untilStatus(hosts, 'app1', new RegExp(`${emptied}: this member of etcd .* pgcm repair-etcd`));
+    assert.match(
+      await hosts.check(emptied, 'pgcm repair-etcd', patient),
+      /survives the loss of any one host/,
+    );
     await untilWell(hosts, 'app1');
 
     const device = `$(ip -o address show to ${readmeHosts[name]} | cut -d' ' -f2)`;

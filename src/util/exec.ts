@@ -2,6 +2,8 @@ import { spawn } from 'node:child_process';
 import { kill } from 'node:process';
 import type { Readable } from 'node:stream';
 import { PgcmError } from '../domain/errors.js';
+import { effortOf, familyOf } from './effort.js';
+import { watchProgress, type Advancing } from './time/advancing.js';
 import { abortError } from './time/deadline.js';
 import { describeLimit, spanOf, type Limit } from './time/limits.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -10,9 +12,16 @@ import { timerSpan } from './time/clock.js';
 /** How long to wait for a killed program to exit. */
 const KILL_GRACE: Milliseconds = 500;
 
+/** For a program whose work grows with the data or the disk. The default gauge is the effort of its processes. */
+export interface WhileAdvancing {
+  readonly advancing: Partial<Omit<Advancing, 'what'>>;
+}
+
+export const WHILE_ADVANCING: WhileAdvancing = { advancing: {} };
+
 export interface ExecOptions {
   readonly signal: AbortSignal;
-  readonly timeout: Limit;
+  readonly timeout: Limit | WhileAdvancing;
   /** The program is killed if its stdout or its stderr exceeds this many characters. */
   readonly maxOutput?: number;
   /** Instead of killing the program, keeps only the last `maxOutput` characters. */
@@ -65,7 +74,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
     const pipes: Partial<Record<'stdout' | 'stderr', Readable | null>> = child;
     let ended: PgcmError | undefined;
     const settle = (finish: () => void): void => {
-      clearTimeout(timer);
+      endLimit();
       signal.removeEventListener('abort', onAbort);
       finish();
     };
@@ -89,16 +98,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       // setImmediate gives Node.js a chance to read the rest before giveUp closes the pipe.
       setTimeout(() => setImmediate(giveUp), KILL_GRACE).unref();
     };
-    const timer = setTimeout(
-      () =>
-        end(
-          new PgcmError(
-            'timed-out',
-            `${what}: killed by pgcm, because it did not end within ${describeLimit(timeout)}`,
-          ),
-        ),
-      timerSpan(spanOf(timeout)),
-    );
+    const endLimit = enforce(timeout, what, child.pid, end);
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
 
@@ -138,6 +138,28 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       }),
     );
   });
+}
+
+/** @returns a function that lifts the limit */
+function enforce(
+  limit: ExecOptions['timeout'],
+  what: string,
+  pid: number | undefined,
+  end: (error: PgcmError) => void,
+): () => void {
+  if (typeof limit === 'object' && 'advancing' in limit) {
+    const gauge = effortOf(() => (pid === undefined ? [] : familyOf(pid)));
+    return watchProgress({ what: `${what}: killed by pgcm`, gauge, ...limit.advancing }, end);
+  }
+  const late = (): void =>
+    end(
+      new PgcmError(
+        'timed-out',
+        `${what}: killed by pgcm, because it did not end within ${describeLimit(limit)}`,
+      ),
+    );
+  const timer = setTimeout(late, timerSpan(spanOf(limit)));
+  return () => clearTimeout(timer);
 }
 
 function nameOf(file: string, args: readonly string[], { what }: ExecOptions): string {

@@ -26,6 +26,7 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
  * caller.
  *
  * @param ms if an option changes this limit, say so with `setBy` or `growsWith`. The message then names the option.
+ * @param isExcused asked when the time is up. If it returns true, the time begins again.
  * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
  * are rethrown.
  */
@@ -34,6 +35,7 @@ export async function runWithDeadline<T>(
   ms: Limit,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
+  isExcused?: () => boolean,
 ): Promise<T> {
   if (signal.aborted) throw abortError(signal, what);
   const controller = new AbortController();
@@ -47,7 +49,11 @@ export async function runWithDeadline<T>(
       controller.abort(error);
       reject(error);
     };
-    const timer = setTimeout(() => end(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
+    const onTime = (): void => {
+      if (isExcused?.() === true) timer = setTimeout(onTime, timerSpan(spanOf(ms)));
+      else end(new DeadlinePassed(what, ms));
+    };
+    let timer = setTimeout(onTime, timerSpan(spanOf(ms)));
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
     // The async wrapper turns a synchronous exception from `work` into a rejected promise.

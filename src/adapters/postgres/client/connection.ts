@@ -4,6 +4,8 @@ import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
 import { newClient, type NewClient, type PostgresTls } from './login.js';
+import { whileAdvancing } from '../../../util/time/advancing.js';
+import { progressOf, syncsFiles } from './disk-work.js';
 
 export interface PostgresOptions {
   /** The folder of the unix socket, or the host for a TCP connection. */
@@ -47,6 +49,8 @@ export class Connection {
   readonly #pg: NewClient;
   #login: Promise<void> | undefined;
   #ended = false;
+  /** When the last statement of `work` has ended. Infinity while it runs. */
+  #workedAt: Milliseconds = -Infinity;
 
   private constructor(options: PostgresOptions, made: NewClient, onEnd: () => void) {
     this.#options = options;
@@ -83,7 +87,36 @@ export class Connection {
   /**
    * Returns the rows of the first statement that returns rows. If you pass `values`, `sql` must be a single statement.
    */
-  async query(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
+  query(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
+    return syncsFiles(sql) ? this.work(sql, values) : this.#send(sql, values);
+  }
+
+  /**
+   * Like `query`, for a statement that waits for the disk. It goes on while it advances, and the limit of `within` rests
+   * meanwhile. If pgcm cannot watch the server's processes, that limit applies as usual.
+   */
+  async work(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
+    const { socketDir, timeout } = this.#options;
+    // The type definitions of the `pg` library lack this field.
+    const { processID } = this.#pg.client as unknown as { readonly processID: number };
+    const progress = socketDir.startsWith('/') ? progressOf(processID, sql, timeout) : undefined;
+    if (progress === undefined) return this.#send(sql, values);
+    this.#workedAt = Infinity;
+    try {
+      const advancing = { what: placeOf(this.#options), ...progress };
+      return await whileAdvancing(advancing, new AbortController().signal, () => this.#send(sql, values));
+    } finally {
+      this.#workedAt = monotonic();
+    }
+  }
+
+  /** Limits the time of the questions that `use` asks on this connection. After an error, the caller must close it. */
+  within<T>(limit: Milliseconds, signal: AbortSignal, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const hasWorked = (): boolean => monotonic() - this.#workedAt < limit / 2;
+    return runWithDeadline(placeOf(this.#options), setBy(limit, 'postgres-timeout'), signal, use, hasWorked);
+  }
+
+  async #send(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
     const { client } = this.#pg;
     const result: unknown = await (values === undefined ? client.query(sql) : client.query(sql, [...values]));
     const results = (Array.isArray(result) ? result : [result]) as { readonly rows: readonly Row[] }[];
@@ -131,7 +164,7 @@ export class Connection {
   ): Promise<T> {
     const what = placeOf(this.#options);
     try {
-      return await runWithDeadline(what, setBy(limit, 'postgres-timeout'), signal, work);
+      return await this.within(limit, signal, work);
     } catch (error) {
       this.destroy();
       throw postgresError(what, error);
@@ -181,7 +214,7 @@ export function placeOf({ socketDir, port }: Pick<PostgresOptions, 'socketDir' |
 
 /**
  * Runs `work` on a connection, and then closes the connection.
- * @param limit the time limit for the login and `work` together, or Infinity for no limit
+ * @param limit the time limit for the login and the questions together (see `Connection.work`), or Infinity
  * @param connection the connection to use; defaults to a new one
  * @throws PgcmError that names the server
  */
@@ -193,7 +226,7 @@ export async function withConnection<T>(
   connection = Connection.start(options),
 ): Promise<T> {
   const what = placeOf(options);
-  return runWithDeadline(what, setBy(limit, 'postgres-timeout'), signal, async (on) => {
+  return connection.within(limit, signal, async (on) => {
     const end = (): void => connection.destroy();
     on.addEventListener('abort', end, { once: true });
     try {

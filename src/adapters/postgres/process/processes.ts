@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { geteuid, kill } from 'node:process';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
+import { statOf } from '../../../util/effort.js';
 import { until } from '../../../util/time/until.js';
 
 /**
@@ -141,13 +142,6 @@ function readProcess(pid: number): (DataProcess & { readonly isForked: boolean }
   const [state, flags, started] = [fields?.[0], fields?.[6], fields?.[19]];
   if (state === undefined || started === undefined || state === 'Z' || state === 'X') return undefined;
   return { pid, started, isForked: (Number(flags) & FORKED) !== 0 };
-}
-
-function statOf(pid: number): readonly string[] | undefined {
-  const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  // The second field of /proc/PID/stat is the program name, in parentheses. The name itself can contain blanks and
-  // parentheses. So skip past the last closing parenthesis before splitting. The result begins with the third field.
-  return stat?.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 
 function isProgram(pid: number): boolean {

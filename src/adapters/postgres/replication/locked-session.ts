@@ -9,8 +9,7 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import { barrierAround } from '../../../domain/replication/synchronous-names.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
+import { sleep } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
 import {
   Connection,
@@ -170,7 +169,7 @@ export class LockedSession implements ReplicationSession {
   }
 
   async writeRecord(signal: AbortSignal): Promise<void> {
-    await this.#query(WRITE_RECORD, signal);
+    await this.#ask(signal, (connection) => connection.work(WRITE_RECORD));
   }
 
   async end({ pid, started }: Walsender, signal: AbortSignal): Promise<boolean> {
@@ -214,9 +213,7 @@ export class LockedSession implements ReplicationSession {
    */
   async #ask<T>(signal: AbortSignal, work: (connection: Connection) => Promise<T>): Promise<T> {
     try {
-      return await runWithDeadline(this.#what, setBy(this.#options.timeout, 'postgres-timeout'), signal, () =>
-        work(this.#connection),
-      );
+      return await this.#connection.within(this.#options.timeout, signal, () => work(this.#connection));
     } catch (error) {
       this.#isShutdown ||= isShutdown(error);
       this.close();

@@ -32,7 +32,7 @@ export function untilMoved(world: World, wanted = ''): Next | undefined {
   }
   if (failure !== '') return afterFailure(world);
   const to = wanted || successors(world).find((name) => entitled.includes(name));
-  if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted');
+  if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted', world.members);
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
   if (to === operation.to) return { kind: 'switchover', to, hasMoved: false };
   return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, { to });

@@ -37,6 +37,8 @@ export interface World {
   readonly rival?: Operation | undefined;
   /** The time since the last step of the operation. */
   readonly waited: Milliseconds;
+  /** The time since each member has last reported progress. */
+ readonly sinceProgress?: ReadonlyMap<string, Milliseconds>;
   /** The time by which the operation is overdue. */
   readonly late: Milliseconds;
   readonly now: string;
@@ -92,8 +94,21 @@ export function step(phase: string, text: string, change: Change = {}, spec?: Sp
   return spec === undefined ? next : { ...next, spec };
 }
 
-export function waitAtMost(world: World, limit: Milliseconds, what: string): Next {
-  if (world.waited < limit) return wait(what);
+/**
+ * The time that counts against a phase's limit. It begins again whenever one of these members reports progress.
+ * @param members those that the phase waits for. By default, all that owe an answer, or any that could become the primary.
+ */
+export function stoodStill(world: World, members: readonly string[] = awaited(world)): Milliseconds {
+  return Math.min(world.waited, ...members.map((name) => world.sinceProgress?.get(name) ?? Infinity));
+}
+
+function awaited(world: World): readonly string[] {
+  const owing = world.operation.orders.map(({ member }) => member).filter((name) => !answerOf(world, name));
+  return world.primary === '' ? world.members : owing;
+}
+
+export function waitAtMost(world: World, limit: Milliseconds, what: string, members?: readonly string[]): Next {
+  if (stoodStill(world, members) < limit) return wait(what);
   return end('stopped', `pgcm has waited in vain until ${what}. To see why, run: pgcm status`);
 }
 

@@ -24,6 +24,7 @@ import { WakeUp } from '../util/tasks/wake-up.js';
 import { plan } from './plan.js';
 import type { Next, World } from './planning.js';
 import type { HostReports } from '../domain/operations/upkeep.js';
+import { Advances } from './advances.js';
 
 export interface RunnerOptions {
   readonly member: string;
@@ -59,6 +60,7 @@ export class OperationRunner implements Service {
   readonly #options: RunnerOptions;
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
+  readonly #advances = new Advances();
   #pauser: Pauser | undefined;
   /** The step that the operation has reached, and when this member first saw it. */
   #reached = { step: '', since: 0 };
@@ -161,6 +163,7 @@ export class OperationRunner implements Service {
       entitled: record === undefined ? [] : standbysOf(record, record.primary),
       isStrict: spec.syncMode === undefined ? strict : spec.syncMode === 'strict',
       waited: monotonic() - this.#reached.since,
+      sinceProgress: this.#advances.see(reports),
       late: operation.at === undefined ? 0 : Date.now() - Date.parse(operation.at),
     };
   }

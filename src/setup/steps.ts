@@ -3,6 +3,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { formatDuration, formatSeconds } from '../domain/spans.js';
 import { until } from '../util/time/until.js';
+import { Stalled, whileAdvancing, type Advancing } from '../util/time/advancing.js';
 
 /** One step of an installation. It is safe to repeat a step: it skips work that is already done. */
 export interface Step {
@@ -53,27 +54,35 @@ const POLL_INTERVAL: Milliseconds = 200;
 
 /**
  * Polls `check` until it returns true.
+ * @param limit a time, or how to watch the work that `check` waits for
  * @param advice what the administrator should do after a timeout; appended to the error message
  * @throws PgcmError with the code `timed-out` after `limit`. If the last check threw, the message includes its error.
  */
 export async function insist(
   what: string,
-  limit: Milliseconds,
+  limit: Milliseconds | Omit<Advancing, 'what'>,
   check: () => Promise<boolean>,
   advice: string,
   signal: AbortSignal,
 ): Promise<void> {
   let problem = '';
   const holds = async (): Promise<boolean> => {
-    problem = '';
     try {
-      return await check();
+ const result = await check();
+ problem = '';
+ return result;
     } catch (error) {
       if (!(error instanceof PgcmError) || hasCode(error, 'refused')) throw error;
       problem = `: ${describeError(error)}`;
       return false;
     }
   };
+  if (typeof limit === 'object') {
+    await whileAdvancing({ what, ...limit }, signal, (on) => until(holds, { what, every: POLL_INTERVAL }, on)).catch((error: unknown) => {
+      throw error instanceof Stalled ? new PgcmError('timed-out', `${error.message}${problem}. ${advice}`) : error;
+    });
+    return;
+  }
   if (await until(holds, { what, every: POLL_INTERVAL, limit }, signal)) return;
   throw new PgcmError(
     'timed-out',

@@ -3,7 +3,7 @@ import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
-import { exec } from '../util/exec.js';
+import { exec, WHILE_ADVANCING, type ExecOptions } from '../util/exec.js';
 import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/files/folders.js';
 import { ifExists } from '../util/files/if-exists.js';
 
@@ -25,13 +25,12 @@ export interface SystemRunOptions {
   /** The system user that runs the program. The default is root. */
   readonly as?: string;
   readonly input?: string | Buffer;
-  readonly timeout?: Milliseconds;
+  readonly timeout?: ExecOptions['timeout'];
   /** The name of the command in error messages. The default is the program with its arguments. */
   readonly what?: string;
 }
 
 const TIMEOUT: Milliseconds = 60_000;
-const COPY_TIMEOUT: Milliseconds = 3_600_000;
 
 /** Runs programs and writes files on this host, as root. */
 export class System {
@@ -74,8 +73,8 @@ export class System {
     while (await this.exists(`${to}.~${number}~`)) number += 1;
     await ifExists(moveTree(to, `${to}.~${number}~`));
     const how = ['--archive', '--one-file-system', '--no-target-directory'];
-    await this.run('cp', [...how, '--', from, to], { timeout: COPY_TIMEOUT });
-    await this.run('sync', ['--file-system', to], { timeout: COPY_TIMEOUT });
+    await this.run('cp', [...how, '--', from, to], { timeout: WHILE_ADVANCING });
+    await this.run('sync', ['--file-system', to], { timeout: WHILE_ADVANCING });
     await removeTree(from);
   }
 

@@ -3,7 +3,7 @@ import { kill } from 'node:process';
 import type { Readable } from 'node:stream';
 import { PgcmError } from '../domain/errors.js';
 import { effortOf, familyOf } from './effort.js';
-import { watchProgress, type Advancing } from './time/advancing.js';
+import { watchProgress, type Advancing, type Gauge } from './time/advancing.js';
 import { abortError } from './time/deadline.js';
 import { describeLimit, spanOf, type Limit } from './time/limits.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -15,6 +15,8 @@ const KILL_GRACE: Milliseconds = 500;
 /** For a program whose work grows with the data or the disk. The default gauge is the effort of its processes. */
 export interface WhileAdvancing {
   readonly advancing: Partial<Omit<Advancing, 'what'>>;
+  /** Makes the gauge, for a program whose effort does not tell in every phase whether it advances. */
+  readonly gaugeFrom?: (effort: Gauge) => Gauge;
 }
 
 export const WHILE_ADVANCING: WhileAdvancing = { advancing: {} };
@@ -148,7 +150,8 @@ function enforce(
   end: (error: PgcmError) => void,
 ): () => void {
   if (typeof limit === 'object' && 'advancing' in limit) {
-    const gauge = effortOf(() => (pid === undefined ? [] : familyOf(pid)));
+    const effort = effortOf(() => (pid === undefined ? [] : familyOf(pid)));
+const gauge = limit.gaugeFrom?.(effort) ?? effort;
     return watchProgress({ what: `${what}: killed by pgcm`, gauge, ...limit.advancing }, end);
   }
   const late = (): void =>

@@ -2,18 +2,19 @@ import { readFile } from 'node:fs/promises';
 import { env } from 'node:process';
 import { z } from 'zod';
 import type { Backup, Repository } from '../../domain/backup/backup.js';
-import { PgcmError } from '../../domain/errors.js';
+import { PgcmError, hasCode } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import type { Tablespace } from '../postgres/disk/tablespaces.js';
 import type { ServerOptions } from '../postgres/options.js';
 import { DATA_DIRECTORY_VARIABLE } from '../postgres/process/processes.js';
 import { timelineOf } from '../postgres/wal/wal-segment.js';
-import { exec, type ExecOptions, type ExecResult } from '../../util/exec.js';
+import { exec, type ExecOptions, type ExecResult, WHILE_ADVANCING } from '../../util/exec.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
+import { retry } from '../../util/time/retry.js';
 
 const STANZA = '--stanza=pgcm';
 export const BACKUP_FOLDER = 'backup/pgcm';
@@ -25,7 +26,29 @@ const UNREADABLE = ['--exclude=lost+found', '--exclude=pg_wal/lost+found'];
 const SHORT: Milliseconds = 45_000;
 /** pgBackRest names the cause only after its last attempt, and by default it tries for longer than SHORT. */
 const GIVE_UP_SOON = '--io-timeout=8';
-const LONG: Milliseconds = 7 * 24 * 3_600_000;
+
+/** A backup is idle during PostgreSQL's checkpoint, and until its WAL is archived. pgBackRest limits both waits itself. */
+const BACKUP_STALL: Milliseconds = 24 * 3_600_000;
+
+/** The exit statuses for a repository that fails to answer: protocol, read, connect and service. */
+const OUTAGES: readonly number[] = [39, 42, 49, 101];
+
+class Outage extends PgcmError {}
+
+/** pgBackRest retries by itself too, so a few attempts bridge minutes. */
+const MOST_IN_VAIN = 3;
+
+/**
+ * Repeats work after a stall, or an outage of the repository, unless several attempts have got no further.
+ * @param reached how far the best attempt has got
+ */
+export function despiteOutages<T>(work: () => Promise<T>, signal: AbortSignal, reached: () => number = () => 0): Promise<T> {
+  let [best, inVain] = [0, 0];
+  return retry(work, { min: 1_000, max: 30_000 }, signal, (error) => {
+    [best, inVain] = reached() > best ? [reached(), 0] : [best, inVain + 1];
+    return (error instanceof Outage || hasCode(error, 'timed-out')) && inVain < MOST_IN_VAIN;
+  });
+}
 
 /** A backup, with the place in the WAL from which it is consistent. */
 export interface Stored extends Backup {
@@ -160,7 +183,7 @@ export class PgBackRest {
   }
 
   async push(path: string, signal: AbortSignal): Promise<void> {
-    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: 10 * SHORT });
+    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: WHILE_ADVANCING });
   }
 
   /** @param zone the value of TZ, from which pgBackRest makes the label */
@@ -172,7 +195,7 @@ export class PgBackRest {
   /** Deletes all that is older than the last `kept` full backups. */
   async expire(kept: number, signal: AbortSignal): Promise<void> {
     const args = [STANZA, 'expire', '--repo1-retention-full-type=count', `--repo1-retention-full=${kept}`];
-    await this.#run('delete old backups', args, { signal, timeout: LONG });
+    await this.#run('delete old backups', args, { signal, timeout: WHILE_ADVANCING });
   }
 
   /** The manifest goes first: without it, the next expiry or backup takes the backup off the list. */
@@ -181,7 +204,7 @@ export class PgBackRest {
     await this.remove(`${folder}/backup.manifest`, signal);
     await this.#run(`delete the backup ${label}`, ['repo-rm', '--recurse', folder], {
       signal,
-      timeout: LONG,
+      timeout: WHILE_ADVANCING,
     });
   }
 
@@ -199,13 +222,23 @@ export class PgBackRest {
       '--type=standby',
       '--target-timeline=current',
     ];
-    await this.#runLong(`restore the backup ${label}`, [...args, ...places], data, onPercent, signal);
+    let [reached, attempts] = [0, 0];
+    const note: OnPercent = (percent) => {
+      reached = Math.max(reached, percent);
+      onPercent(percent);
+    };
+    const attempt = (): Promise<void> => {
+      // With --delta, pgBackRest keeps the files whose checksums are right.
+      const all = [...args, ...places, ...(attempts++ > 0 ? ['--delta'] : [])];
+      return this.#runLong(`restore the backup ${label}`, all, data, note, signal);
+    };
+    await despiteOutages(attempt, signal, () => reached);
   }
 
   /** Copies a WAL file from the archive. @param data a data directory of the same system */
   async fetch(name: string, path: string, data: string, signal: AbortSignal): Promise<void> {
     const args = [STANZA, `--pg1-path=${data}`, 'archive-get', name, path];
-    await this.#run(`read the WAL file ${name}`, args, { signal, timeout: 10 * SHORT });
+    await this.#run(`read the WAL file ${name}`, args, { signal, timeout: WHILE_ADVANCING });
   }
 
   async tablespaces(label: string, signal: AbortSignal): Promise<readonly Tablespace[]> {
@@ -224,7 +257,7 @@ export class PgBackRest {
       if (oid !== undefined) sizes.set(oid, (sizes.get(oid) ?? 0) + (size ?? 0));
     };
     const manifest = ['repo-get', `backup/pgcm/${label}/backup.manifest`];
-    await this.#run('read the repository', manifest, { signal, timeout: 10 * SHORT, onLine });
+    await this.#run('read the repository', manifest, { signal, timeout: WHILE_ADVANCING, onLine });
     return found.map(({ oid, destination }) => ({
       part: `pg_tblspc/${oid}`,
       location: destination,
@@ -244,8 +277,9 @@ export class PgBackRest {
       const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
       if (percent !== undefined) onPercent(Number(percent));
     };
-    // There is one line for each file, so only the end is kept.
-    const how = { signal, timeout: LONG, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
+    const timeout = args[0] === 'backup' ? { advancing: { stall: BACKUP_STALL } } : WHILE_ADVANCING;
+// There is one line for each file, so only the end is kept.
+const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
     await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);
   }
 
@@ -278,7 +312,8 @@ export class PgBackRest {
     if (result.status === 0 || accepted.includes(result.status)) return result;
     if (result.status === 127)
       throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
-    throw this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
+    const error = this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
+ throw OUTAGES.includes(result.status) ? new Outage(error.code, error.message) : error;
   }
 
   #error(what: string, output: string): PgcmError {

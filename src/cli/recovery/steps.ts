@@ -106,11 +106,13 @@ export function finishingSteps(
 ): readonly Step[] {
   const { config, system, etcd, notices, log, signal } = given;
   const name = memberName(config);
+  let progress: string | undefined;
   const isPromoted = async (report: (progress: string) => void): Promise<boolean> => {
     const reading = await entitlementStore(etcd, config, log).read(signal);
     const { reports, members } = await coordinationStore(etcd, config, log).read(signal);
     if (reading.kind !== 'record' || reading.record.timeline <= recordIn(planned()).highest) {
       const own = reports.find((one) => one.name === name);
+      progress = own?.progress;
       if (own?.problem !== undefined) report(own.problem);
       return false;
     }
@@ -140,7 +142,7 @@ export function finishingSteps(
         const advice = `See: pgcm status, and journalctl --unit ${SUPERVISE}`;
         await insist(
           `waiting until ${name} is the primary`,
-          3_600_000,
+{ gauge: () => progress, stall: 3_600_000 },
           () => isPromoted(report),
           advice,
           signal,

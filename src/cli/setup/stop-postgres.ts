@@ -7,6 +7,7 @@ import { countReaders } from '../../adapters/postgres/process/readers.js';
 import { stop } from '../../adapters/postgres/process/stop.js';
 import { untilNoReaders } from '../../setup/leave/leave-readers.js';
 import type { Command } from '../context.js';
+import { withTimeout } from '../../util/time/deadline.js';
 
 /** Together with the limit of the shutdown itself, this must stay below TimeoutStopSec in pgcm-shutdown.service. */
 const CHECKPOINT_LIMIT: Milliseconds = 120_000;
@@ -37,7 +38,7 @@ export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) 
   // supervise has stopped, so the proxies send the readers of this standby elsewhere.
   if (role?.['standby'] === true) await untilNoReaders(() => countReaders(local, signal), signal);
   // Clients can still work during this checkpoint. During the one of the shutdown, they have no primary.
-  await withConnection(local, CHECKPOINT_LIMIT, signal, (connection) => connection.query('CHECKPOINT')).catch(
+  await withConnection(local, CHECKPOINT_LIMIT, withTimeout(signal, CHECKPOINT_LIMIT), (connection) => connection.query('CHECKPOINT')).catch(
     (error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`),
   );
   await stop({ dataDirectory, binDir, local }, 'fast', signal);

@@ -128,7 +128,9 @@ async function findDamage(
     '--install-missing',
     '--progress',
   ];
-  const how = { signal, timeout: Infinity, onError, maxOutput: 16_384, keepsEnd: true, what: 'pg_amcheck' };
+  // pg_amcheck is idle while the server checks a table.
+ const timeout = { advancing: { gauge: server.effort() } };
+  const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, what: 'pg_amcheck' };
   const { status, stdout, stderr } = await exec('env', args, how);
   if (status === 0) return undefined;
   const found = (stdout.trim() || stderr.replace(/^.*relations \(.*$/gm, '').trim()).replace(/\s+/g, ' ');

@@ -2,7 +2,7 @@ import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, refuseLastStandby, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';
-import { end, has, reportOf, step, streams, successors, wait, waitAtMost } from '../planning.js';
+import { end, has, reportOf, step, streams, successors, wait, waitAtMost, stoodStill } from '../planning.js';
 import type { Planner, World } from '../planning.js';
 
 const LIMIT: Milliseconds = 120_000;
@@ -39,7 +39,7 @@ export const maintain: Planner = {
 
   // In maintenance, pgcm would not start the old primary again.
   rejoin: (world) =>
-    streams(world, memberOf(world)) || world.waited >= LIMIT
+    streams(world, memberOf(world)) || stoodStill(world, [memberOf(world)]) >= LIMIT
       ? step('spare', '')
       : wait(`${memberOf(world)} is a standby`),
 

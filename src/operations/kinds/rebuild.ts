@@ -61,7 +61,7 @@ export const rebuild: Planner = {
     // At first, the report may still say why the old data failed.
     if (state === 'stopped' && problem !== undefined && world.waited > FIRST_START)
       return end('stopped', `${spared} does not start: ${problem}`);
-    return waitAtMost(world, RETURN_LIMIT, `${spared} streams`);
+    return waitAtMost(world, RETURN_LIMIT, `${spared} streams`, [spared]);
   },
 };
 

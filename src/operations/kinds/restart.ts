@@ -176,7 +176,7 @@ function done({ operation }: World, member: string): Next {
 
 function waitFor(world: World, member: string, what: string): Next {
   const limit = reportOf(world, member) === undefined ? ABSENCE_LIMIT : RETURN_LIMIT;
-  return waitAtMost(world, limit, `${member} ${what}`);
+  return waitAtMost(world, limit, `${member} ${what}`, [member]);
 }
 
 function untilBack(world: World, member: string): Next {

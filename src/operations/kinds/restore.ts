@@ -1,17 +1,5 @@
 import type { Milliseconds } from '../../domain/time.js';
-import {
-  answerOf,
-  answers,
-  end,
-  has,
-  named,
-  orders,
-  present,
-  problems,
-  refuseAbsent,
-  refuseLayout,
-  reportOf,
-} from '../planning.js';
+import { answerOf, answers, end, has, named, orders, present, problems, refuseAbsent, refuseLayout, reportOf, stoodStill } from '../planning.js';
 import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;
@@ -74,7 +62,7 @@ export const restore: Planner = {
       (name) => !stopped.includes(name) && (reportOf(world, name) !== undefined || name === operation.to),
     );
     if (busy.length > 0) {
-      return world.waited < STOP_LIMIT
+      return stoodStill(world, busy) < STOP_LIMIT
         ? wait(`${named(busy)} has stopped`)
         : end('undone', `${named(busy)} did not stop. The cluster continues with its present data`);
     }

@@ -2,7 +2,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { withSystem } from '../../domain/operations/upgrade.js';
 import type { Upgraded } from '../../domain/operations/upgrade-state.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
-import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait } from '../planning.js';
+import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait, stoodStill } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
 import { checks, planOf } from './upgrade-checks.js';
 import { beginEnding, endings, returnToReserve } from './upgrade-endings.js';
@@ -72,7 +72,7 @@ export const upgrade: Planner = {
     );
     // No commit is acknowledged before a promotion is confirmed, so the reserve still has them all.
     const isUnused = record.timeline === 1 && reportOf(world, spec.upgraded.reserve) !== undefined;
-    if (!isUnused || !(haveFailed || world.waited > START_LIMIT))
+    if (!isUnused || !(haveFailed || stoodStill(world) > START_LIMIT))
       return waitAtMost(world, LONG, `PostgreSQL ${spec.upgraded.to} has started`);
     const why = reportOf(world, operation.from)?.problem ?? 'it took too long';
     const failure = `PostgreSQL ${spec.upgraded.to} did not start: ${why}. The other members copy the data of ${spec.upgraded.reserve}. Afterwards, run: pgcm upgrade --finish`;

@@ -25,6 +25,7 @@ import { LaterWal } from './later-wal.js';
 import { recoveryFiles } from './places.js';
 import { WalFiles } from './wal-files.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { WHILE_ADVANCING } from '../../util/exec.js';
 
 /** What `pgcm recover` and `pgcm rejoin` do with this member's files. It runs as the owner of these files. */
 
@@ -44,7 +45,6 @@ export type OwnData = z.output<typeof ownData>;
 
 /** For one file. An archive at the lost site must not hold up the recovery for long. */
 const LOOK_LIMIT: Milliseconds = 10_000;
-const FETCH_LIMIT: Milliseconds = 120_000;
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 const SHUTDOWN_LIMIT: Milliseconds = 2_000;
 
@@ -106,7 +106,7 @@ export async function sealData(
   signal: AbortSignal,
 ): Promise<OwnData> {
   await endWriting(options, log, signal);
-  const fetch = withArchive && (await archiveReader(options, 'for-recovery', signal, FETCH_LIMIT, giveUp));
+  const fetch = withArchive && (await archiveReader(options, 'for-recovery', signal, WHILE_ADVANCING, giveUp));
   if (fetch) {
     const [wal, last] = await endOfWal(options, signal);
     await (await LaterWal.find(wal, last, fetch, signal)).store(options.dataDirectory, signal);

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Lineage } from '../../domain/replication/recovery.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { exists } from '../../adapters/postgres/disk/layout.js';
@@ -11,7 +10,7 @@ import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { programOf } from '../../adapters/postgres/process/programs.js';
 import { readLocalHistory, walFileName } from '../../adapters/postgres/wal/timeline-history.js';
-import { exec } from '../../util/exec.js';
+import { exec, WHILE_ADVANCING } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
 
 export interface WalRecord {
@@ -27,7 +26,6 @@ export interface WalRecord {
 export const OPEN_END = 2n ** 64n - 1n;
 
 const LINE = /^rmgr: (\w+) .*? tx: +(\d+), lsn: ([\dA-F/]+), prev [\dA-F/]+, desc: (.*)/;
-const READ_LIMIT: Milliseconds = 24 * 3_600_000;
 
 /** The timelines that can have a file for this segment, newest first. */
 export function timelinesAt(lineage: Lineage, segment: bigint, size: bigint): readonly number[] {
@@ -114,7 +112,7 @@ export class WalFiles {
           onRecord({ manager: found, xid: Number(xid), position: parsePosition(at) ?? 0n, text });
       };
       const args = ['LC_ALL=C', 'TZ=UTC', program, '--path', folder, ...range, ...only];
-      const { status, stderr } = await exec('env', args, { signal, timeout: READ_LIMIT, onLine });
+      const { status, stderr } = await exec('env', args, { signal, timeout: WHILE_ADVANCING, onLine });
       // For pg_waldump, the end of the WAL is an error too.
       if (status !== 0 && !/error in WAL record|could not find a valid record/.test(stderr))
         throw new PgcmError('unavailable', `pg_waldump on ${this.#options.member}: ${stderr.trim()}`);

@@ -23,6 +23,7 @@ import type { OnProgress } from './recover.js';
 import { findRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
+import { STALL_LIMIT } from '../../util/time/advancing.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -47,7 +48,7 @@ export async function restoreFirstMember(
 ): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
   const { dataDirectory, stateDirectory, binDir, local } = options;
   const controlOf = (data: string): Promise<DataControlFile> =>
-    readControlFile(data, { binDir, timeout: local.timeout }, signal);
+    readControlFile(data, { binDir, timeout: Math.max(local.timeout, STALL_LIMIT) }, signal);
   if (state.kind !== 'stopped' || state.isNew !== true) {
     if (state.kind !== 'empty' && (await unfinishedWork(options)) !== 'create')
       throw new PgcmError(

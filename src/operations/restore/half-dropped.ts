@@ -1,9 +1,8 @@
 import { join } from 'node:path';
-import type { Milliseconds } from '../../domain/time.js';
 import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
 import { walFileName } from '../../adapters/postgres/wal/timeline-history.js';
-import { exec } from '../../util/exec.js';
+import { exec, WHILE_ADVANCING } from '../../util/exec.js';
 import { removeFile, removeTree } from '../../util/files/folders.js';
 import { timelineOfSegment } from '../backup/archive-end.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
@@ -23,7 +22,6 @@ const HALF_DROPPED = `
 const DESTROYS = /^rmgr: (Database|Tablespace) .* desc: DROP |^rmgr: Heap .* desc: INPLACE .* rel 1664\/0\//;
 const COMMITS = /^rmgr: Transaction .* desc: (COMMIT|PREPARE)/;
 
-const DUMP_LIMIT: Milliseconds = 10 * 60_000;
 
 export interface Replayed {
   readonly tool: PgBackRest;
@@ -91,7 +89,7 @@ async function dump(
   };
   await exec('env', ['LC_ALL=C', await server.program('pg_waldump'), ...args], {
     signal,
-    timeout: DUMP_LIMIT,
+    timeout: WHILE_ADVANCING,
     onLine,
     what: 'pg_waldump',
   });

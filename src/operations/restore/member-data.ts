@@ -32,6 +32,7 @@ import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { patient } from '../../adapters/postgres/data/patience.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 const TIMELINES_AHEAD = 16;
@@ -60,7 +61,7 @@ export class MemberData {
   #isSwapping = false;
 
   constructor(options: ServerOptions, tool: PgBackRest) {
-    this.#options = options;
+    this.#options = patient(options);
     this.#tool = tool;
   }
 

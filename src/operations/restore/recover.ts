@@ -18,10 +18,11 @@ import { moveTree, removeTree } from '../../util/files/folders.js';
 import { lastSegment, untilArchived } from '../backup/archive-end.js';
 import { needsOf, type Ground } from './ground.js';
 import { beforeDrop } from './half-dropped.js';
-import type { PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
+import { type PgBackRest, type Stored, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
 import { replay } from './replay.js';
 import type { RestoreRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
+import { patient } from '../../adapters/postgres/data/patience.js';
 
 export type OnProgress = (step: string, percent: number) => void;
 
@@ -57,7 +58,7 @@ export async function recover(recovery: RestoreRecovery, signal: AbortSignal): P
   await requireSandbox(options, signal);
   try {
     for (const backup of route.backups) {
-      if (await recoverFrom(recovery, backup, signal)) return backup;
+      if (await recoverFrom({ ...recovery, options: patient(options) }, backup, signal)) return backup;
     }
     const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
     const hint =
@@ -91,9 +92,9 @@ async function recoverFrom(
   );
   const segmentSize = BigInt(control.segmentSize);
   onProgress('replaying the WAL', 0);
-  const last = await lastSegment(tool, route, segmentSize, written, signal);
+  const last = await despiteOutages(() => lastSegment(tool, route, segmentSize, written, signal), signal);
   // A segment that is still on its way would look like a gap, whatever the target.
-  await untilArchived(tool, route, segmentSize, [backup.end, last], signal);
+  await despiteOutages(() => untilArchived(tool, route, segmentSize, [backup.end, last], signal), signal);
   if (typeof as === 'number') await steerTimeline(data, route, as);
   const settings = {
     ...(await neededSettings(options, control, signal)),

@@ -2,7 +2,10 @@ import { PgcmError } from '../../domain/errors.js';
 import { outerFoldersOf, resolved } from '../../adapters/postgres/disk/layout.js';
 import { relink } from '../../adapters/postgres/disk/places.js';
 import type { Settings } from '../../adapters/postgres/settings/settings.js';
-import type { SeparateServer } from './separate-server.js';
+import { type SeparateServer, killRestored } from './separate-server.js';
+import { Stalled } from '../../util/time/advancing.js';
+import { abortError, sleep } from '../../util/time/deadline.js';
+import type { Milliseconds } from '../../domain/time.js';
 
 /** How PostgreSQL names the record at which it has failed. */
 const NEW_TABLESPACE = /FATAL: [^]*?WAL redo at \S+ for Tablespace\/CREATE: (\d+) "(.*)"$/m;
@@ -25,8 +28,7 @@ export async function replay(
   const redirects = new Map<string, string>();
   for (;;) {
     const writable = [...places, ...redirects.values()];
-    await server.start(settings, { writable, redirects });
-    const isReady = await server.untilReady(signal);
+    const isReady = await runToEnd(server, () => server.start(settings, { writable, redirects }), signal);
     const [, oid, path] = (!isReady && NEW_TABLESPACE.exec(await server.log())) || [];
     const location = path && (await resolved(path));
     if (location !== undefined && !redirects.has(location)) {
@@ -43,5 +45,35 @@ export async function replay(
         );
     }
     return isReady;
+  }
+}
+
+/** How long to wait before each start that follows an interruption at the same WAL file. */
+const DELAYS: readonly Milliseconds[] = [1_000, 4_000];
+
+/** After a stall, or a failure of the archive, starts the server again. It continues from its last restartpoint. */
+export async function runToEnd(
+  server: Pick<SeparateServer, 'data' | 'untilReady' | 'log'>,
+  start: () => Promise<void>,
+  signal: AbortSignal,
+): Promise<boolean> {
+  for (let [best, inVain] = ['', 0]; ; inVain += 1) {
+    await start();
+    let stall: Stalled | undefined;
+    try {
+      if (await server.untilReady(signal)) return true;
+    } catch (error) {
+      if (!(error instanceof Stalled)) throw error;
+      stall = error;
+    }
+    const log = await server.log();
+    if (stall === undefined && !/FATAL: +could not restore file/.test(log)) return false;
+    const reached = log.match(/(?<=restored log file ")[\dA-F]{24}/g)?.at(-1) ?? '';
+    if (reached > best) [best, inVain] = [reached, 0];
+    const delay = DELAYS[inVain];
+    if (delay === undefined && stall !== undefined) throw stall;
+    if (delay === undefined) return false;
+    await killRestored(server.data);
+    if ((await sleep(delay, signal)) === 'aborted') throw abortError(signal, 'replaying the WAL');
   }
 }

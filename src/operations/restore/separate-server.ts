@@ -29,6 +29,8 @@ import { settingLines } from '../../adapters/postgres/settings/spec-files.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
+import { whileAdvancing, type Gauge } from '../../util/time/advancing.js';
+import { childrenOf, effortOf, familyOf } from '../../util/effort.js';
 
 const POLL_INTERVAL: Milliseconds = 50;
 const QUERY_LIMIT: Milliseconds = 60_000;
@@ -134,7 +136,7 @@ export class SeparateServer {
       const lines = (await readFile(join(this.data, 'postmaster.pid'), 'utf8').catch(() => '')).split('\n');
       return !this.#runs || lines[7]?.trim() === 'ready';
     };
-    await until(isOver, { what: 'replaying the WAL', every: POLL_INTERVAL }, signal);
+    await this.#await('replaying the WAL', isOver, signal);
     return this.#runs;
   }
 
@@ -168,7 +170,17 @@ export class SeparateServer {
   async shutDown(signal: AbortSignal): Promise<void> {
     const postmaster = await findPostmaster(this.data);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGINT');
-    await until(() => !this.#runs, { what: 'stopping the restored server', every: POLL_INTERVAL }, signal);
+    await this.#await('stopping the restored server', () => !this.#runs, signal);
+  }
+
+  /** Moves while the server works. Only processes without children count: even an idle postmaster reads its lock file. */
+  effort(): Gauge {
+    return effortOf(() => (this.#process ? familyOf(this.#process.pid) : []).filter((pid) => childrenOf(pid).length === 0));
+  }
+
+  async #await(work: string, isOver: () => boolean | Promise<boolean>, signal: AbortSignal): Promise<void> {
+    const what = `${work} in ${this.data} on ${this.#member.member}`;
+    await whileAdvancing({ what, gauge: this.effort() }, signal, (on) => until(isOver, { what, every: POLL_INTERVAL }, on));
   }
 
   get #address(): Settings {

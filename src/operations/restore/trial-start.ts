@@ -1,7 +1,6 @@
 import { copyFile, readFile, stat, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
 import type { DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { outerFoldersOf } from '../../adapters/postgres/disk/layout.js';
 import type { Sandbox } from '../../adapters/postgres/disk/sandbox.js';
@@ -13,11 +12,9 @@ import {
   startArguments,
   startSettings,
 } from '../../adapters/postgres/process/start-settings.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
 import { removeFile } from '../../util/files/folders.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
 
-const LIMIT: Milliseconds = 15 * 60_000;
 
 /** What the running member holds, or what would reach beyond the sandbox. PostgreSQL still checks the configured values. */
 const BESIDE_MEMBER: Settings = {
@@ -59,13 +56,11 @@ export async function trialStart(
   const redirects = new Map(control.state === 'shut down' ? [[controlFile, controlCopy]] : []);
   try {
     await launchAsStandby(options, server, control, { redirects }, signal);
-    await runWithDeadline(`starting PostgreSQL in ${data}`, LIMIT, signal, async (on) => {
-      if (!(await server.untilReady(on))) throw refusal(await server.failure());
-      await server.query('SELECT', on).catch((error: unknown) => {
+      if (!(await server.untilReady(signal))) throw refusal(await server.failure());
+      await server.query('SELECT', signal).catch((error: unknown) => {
         throw refusal(describeError(error));
       });
-      await server.shutDown(on);
-    });
+      await server.shutDown(signal);
   } finally {
     await killRestored(data);
     await removeFile(keyCopyIn(folder));

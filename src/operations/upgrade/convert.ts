@@ -27,6 +27,7 @@ import { CONTROL, versionIn } from './folders.js';
 import { moveConfiguration } from './move-configuration.js';
 import { carryOver } from './own-files.js';
 import type { Tools } from './tools.js';
+import { STALL_LIMIT } from '../../util/time/advancing.js';
 
 /** The members' work in the pause. It builds the new data beside the old, and starts nothing. */
 
@@ -39,15 +40,17 @@ const POLL_INTERVAL: Milliseconds = 40;
 export type ReadPart = (name: BundlePart['name'], offset: number) => Promise<Buffer | undefined>;
 
 const controlOf = ({ options, signal }: Tools, data: string): Promise<DataControlFile> =>
-  readControlFile(data, { binDir: options.binDir, timeout: options.local.timeout }, signal);
+  readControlFile(data, { binDir: options.binDir, timeout: STALL_LIMIT }, signal);
 
 export async function convertPrimary(
   tools: Tools,
   bundle: string,
   primary: Pick<OldPrimary, 'shutDown'>,
+ maxPause: Milliseconds = 0,
 ): Promise<UpgradeFindings> {
   const { data, staged } = tools.folders;
-  if (!(await primary.shutDown(STOP_LIMIT, tools.signal)))
+  // The other half of the pause is for pg_upgrade, or for the way back.
+  if (!(await primary.shutDown(Math.max(STOP_LIMIT, maxPause / 2), tools.signal)))
     throw new PgcmError('refused', 'PostgreSQL did not shut down cleanly');
   await moveConfiguration(tools.options, tools.signal);
   const final = await controlOf(tools, data);

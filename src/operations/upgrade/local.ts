@@ -122,12 +122,12 @@ export class LocalUpgrade {
 
   async #convert(
     tools: Tools,
-    { id, from, spared }: Operation,
+    { id, from, spared, upgrade }: Operation,
     { members }: Coordination,
   ): Promise<UpgradeFindings> {
     const [{ member }, { server }] = [this.#options, this.#parts];
     const bundle = join(tools.folders.bundle, id);
-    if (from === member) return convertPrimary(tools, bundle, server.oldPrimary);
+    if (from === member) return convertPrimary(tools, bundle, server.oldPrimary, upgrade?.limit);
     const api = members.find(({ name }) => name === from)?.api ?? '';
     const read = (name: BundlePart['name'], offset: number): Promise<Buffer | undefined> =>
       this.#parts.readPart(api, { upgrade: id, name, offset }, tools.signal);

@@ -22,7 +22,10 @@ import { exec, type ExecResult } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
 import { versionIn, type Folders } from './folders.js';
 
-/** The planner's limit for the pause ends a real pg_upgrade much earlier. */
+/**
+ * The programs are idle while a server works for them, so they may stand still for long. The planner's limit for the
+ * pause ends a real pg_upgrade much earlier.
+ */
 const LIMIT: Milliseconds = 6 * 3_600_000;
 
 const MOST_JOBS = 8;
@@ -111,7 +114,7 @@ export class Tools {
     ];
     const how = {
       signal: this.signal,
-      timeout: LIMIT,
+      timeout: { advancing: { stall: LIMIT } },
       input,
       maxOutput: 65_536,
       keepsEnd: true,

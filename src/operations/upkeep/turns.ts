@@ -8,8 +8,9 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import { until } from '../../util/time/until.js';
 import { ownMemberWorks } from './etcd-health.js';
 import type { ThisHost } from './this-host.js';
+import type { Advances } from '../advances.js';
 
-/** Hosts go down on purpose one at a time. A turn ends when its host works again, or after TURN_LIMIT. */
+/** Hosts go down on purpose one at a time. A turn ends when its host works again, or after TURN_LIMIT without progress. */
 
 const TURN_LIMIT: Milliseconds = 10 * 60_000;
 const INTERVAL: Milliseconds = 1_000;
@@ -45,14 +46,16 @@ export async function takeTurn(
 }
 
 /** Ends this host's turn once its etcd and its PostgreSQL work again. @returns whether the turn still lasts */
-export async function endTurn(host: ThisHost): Promise<boolean> {
+export async function endTurn(host: ThisHost, advances: Advances): Promise<boolean> {
   const { name, etcd, log, say, signal } = host;
   const store = new EtcdTurnStore(etcd);
-  if ((await store.read(signal))?.host !== name) return false;
+  const turn = await store.read(signal);
+  if (turn?.host !== name) return false;
   const { members, reports, spec, maintenance } = await new EtcdCoordinationStore(etcd, reading, log).read(
     signal,
   );
   const report = reports.find((one) => one.name === name);
+  if (advances.see(reports).get(name) === 0) await store.take(turn, TURN_LIMIT, signal);
   const mayBeStopped = maintenance || memberIn(spec, name).maintenance || spec?.upgraded?.reserve === name;
   const isNeeded = members.some((one) => one.name === name) && !mayBeStopped;
   if (isNeeded && (report === undefined || (!report.streams && report.primaryOf === 0))) return true;

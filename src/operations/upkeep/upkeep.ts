@@ -21,6 +21,7 @@ import type { ThisHost } from './this-host.js';
 import { endTurn } from './turns.js';
 import { oldUnits, restartUnits } from './units.js';
 import type { KeyValue } from '../../adapters/etcd/client/kv.js';
+import { Advances } from '../advances.js';
 
 /** While the host has a turn, or the CA is being replaced. */
 const BUSY_INTERVAL: Milliseconds = 2_000;
@@ -37,6 +38,7 @@ export type Ending = 'done' | 'reconnect';
 export class Upkeep {
   readonly #host: ThisHost;
   readonly #reports: EtcdHostReports;
+  readonly #advances = new Advances();
   readonly #wake = new WakeUp();
   #operation: Operation | undefined;
 
@@ -68,7 +70,7 @@ export class Upkeep {
           if (problem === '') return 'reconnect';
         }
         report = await this.#obey(report);
-        const hasTurn = this.#host.kind !== 'app' && (await endTurn(this.#host));
+        const hasTurn = this.#host.kind !== 'app' && (await endTurn(this.#host, this.#advances));
         if (this.#host.kind === 'database') await doClusterJobs(this.#host, change);
         if (!hasTurn && !isChanging && report.old.length === 0) return 'done';
         watch ??= this.#watchOrders(watching.signal);

@@ -5,7 +5,7 @@ import { debianCluster, debianClusterOf, type DebianCluster } from '../debian/cl
 import { endGuard } from '../debian/guard.js';
 import { editAsPostgres } from '../programs/postgres-files.js';
 import { sql } from '../programs/postgres.js';
-import { configured } from '../programs/postmaster.js';
+import { configured, serverEffort } from '../programs/postmaster.js';
 import { insist } from '../steps.js';
 import type { System } from '../system.js';
 import { configFileOf, type Tidying } from './database.js';
@@ -20,11 +20,12 @@ export async function startWithDebian(given: Tidying & { readonly signal: AbortS
   await endGuard(system, secrets);
   // Debian protects the packages of the servers that it knows from apt autoremove.
   await system.run('/usr/share/postgresql-common/pg_updateaptconfig', []);
-  await system.run('systemctl', ['start', cluster.unit], { timeout: 600_000 });
+  const advancing = { gauge: serverEffort(system, secrets.place.dataDirectory) };
+ await system.run('systemctl', ['start', cluster.unit], { timeout: { advancing } });
   const isWritable = async (): Promise<boolean> =>
     (await sql(system, secrets.place, 'SELECT pg_is_in_recovery()')) === 'f';
   const advice = `To see why, run: journalctl --unit ${cluster.unit}. Then run pgcm leave again`;
-  await insist(`starting PostgreSQL with ${cluster.unit}`, 60_000, isWritable, advice, signal);
+  await insist(`starting PostgreSQL with ${cluster.unit}`, advancing, isWritable, advice, signal);
   note(
     `${cluster.unit} runs the database now, and starts it at boot. Its configuration is in ${cluster.folder}.`,
   );

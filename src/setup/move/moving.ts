@@ -6,7 +6,7 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { EtcdMoveInStore } from '../../adapters/etcd/stores/hosts/move-in-store.js';
 import type { InitOptions } from '../init/init-options.js';
 import { sql } from '../programs/postgres.js';
-import { isRunning, programOf, runningIn } from '../programs/postmaster.js';
+import { isRunning, programOf, runningIn, serverEffort } from '../programs/postmaster.js';
 import { insist } from '../steps.js';
 import { launchNow, type MovingHost } from './moving-host.js';
 
@@ -77,5 +77,5 @@ export async function startUnmanaged(given: Moving): Promise<void> {
       return (await ask(given, 'SELECT 1')) === '1';
     throw new PgcmError('refused', `PostgreSQL did not start on ${host.name}. ${SEE_LOG}`);
   };
-  await insist(`starting PostgreSQL on ${host.name}`, RECOVERY_LIMIT, answers, SEE_LOG, signal);
+  await insist(`starting PostgreSQL on ${host.name}`, { gauge: serverEffort(system, data), stall: RECOVERY_LIMIT }, answers, SEE_LOG, signal);
 }

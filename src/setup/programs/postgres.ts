@@ -18,6 +18,7 @@ import { editAsPostgres } from './postgres-files.js';
 import { insist } from '../steps.js';
 import { CREATE_RULES_FUNCTION } from '../takeover/client-rules.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
+import { serverEffort } from './postmaster.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -33,11 +34,11 @@ export async function createDatabase(
   const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
   await system.write(password, `${passwords.standby}\n`, onlyPostgres);
   if (backup !== undefined) await system.write(kit, backup.kit, onlyPostgres);
-  const timeout = backup === undefined ? 300_000 : Infinity;
   try {
     await system.run(execPath, [programFile(), 'create', ...files, ...restore], {
       as: 'postgres',
-      timeout,
+      // The command itself ends work that stands still.
+ timeout: Infinity,
       what: 'pgcm create',
     });
   } finally {
@@ -63,10 +64,10 @@ export async function startSupervise(system: System): Promise<void> {
 }
 
 /** Waits until PostgreSQL on this host is the primary. */
-export async function waitForPrimary(system: System, server: Local, signal: AbortSignal): Promise<void> {
+export async function waitForPrimary(system: System, server: Place, signal: AbortSignal): Promise<void> {
   const isPrimary = async (): Promise<boolean> =>
     (await sql(system, server, 'SELECT pg_is_in_recovery()')) === 'f';
-  await insist('waiting until PostgreSQL is the primary', 60_000, isPrimary, SEE_LOG_ADVICE, signal);
+  await insist('waiting until PostgreSQL is the primary', { gauge: serverEffort(system, server.dataDirectory) }, isPrimary, SEE_LOG_ADVICE, signal);
 }
 
 /**
@@ -79,13 +80,16 @@ export async function waitForCopy(
   report: (progress: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
+  let said: string | undefined;
   const streams = async (): Promise<boolean> => {
     const { reports } = await store.read(signal);
     const own = reports.find(({ name }) => name === member);
     if (own !== undefined) report(own.doing);
+ said = own && `${own.doing} ${own.progress ?? ''}`;
     return own?.streams === true;
   };
-  await insist('waiting for the copy of the data', 24 * 3_600_000, streams, SEE_LOG_ADVICE, signal);
+  // The member itself ends a copy that stands still, and begins another.
+  await insist('waiting for the copy of the data', { gauge: () => said, stall: 24 * 3_600_000 }, streams, SEE_LOG_ADVICE, signal);
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */

@@ -4,6 +4,9 @@ import { PgcmError } from '../../domain/errors.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
 import type { System } from '../system.js';
+import type { Gauge } from '../../util/time/advancing.js';
+import { effortOf } from '../../util/effort.js';
+import { workersOf } from '../../adapters/postgres/client/disk-work.js';
 
 export interface Postmaster {
   readonly pid: number;
@@ -52,11 +55,20 @@ export async function isRunning(system: System, data: string): Promise<boolean> 
 export async function stopPostgres(system: System, data: string): Promise<void> {
   const version = (await system.read(`${data}/PG_VERSION`))?.trim();
   if (version === undefined) return;
-  const control = (command: string): Promise<boolean> =>
-    system.succeeds(programOf(version, 'pg_ctl'), [command, '-D', data], { as: 'postgres', timeout: 90_000 });
-  if ((await control('stop')) || !(await control('status'))) return;
-  throw new PgcmError(
-    'timed-out',
-    `PostgreSQL in ${data} did not stop within a minute. Run pgcm leave again`,
-  );
+  // pg_ctl only waits, and by default for a minute.
+  const how = { as: 'postgres', timeout: { advancing: { gauge: serverEffort(system, data) } } };
+  const args = ['stop', '-D', data, `--timeout=${7 * 86_400}`];
+  try {
+    await system.run(programOf(version, 'pg_ctl'), args, how);
+  } catch (cause) {
+    if (await isRunning(system, data)) throw new PgcmError('timed-out', `PostgreSQL in ${data} did not stop. Run pgcm leave again`, { cause });
+  }
+}
+
+/** Moves while the server replays WAL or writes a checkpoint. */
+export function serverEffort(system: System, data: string): Gauge {
+  return effortOf(async () => {
+    const postmaster = Number.parseInt((await system.read(`${data}/postmaster.pid`)) ?? '', 10);
+    return workersOf(postmaster, ['startup', 'checkpointer'])();
+  });
 }

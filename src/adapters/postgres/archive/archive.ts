@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../../util/files/editable-text.js';
-import { exec, execOk, type ExecOptions } from '../../../util/exec.js';
+import { exec, execOk, type ExecOptions, WHILE_ADVANCING } from '../../../util/exec.js';
 import { removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { directCommand, fetchCommand } from './backup-archive.js';
@@ -11,8 +11,6 @@ import { PAUSED_COMMAND } from '../settings/settings.js';
 import { valueInMainFile, configuredValue } from '../process/start-settings.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
-/** The time limit for the call of restore_command that a rewind waits for. */
-const LIMIT: Milliseconds = 10_000;
 
 /** The time limit for one background call of archive_command or restore_command. Only a call that hangs reaches it. */
 const COMMAND_LIMIT: Milliseconds = 3_600_000;
@@ -48,7 +46,7 @@ export async function archiveReader(
   options: ServerOptions,
   purpose: string,
   signal: AbortSignal,
-  timeout: Milliseconds = COMMAND_LIMIT,
+  timeout: ExecOptions['timeout'] = COMMAND_LIMIT,
   onTrouble?: (why: string) => void,
 ): Promise<Fetch | undefined> {
   const own = async (): Promise<string | undefined> =>
@@ -94,7 +92,7 @@ export async function isInArchive(
   name: string,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const fetch = await archiveReader(options, 'for-rewind', signal, LIMIT);
+  const fetch = await archiveReader(options, 'for-rewind', signal, WHILE_ADVANCING);
   return (await fetch?.(name, signal)) !== undefined;
 }
 

@@ -19,12 +19,10 @@ import { reasonIn, runOnData } from '../process/programs.js';
 import { replaceData } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
 import { unfinishedWork } from './state-files.js';
+import { forTransfer } from './patience.js';
+import type { Gauge } from '../../../util/time/advancing.js';
+import { monotonic } from '../../../util/time/clock.js';
 
-/**
- * The time limit for pg_basebackup. If the upstream host dies, the copy fails much sooner, because TCP keepalives
- * detect the dead host within seconds.
- */
-const LIMIT: Milliseconds = 7 * 24 * 3_600_000;
 
 /** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
 const ROOM_FOR_WAL = 1024 ** 3;
@@ -130,21 +128,24 @@ async function runBackup(
 ): Promise<void> {
   // Standbys use their member name as application_name. A member name never contains a space. So a connection with the
   // name "pgcm copy" cannot be mistaken for a standby.
-  const source = conninfoTo(options, from, { application_name: 'pgcm copy' });
+  const source = conninfoTo(forTransfer(options), from, { application_name: 'pgcm copy' });
   const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];
   const refusal = new AbortController();
   let checking: Promise<void> | undefined;
+  let last: CopyProgress | undefined;
+  const timeout = { advancing: {}, gaugeFrom: (effort: Gauge): Gauge => copyGauge(() => last, effort) };
   const onError = (text: string): void => {
     const progress = parseProgress(text);
     if (progress === undefined) return;
+    last = progress;
     onProgress(progress);
     checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
   };
   const result = await withEither(
     signal,
     refusal.signal,
-    (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout: LIMIT, onError }),
+    (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout, onError }),
     // `makeRoom` may still be at work.
   ).finally(() => checking);
   if (result.status === 0) return;
@@ -152,6 +153,17 @@ async function runBackup(
     'unavailable',
     `copying the data of ${from.name} (${from.address}) failed: ${reasonIn(result)}`,
   );
+}
+
+/** @param last the last report of pg_basebackup */
+export function copyGauge(last: () => CopyProgress | undefined, effort: Gauge): Gauge {
+  return (signal) => {
+    const progress = last();
+    // The primary makes a checkpoint, and adds up its files. Only the loss of the connection ends this wait.
+    if (progress === undefined) return monotonic();
+    // The stream of WAL would hide a hang, so the effort counts only for the rest of the WAL and the final sync.
+    return progress.copied < progress.total ? progress.copied : effort(signal);
+  };
 }
 
 /** Reads the last progress report in this text, such as ` 2048/40960 kB (5%), 0/1 tablespace`. */

@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { NO_ARCHIVE } from '../../../domain/backup/backup.js';
 import { PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
 import { placeOf, textOf, withConnection, type Connection } from '../client/connection.js';
 import { isTrustedOwner, SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
 import { withLines } from '../../../util/files/editable-text.js';
@@ -20,8 +19,9 @@ import { reasonIn, runOnData } from '../process/programs.js';
 import { replaceData } from './replace-data.js';
 import { makeStandby, quoteText } from '../settings/settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
+import { WHILE_ADVANCING } from '../../../util/exec.js';
+import { STALL_LIMIT } from '../../../util/time/advancing.js';
 
-const LIMIT: Milliseconds = 10 * 60_000;
 
 /** The first PostgreSQL major version with the role pg_checkpoint. */
 const PG_CHECKPOINT_MIN_VERSION = 15;
@@ -52,7 +52,7 @@ export async function create(options: ServerOptions, signal: AbortSignal): Promi
       await runSql(options, folder, roles(options, version), signal);
       await writeConfiguration(options, folder);
       await makeStandby(options, undefined, folder);
-      ({ systemIdentifier } = await readControlFile(folder, { binDir, timeout: local.timeout }, signal));
+      ({ systemIdentifier } = await readControlFile(folder, { binDir, timeout: STALL_LIMIT }, signal));
       await rememberNew(options, systemIdentifier);
     },
     signal,
@@ -253,7 +253,7 @@ async function run(
   signal: AbortSignal,
   input = '',
 ): Promise<void> {
-  const result = await runOnData(options, name, args, { signal, timeout: LIMIT, input });
+  const result = await runOnData(options, name, args, { signal, timeout: WHILE_ADVANCING, input });
   if (result.status === 0) return;
   throw new PgcmError(
     'refused',

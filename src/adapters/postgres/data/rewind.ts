@@ -19,6 +19,9 @@ import { reasonIn, runOnData } from '../process/programs.js';
 import { endOrphans } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
+import { forTransfer, patient } from './patience.js';
+import type { Gauge } from '../../../util/time/advancing.js';
+import { monotonic } from '../../../util/time/clock.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
@@ -26,10 +29,6 @@ import { markFinished, markUnfinished } from './state-files.js';
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
-/**
- * The timeout for pg_rewind, and for the crash recovery before it. Either can take hours with a lot of data or WAL.
- */
-const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
 
 /**
  * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
@@ -41,11 +40,11 @@ const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
  *   - `refused` if the data belongs to another cluster.
  *   - `unavailable`, `timed-out` or `aborted`.
  */
-export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
+export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal, onAdvance?: () => void): Promise<void> {
   await endOrphans(options, signal);
   await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);
-  const control = await ensureCleanShutdown(options, primary, from, signal);
+  const control = await ensureCleanShutdown(options, primary, from, signal, onAdvance);
   await saveConfiguration(options);
   const obstacle = await whyNoRewind(options, from, signal);
   if (obstacle !== undefined) {
@@ -53,12 +52,12 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
     throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
   }
   await markUnfinished(options, 'rewind');
-  const output = await runRewind(options, from, signal);
-  const isChanged = await checkResult(options, from, primary, control, output, signal);
+  const output = await runRewind(options, from, signal, onAdvance);
+  const isChanged = await checkResult(patient(options), from, primary, control, output, signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
-  await forgetSourceStatus(options, signal);
-  if (isChanged) await checkWal(options, from, primary, signal);
+  await forgetSourceStatus(patient(options), signal);
+  if (isChanged) await checkWal(patient(forTransfer(options)), from, primary, signal);
   await markFinished(options);
 }
 
@@ -95,7 +94,7 @@ async function ensureCleanShutdown(
   primary: PrimaryWal,
   from: Upstream,
   signal: AbortSignal,
-): Promise<DataControlFile> {
+ onAdvance?: () => void): Promise<DataControlFile> {
   const control = await readControl(options, signal);
   checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
   if (isClean(control)) return control;
@@ -107,7 +106,7 @@ async function ensureCleanShutdown(
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
   const settings = all.flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
-  const result = await runOnData(options, 'postgres', args, { signal, timeout: REWIND_LIMIT });
+  const result = await runOnData(options, 'postgres', args, { signal, timeout: { advancing: { onAdvance } } });
   const recovered = await readControl(options, signal);
   if (result.status === 0 && isClean(recovered)) return recovered;
   await markUnfinished(options, 'refused rewind');
@@ -126,20 +125,20 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
 }
 
 /** @returns the output of pg_rewind */
-async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
-  // Turn JIT off. Otherwise the primary would spend 0.3 s compiling pg_rewind's query for the file list.
-  const standbyConninfo = `options='-c jit=off' ${options.standbyConninfo}`;
+async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal, onAdvance?: () => void): Promise<string> {
   const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
-  const source = conninfoTo({ ...options, standbyConninfo }, from, login);
+  const source = conninfoTo(forTransfer(options), from, login);
   const args = [
     ...['--target-pgdata', options.dataDirectory, '--source-server', source],
     ...['--progress', '--no-ensure-shutdown'],
   ];
   let said = '';
   const hasChanged = (): boolean => said.includes('need to copy');
+  // pg_rewind is idle while the primary lists its files.
+  const gaugeFrom = (effort: Gauge): Gauge => (on) => said.endsWith('reading source file list\n') ? monotonic() : effort(on);
   try {
     const onError = (text: string): void => void (said += text);
-    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: REWIND_LIMIT, onError });
+    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: { advancing: { onAdvance }, gaugeFrom }, onError });
     if (result.status === 0) return said;
     // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
     if (!hasChanged() && /connection to server .* failed/.test(said))

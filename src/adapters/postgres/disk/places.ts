@@ -1,8 +1,7 @@
 import { cp, lstat, mkdir, readFile, readlink, stat, symlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { describeError, PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
-import { execOk } from '../../../util/exec.js';
+import { execOk, WHILE_ADVANCING } from '../../../util/exec.js';
 import { isWithin, moveTree, removeFile, removeTree } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, syncFolder } from '../files.js';
@@ -20,7 +19,6 @@ import { statePath } from '../../../util/files/state-paths.js';
 
 type Owner = Pick<ServerOptions, 'member' | 'dataDirectory' | 'stateDirectory'>;
 
-const SYNC_LIMIT: Milliseconds = 3_600_000;
 
 const ledger = ({ stateDirectory }: Owner): string => statePath(stateDirectory, 'places');
 const notesOf = (options: Owner, data: string): string => join(ledger(options), basename(data));
@@ -96,7 +94,7 @@ export async function relink(data: string, part: string, folder: string): Promis
 /** Moves the WAL of new data to its place on another disk. */
 export async function moveWalOut(data: string, place: string, signal: AbortSignal): Promise<void> {
   await cp(join(data, WAL), place, { recursive: true });
-  await execOk('sync', ['--file-system', place], { signal, timeout: SYNC_LIMIT });
+  await execOk('sync', ['--file-system', place], { signal, timeout: WHILE_ADVANCING });
   await removeTree(join(data, WAL));
   await relink(data, WAL, place);
 }

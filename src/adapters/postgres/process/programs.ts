@@ -1,8 +1,7 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
-import { exec, type ExecResult } from '../../../util/exec.js';
+import { exec, type ExecResult, type ExecOptions } from '../../../util/exec.js';
 import type { ServerOptions } from '../options.js';
 import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
 
@@ -59,7 +58,7 @@ async function exists(path: string): Promise<boolean> {
 
 export interface RunOptions {
   readonly signal: AbortSignal;
-  readonly timeout: Milliseconds;
+  readonly timeout: ExecOptions['timeout'];
   /** The standard input. */
   readonly input?: string;
   /** Called with each chunk that the program writes to stderr. */

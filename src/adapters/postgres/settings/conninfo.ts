@@ -41,7 +41,7 @@ export function ownSlot({ member }: ServerOptions): string {
 }
 
 /** Returns the value that libpq would use for the parameter `options` of this connection string. */
-function optionsIn(conninfo: string): string {
+export function optionsIn(conninfo: string): string {
   const parameters = [...conninfo.matchAll(/(\w+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|((?:\\.|[^\\\s])*))/gs)];
   const [, , quoted, bare] = parameters.filter(([, name]) => name === 'options').at(-1) ?? [];
   return (quoted ?? bare ?? '').replace(/\\(.)/gs, '$1');

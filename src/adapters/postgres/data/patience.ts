@@ -1,0 +1,25 @@
+import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import type { ServerOptions } from '../options.js';
+import { optionsIn } from '../settings/conninfo.js';
+
+/** For questions in the middle of long work. There, a timeout would discard all that is done. */
+export function patient(options: ServerOptions): ServerOptions {
+  return { ...options, local: { ...options.local, timeout: Math.max(options.local.timeout, STALL_LIMIT) } };
+}
+
+/**
+ * For the connections of a copy or a rewind. Replication ends after seconds of silence, and loses nothing by that. These
+ * cannot be resumed, so both ends sit a stall out. The administrator's own values come later, and so prevail.
+ */
+export function forTransfer(options: ServerOptions): ServerOptions {
+  const own = options.standbyConninfo;
+  const settings = [
+    `-c wal_sender_timeout=${STALL_LIMIT} -c tcp_user_timeout=${STALL_LIMIT}`,
+    // The primary would spend 0.3 s compiling pg_rewind's query for the file list.
+    '-c jit=off',
+    optionsIn(own).replace(/[\\']/g, '\\$&'),
+  ];
+  // On Linux, tcp_user_timeout also overrides the number of keepalives.
+  const limits = `connect_timeout=${STALL_LIMIT / 1_000} tcp_user_timeout=${STALL_LIMIT}`;
+  return { ...options, standbyConninfo: `${limits} ${own} options='${settings.join(' ')}'` };
+}

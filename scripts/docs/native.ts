@@ -27,6 +27,7 @@ const conditions: { readonly [K in keyof View]-?: (values: readonly View[K][]) =
       ? 'this member has WAL that the primary never had'
       : 'this member is configured to stream from a member that is not the primary',
   isPromotable: ([yes]) => `this member ${yes === true ? 'has all' : 'may lack'} acknowledged commits`,
+  hasBacklog: () => 'it is replaying a large backlog of WAL',
   needsRestart: () =>
     'it runs with a recovery target or with lower limits than the primary, or pgcm has not started it',
   isClaimed: ([yes]) =>

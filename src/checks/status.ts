@@ -197,13 +197,13 @@ export async function clusterStatus(
     request: request.kind === 'answer' ? (request.value ?? 'none') : undefined,
     moves: movesOf(facts),
     entitled: entitlement?.kind === 'record' ? [...entitlement.record.entitled.keys()].sort() : undefined,
-    doing: (valueOf(facts.coordination)?.reports ?? []).map(({ name, doing, primaryOf }) => ({
+    doing: (valueOf(facts.coordination)?.reports ?? []).map(({ name, doing, progress, primaryOf }) => ({
       member: name,
       // The report of a lost primary stays for some seconds, and would read like a second primary.
       text:
         primaryOf > 0 && primaryOf < timeline
           ? 'this member was the primary, and has not reported since'
-          : doing,
+          : `${doing}${progress === undefined ? '' : ` (${progress})`}`,
     })),
     obstacles: obstaclesOf(facts),
     certificates,

@@ -103,6 +103,13 @@ export class LostWal extends PgcmError {
   }
 }
 
+export interface ServerWork {
+  /** Differs from the last call's if the work has advanced. */
+  readonly mark: number;
+  /** The file that PostgreSQL is replaying. */
+  readonly walFile?: string | undefined;
+}
+
 export interface CopyProgress {
   /** The size of the data that is already copied, in bytes. */
   readonly copied: number;
@@ -148,6 +155,12 @@ export interface Server {
 
   /** Call this regularly while PostgreSQL accepts no connections: the result compares two calls. */
   recovery(): Promise<Recovery>;
+
+  /** Shows how a start, promotion, shutdown, rewind or copy advances. It may run beside any other method. */
+  work(): Promise<ServerWork>;
+
+  /** Writes the dirty pages while clients still work, so that a shutdown is short. */
+  checkpoint(signal: AbortSignal): Promise<void>;
 
   /** Whether the files of this member reach this WAL position. Needs no connection to PostgreSQL. */
   hasWal(position: bigint, signal: AbortSignal): Promise<boolean>;

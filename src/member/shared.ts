@@ -29,6 +29,9 @@ import { monotonic } from '../util/time/clock.js';
  */
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
+/** How long a sign of progress keeps a claim valid. It covers the time to the next one, and a slow write to etcd. */
+const CLAIM_RENEWED_FOR: Milliseconds = 10_000;
+
 /**
  * If etcd has not answered for this long, the entitlement record counts as unreadable. A healthy etcd is never silent
  * for so long, because `pgcm supervise` calls etcd at shorter intervals to renew a lease.
@@ -74,6 +77,8 @@ export class SharedState {
   #recalled: LastKnown | undefined;
   /** The claim of the promotion in progress, and when this member first saw it. */
   #claim: (Claim & { readonly since: Milliseconds }) | undefined;
+  /** For each member that reports a promotion: its last progress, and when this member first saw that. */
+  #promoting = new Map<string, { readonly progress: string | undefined; readonly since: Milliseconds }>();
   /** How many claims of each member have failed since the last promotion. */
   readonly #failedClaims = new Map<string, number>();
   /** The time at which this member first saw the current request to move the primary. */
@@ -185,7 +190,13 @@ export class SharedState {
     const claim = this.#claim;
     const failed = [...this.#failedClaims.values()].reduce((sum, count) => sum + count, 0);
     const valid = Math.min(CLAIM_VALID_AT_MOST, CLAIM_LIFETIME * 2 ** failed);
-    return claim !== undefined && monotonic() - claim.since < valid;
+    return claim !== undefined && (monotonic() - claim.since < valid || this.isClaimRenewed);
+  }
+
+  /** Whether the claiming member reports that its promotion advances. No commit depends on this, only progress. */
+  get isClaimRenewed(): boolean {
+    const sign = this.#promoting.get(this.#claim?.member ?? '');
+    return sign !== undefined && monotonic() - sign.since < CLAIM_RENEWED_FOR;
   }
 
   /** How many claims of the member `name` have failed since the last promotion. */
@@ -254,6 +265,7 @@ export class SharedState {
         if (running(found.operations)?.phase !== running(this.#coordination?.operations)?.phase)
           this.#phaseSince = monotonic();
         this.#coordination = found;
+        this.#notePromotions(found.reports);
         onChange();
       }, signal),
     ]);
@@ -276,6 +288,18 @@ export class SharedState {
       this.#remember(reading.record);
     }
     this.#options.onChange();
+  }
+
+  #notePromotions(reports: readonly MemberReport[]): void {
+    const before = this.#promoting;
+    this.#promoting = new Map();
+    for (const { name, progress } of reports.filter(({ isPromoting }) => isPromoting === true)) {
+      const known = before.get(name);
+      this.#promoting.set(
+        name,
+        known !== undefined && known.progress === progress ? known : { progress, since: monotonic() },
+      );
+    }
   }
 
   #noteClaim({ claim, timeline }: Entitlement, before: Entitlement | undefined): void {

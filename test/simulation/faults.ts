@@ -119,6 +119,20 @@ const faults: Readonly<Record<string, Fault>> = {
     host.delay = cluster.world.span(5, 600);
     return { victim: `${host.name}, up to ${Math.round(host.delay)} ms`, end: () => (host.delay = 0) };
   },
+  'slow disk': (cluster) => {
+    const hosts = cluster.world.chance(0.4) ? cluster.hosts : [hostOf(cluster)];
+    const flush = cluster.world.span(5, 2_000);
+    for (const host of hosts) host.flush = flush;
+    return {
+      victim: `${hosts.map(({ name }) => name).join(' ')}, ${Math.round(flush)} ms for a flush`,
+      end: () => hosts.forEach((host) => (host.flush = 0)),
+    };
+  },
+  'long replay': (cluster) => {
+    const host = hostOf(cluster);
+    host.replay = cluster.world.span(2_000, 90_000);
+    return { victim: `${host.name}, ${Math.round(host.replay / 1_000)} s`, end: () => (host.replay = 0) };
+  },
   'wrong clock': (cluster) => {
     const host = hostOf(cluster);
     host.clockError = cluster.world.oneOf([-1, 1]) * cluster.world.span(1_000, 3_600_000);

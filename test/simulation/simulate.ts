@@ -12,6 +12,8 @@ const STORM = 90_000;
 const HEALING = 300_000;
 /** For this long, the cluster must stay whole. */
 const STEADY = 5_000;
+/** Every so many seeds end with a failover on hardware that stays slow. */
+const SLOW_EVERY = 3;
 
 export interface Run {
   readonly seed: number;
@@ -35,6 +37,7 @@ export async function simulate(seed: number): Promise<Run> {
     world.note('THE FAULTS HAVE ENDED');
     await heal(cluster);
     await switchOverCalmly(cluster);
+    if (seed % SLOW_EVERY === 0) await failOverSlowly(cluster);
   };
   const failure = await world.run(story).catch((error: unknown) => error as Error);
   const { log, seconds, events } = world;
@@ -64,6 +67,20 @@ async function heal(cluster: Cluster): Promise<void> {
     well = { since: world.now, errors: ledger.errors, commits: ledger.commits };
   }
   world.note('THE CLUSTER IS WHOLE');
+}
+
+/** Slow is not dead: the cluster must heal although its hardware does not. The old primary returns as a rival. */
+async function failOverSlowly(cluster: Cluster): Promise<void> {
+  const { world, hosts, primary } = cluster;
+  const [flush, replay] = [world.oneOf([50, 200, 500]), world.oneOf([0, 10_000, 70_000])];
+  world.note(
+    `SLOW HARDWARE: ${flush} ms for a flush, ${replay / 1_000} s of replay. The primary loses its power`,
+  );
+  for (const host of hosts) Object.assign(host, { flush, replay });
+  primary?.host.powerOff();
+  await world.fate.sleep(world.span(1_000, 20_000));
+  for (const host of hosts) cluster.boot(host);
+  await heal(cluster);
 }
 
 async function switchOverCalmly(cluster: Cluster): Promise<void> {

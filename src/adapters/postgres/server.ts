@@ -51,6 +51,7 @@ import {
 import { stop } from './process/stop.js';
 import { unsafeSettings } from './settings/unsafe-settings.js';
 import { ProgramWatch } from './process/program-watch.js';
+import { watchWork } from './process/work-watch.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
@@ -59,6 +60,7 @@ const LOOK_LIMIT: Milliseconds = 2_000;
 export class PostgresServer implements Server {
   readonly archive: ArchiveKeeper;
   readonly oldPrimary: LocalOldPrimary;
+  readonly work: Server['work'];
   readonly #options: ServerOptions;
   readonly #log: Log;
   /**
@@ -85,6 +87,7 @@ export class PostgresServer implements Server {
     this.#log = log;
     this.archive = new ArchiveKeeper(options, log);
     this.oldPrimary = new LocalOldPrimary(options, () => this.#finishing.abort());
+    this.work = watchWork(options.dataDirectory, ['startup', 'checkpointer']);
     this.#spare = new SpareConnection(options.local);
     this.#checking = new KeptConnection(options.local, () => undefined);
     this.#recovery = new RecoveryWatch(options);
@@ -160,6 +163,11 @@ export class PostgresServer implements Server {
 
   recovery(): Promise<Recovery> {
     return this.#recovery.look();
+  }
+
+  async checkpoint(signal: AbortSignal): Promise<void> {
+    const { local } = this.#options;
+    await withConnection(local, local.timeout, signal, (connection) => connection.query('CHECKPOINT'));
   }
 
   hasWal(position: bigint, signal: AbortSignal): Promise<boolean> {

@@ -240,6 +240,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     },
     addressOf: (name) => cluster.known(name),
     couldTakeOver: member && ((name) => member.couldTakeOver(name)),
+    isClaimRenewed: member && (() => member.shared.isClaimRenewed),
     policy: member && (() => member.shared.syncPolicy),
     standbyHosts: native?.observing.standbyHosts,
     serving: native?.observing.serving,

@@ -67,6 +67,10 @@ export interface MemberReport {
   readonly answers: number;
   /** What this member is doing, or what it waits for. */
   readonly doing: string;
+  /** How far a long start, replay, promotion, shutdown or repair is. It changes only when that work has advanced. */
+  readonly progress?: string | undefined;
+  /** Set while a slow promotion may still succeed. Each new `progress` then renews this member's claim. */
+  readonly isPromoting?: boolean | undefined;
   /** The ID of the build of pgcm that runs on this member. A report without it is from version 0.1.0 or older. */
   readonly build?: string | undefined;
   /** Why this member could not take over as the primary now. Absent if it could. At most 1000 characters. */

@@ -34,7 +34,7 @@ export interface Claim {
 /**
  * A member announces its promotion by writing `claim` to the record. The member then has CLAIM_LIFETIME ms to finish
  * the promotion and write its name to the record's `primary` field. Meanwhile, other members avoid changing the record,
- * because a change could make the promotion fail.
+ * because a change could make the promotion fail. A slower promotion renews its claim: see `MemberReport.isPromoting`.
  */
 export const CLAIM_LIFETIME: Milliseconds = 2_000;
 

@@ -14,6 +14,8 @@ export type LocalRole =
        * is higher.
        */
       readonly position: bigint;
+      /** How far a standby has replayed WAL. */
+      readonly replayed?: bigint | undefined;
       /** Whether this PostgreSQL is a standby that receives WAL. */
       readonly receives: boolean;
       /** The timeline of the WAL that it receives. */

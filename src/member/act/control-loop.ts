@@ -16,6 +16,7 @@ import type { Handover } from './handover.js';
 import type { LocalView } from '../observe/local-view.js';
 import type { Observer } from '../observe/observer.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
+import { Progress } from './progress.js';
 import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from '../duties/settings-keeper.js';
 import { MAX_REPAIR_DELAY } from '../shared.js';
@@ -49,9 +50,6 @@ const GIVING_UP: DecisionName = 'giving-up';
 /** These actions stop a standby that still works, so its readers can leave first. */
 const PLANNED_STOPS: readonly Action[] = ['restart', 'repair', 'rebuild'];
 
-/** If a promotion takes longer than this, pgcm reports the status "this member is being promoted" in etcd. */
-const LONG_PROMOTION: Milliseconds = 1_000;
-
 /**
  * Manages the PostgreSQL of this member. Each iteration reads the state of the cluster, chooses one action, and carries
  * it out. The decision depends only on the current state, so pgcm can be restarted at any time.
@@ -64,6 +62,9 @@ export class ControlLoop implements Service {
   readonly #slots: SlotKeeper;
   readonly #deaths: Deaths;
   readonly #data: DataRepair;
+  readonly #progress: Progress;
+  /** The last report. A long action repeats it with its progress. */
+  #reported: Parameters<ControlLoopOptions['onReport']> | undefined;
   #logged = '';
   /** Why the last iteration failed. */
   #problem: string | undefined;
@@ -95,7 +96,9 @@ export class ControlLoop implements Service {
     this.#options = options;
     this.#slots = new SlotKeeper(options);
     this.#deaths = new Deaths(options);
-    this.#data = new DataRepair(options, () => this.#failures > 0);
+    this.#progress = new Progress(options.server);
+    const onReport = this.#publish.bind(this);
+    this.#data = new DataRepair({ ...options, onReport }, () => this.#failures > 0);
   }
 
   /** Starts the next iteration immediately. */
@@ -143,8 +146,21 @@ export class ControlLoop implements Service {
   #report(local: LocalView, doing: string): void {
     // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
     const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
-    this.#options.onReport(local, doing, failedStart ?? this.#deaths.current);
+    this.#publish(local, doing, failedStart ?? this.#deaths.current);
     this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
+  }
+
+  #publish(local: LocalView, doing: string, problem?: string): void {
+    const progress = this.#progress.text;
+    this.#reported = [local, doing, problem];
+    this.#options.onReport(progress === undefined ? local : { ...local, progress }, doing, problem);
+  }
+
+  /** While an action advances, the other members and the watchdog hear of it. */
+  async #showProgress(): Promise<void> {
+    if (!(await this.#progress.seeWork())) return;
+    this.#options.onTurn();
+    if (this.#reported !== undefined) this.#publish(...this.#reported);
   }
 
   /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
@@ -170,6 +186,7 @@ export class ControlLoop implements Service {
     const { director, log, shared, settings, readers } = this.#options;
     const { view, local: found } = await this.#look(signal);
     await this.#deaths.note(found.state, signal);
+    await this.#progress.seeReplay(found);
     const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
     const local = name === GIVING_UP ? { ...found, givesUp: true } : found;
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
@@ -200,7 +217,8 @@ export class ControlLoop implements Service {
     if (!PLAIN_STOPS.includes(action)) await shared.remembered;
     await this.#endBackgroundWork();
     this.#action = action;
-    await this.#carryOut(action, view, local, signal);
+    this.#progress.reset();
+    await withHeartbeat(() => void this.#showProgress(), this.#carryOut(action, view, local, signal));
     return action;
   }
 
@@ -254,7 +272,12 @@ export class ControlLoop implements Service {
       case 'restart':
         // The next iteration starts PostgreSQL.
         if (view.order === 'restart' || view.order === 'restart-primary') {
-          await orders?.obey(() => server.stop('fast', signal), signal);
+          const stop = async (on: AbortSignal): Promise<void> => {
+            // Without this checkpoint, the shutdown only takes longer.
+            if (local.state === 'primary') await server.checkpoint(on).catch(() => on.throwIfAborted());
+            await server.stop('fast', signal);
+          };
+          await orders?.obey(stop, signal);
         } else await server.stop('fast', signal);
         return;
       case 'rebuild':
@@ -306,27 +329,30 @@ export class ControlLoop implements Service {
    * each one wakes the control loops of all members.
    */
   async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<void> {
-    const { member, shared, observer, promotion, chronicle, onReport, log } = this.#options;
+    const { member, shared, observer, promotion, chronicle, log } = this.#options;
     const [old, loss] = [shared.trusted?.primary, request === undefined ? observer.loss : undefined];
-    const report = setTimeout(() => onReport(local, 'this member is being promoted'), LONG_PROMOTION);
-    try {
-      const promoted = await becomePrimary(promotion, request, signal, local.state === 'starting');
-      log.info(
-        events.nativePromoted,
-        { ...promoted },
-        `this member is the primary of timeline ${promoted.timeline}`,
+    // Without its request, a switchover cannot be confirmed. Its claim must then keep nobody out.
+    const report = (): void => {
+      const isPromoting = request === undefined || shared.requested?.id === request.id;
+      this.#publish({ ...local, isPromoting }, 'this member is being promoted');
+    };
+    const promoted = await withHeartbeat(
+      report,
+      becomePrimary(promotion, request, signal, local.state === 'starting'),
+    );
+    log.info(
+      events.nativePromoted,
+      { ...promoted },
+      `this member is the primary of timeline ${promoted.timeline}`,
+    );
+    if (loss === undefined) return;
+    if (old === member) chronicle?.note('promotion', `${member} has started, and is the primary`);
+    else
+      chronicle?.note(
+        'failover',
+        `${member} has replaced ${old ?? ''}: ${loss.why}`,
+        monotonic() - loss.since,
       );
-      if (loss === undefined) return;
-      if (old === member) chronicle?.note('promotion', `${member} has started, and is the primary`);
-      else
-        chronicle?.note(
-          'failover',
-          `${member} has replaced ${old ?? ''}: ${loss.why}`,
-          monotonic() - loss.since,
-        );
-    } finally {
-      clearTimeout(report);
-    }
   }
 
   async #onFailure(error: unknown, signal: AbortSignal): Promise<void> {

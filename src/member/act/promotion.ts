@@ -29,6 +29,8 @@ export interface PromotionOptions {
   readonly seen: (signal: AbortSignal, isHandover: boolean) => Promise<readonly SeenRecord[]>;
   /** Returns this member's cached copy of the record. */
   readonly latest: () => EntitlementReading | undefined;
+  /** Whether a primary that seemed lost works again. */
+  readonly hasReturned?: () => boolean;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
   /** See `Server.promote`. */
@@ -47,7 +49,10 @@ export interface Promoted {
   readonly confirm_ms: Milliseconds;
 }
 
-/** How long to try to confirm the promotion. Until it is confirmed, commits on the new primary wait. */
+/**
+ * For how long etcd may be silent, or refuse, before a promotion is given up. One that has taken longer gets as long
+ * again, because its work would be lost. Until it is confirmed, commits on the new primary wait.
+ */
 const CONFIRM_WITHIN: Milliseconds = 10_000;
 
 /**
@@ -88,7 +93,8 @@ export async function becomePrimary(
       promotedAt = monotonic();
       requirePosition(member, claimed.record, position);
       options.onPromoted(timeline);
-      await confirm(options, { ...claimed, position, request: handover }, signal);
+      const patience = Math.max(CONFIRM_WITHIN, promotedAt - began);
+      await confirm(options, { ...claimed, position, request: handover }, patience, signal);
     } catch (error) {
       await server.stop('immediate', new AbortController().signal);
       if (error instanceof LostWal) await resign(options.store, member, options.onWritten, signal);
@@ -191,6 +197,9 @@ async function claim(
     const text = `${claimed.member} is being promoted to timeline ${claimed.timeline}`;
     throw new PgcmError('conflict', text, { retryable: true });
   }
+  // The read may have waited for the network, and so may the primary's answers.
+  if (reason === undefined && options.hasReturned?.() === true)
+    throw new PgcmError('conflict', 'the primary answers again, so it is not replaced', { retryable: true });
   return claimWith(options, reading, { known, request }, signal);
 }
 
@@ -247,10 +256,11 @@ async function claimWith(
 async function confirm(
   { member, store, onWritten }: PromotionOptions,
   claimed: Claimed & { readonly position: bigint; readonly request: MoveRequest | undefined },
+  patience: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
   const { timeline, position, request } = claimed;
-  const end = monotonic() + CONFIRM_WITHIN;
+  let end = monotonic() + patience;
   for (let { record, revision } = claimed; ;) {
     const next: Entitlement = {
       ...record,
@@ -265,8 +275,9 @@ async function confirm(
       onWritten({ kind: 'record', record: next, revision: outcome.revision });
       return;
     }
-    if (monotonic() > end) throw new PgcmError('timed-out', 'etcd did not confirm the promotion in time');
     const reading = await attempt(() => store.read(signal));
+    if (outcome !== undefined && reading !== undefined) end = monotonic() + patience;
+    if (monotonic() > end) throw new PgcmError('timed-out', 'etcd did not confirm the promotion in time');
     if (reading === undefined) continue;
     if (outcome?.kind === 'refused' && reading.revision === revision) {
       throw new PgcmError('conflict', 'the switchover has given up its request');

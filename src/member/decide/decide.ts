@@ -61,6 +61,11 @@ export interface View {
    * - The standby accepts connections, or has replayed all WAL that it has.
    */
   readonly isPromotable: boolean;
+  /**
+   * This standby is replaying a large backlog of WAL. Its promotion would end no sooner, and its claim would keep out
+   * a member that is ready earlier.
+   */
+  readonly hasBacklog?: boolean;
   /** This standby runs with settings that prevent its promotion, and pgcm would start it with better ones. */
   readonly needsRestart: boolean;
   /** A member has claimed (reserved) the next timeline for its promotion, and the promotion may still succeed. */
@@ -304,6 +309,12 @@ export const decisions = [
     when: { isReserved: true },
     action: 'wait',
     why: 'the target of a switchover gets the first chance to become the primary',
+  },
+  {
+    name: 'backlog',
+    when: { isPromotable: true, primary: 'lost', hasBacklog: true },
+    action: 'wait',
+    why: 'the primary is lost. This member takes over when it has replayed its WAL',
   },
   {
     name: 'lost',

@@ -59,6 +59,8 @@ export class Reporter {
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       asks: 0,
       answers: 0,
+      ...(local.progress !== undefined && { progress: local.progress }),
+      ...(local.isPromoting === true && { isPromoting: true }),
       ...(isOldProgram === true && { isOldProgram }),
       ...(exposure !== undefined && { exposure }),
       ...(sortsOtherwise !== undefined && { sortsOtherwise }),

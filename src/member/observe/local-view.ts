@@ -15,6 +15,7 @@ export interface LocalView {
   readonly received?: number | undefined;
   /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
+  readonly replayed?: bigint | undefined;
   /**
    * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet. During that time,
    * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, pgcm
@@ -33,4 +34,6 @@ export interface LocalView {
   readonly exposure?: Exposure;
   /** See `MemberReport`. */
   readonly sortsOtherwise?: string;
+  readonly progress?: string | undefined;
+  readonly isPromoting?: boolean;
 }

@@ -5,6 +5,7 @@ import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalRole, LocalRoles } from '../../domain/replication/local-role.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { Backlog } from '../decide/backlog.js';
 import type { View } from '../decide/decide.js';
 import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
@@ -67,6 +68,7 @@ const MINUTE: Milliseconds = 60_000;
 export class Observer {
   readonly #options: ObserverOptions;
   readonly stream: StreamCheck;
+  readonly #backlog = new Backlog();
   /** PostgreSQL's last answer. While PostgreSQL is unresponsive, pgcm assumes that its role has not changed. */
   #answered: LocalView | undefined;
   /**
@@ -155,6 +157,7 @@ export class Observer {
       stream: this.stream.look(local, record, primary, signal),
       isPromotable:
         barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
+      ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),
       needsRestart: fitness.needsRestart === true,
       isClaimed,
       // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
@@ -254,6 +257,7 @@ export class Observer {
       timeline: role.timeline,
       streams: role.receives,
       position: role.inRecovery ? role.position : 0n,
+      replayed: role.replayed,
     };
     return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };
   }

@@ -13,7 +13,7 @@ export interface Deciding {
 export function decidingParts(
   { options, member, shared, news, log }: Common,
   { handover, readers, settings, upgrading, orders, chronicle }: Acting,
-  { observer, peers, host, promotion: own }: Observing,
+  { observer, peers, host, opinion, promotion: own }: Observing,
 ): Deciding {
   const { server, replication, record: store, director, onTurn } = options;
   const promotion: PromotionOptions = {
@@ -31,6 +31,11 @@ export function decidingParts(
       isHandover
         ? Promise.resolve(peers.lastSeen)
         : peers.allSeen(signal, host.state === 'silent' ? shared.trusted?.primary : undefined),
+    hasReturned: () => {
+      const { primary = member, timeline } = shared.trusted ?? {};
+      const works = primary !== member && shared.report(primary)?.primaryOf === timeline;
+      return director === undefined && works && (host.state === 'answers' || opinion.isAnswered);
+    },
     latest: () => shared.record,
     onPromoted: (timeline) => own.note(timeline),
     onWritten: (reading) => {

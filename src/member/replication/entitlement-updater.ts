@@ -29,6 +29,7 @@ import type { SyncPolicy } from '../../domain/operations/spec.js';
 import { barrierAround, listOf } from '../../domain/replication/synchronous-names.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
+import { withHeartbeat } from '../../util/time/heartbeat.js';
 import {
   releaseWaitingCommits,
   isBarrierInUse,
@@ -68,6 +69,8 @@ export interface EntitlementUpdaterOptions {
   /** Overrides `wanted` and `strict`. */
   readonly policy?: (() => SyncPolicy) | undefined;
   readonly log: ReplicationLog;
+  /** Feeds the watchdog. */
+  readonly onTurn?: () => void;
   /** Called after pgcm has written the entitlement record to etcd. */
   readonly onWritten: (reading: EntitlementReading & { readonly kind: 'record' }) => void;
 }
@@ -174,7 +177,7 @@ export class EntitlementUpdater {
   async #setNames(names: string, signal: AbortSignal): Promise<void> {
     const { serving } = this.#options;
     try {
-      await this.#session.setNames(names, signal);
+      await withHeartbeat(() => this.#options.onTurn?.(), this.#session.setNames(names, signal));
       serving?.noteUnwritable(undefined);
     } catch (error) {
       if (error instanceof UnwritableNames) serving?.noteUnwritable(error.message);
@@ -332,8 +335,10 @@ export class EntitlementUpdater {
     const rows = await this.#testRows(signal);
     try {
       await this.#makeCommitsWait(signal);
+      const began = monotonic();
       await this.#setNames(barrierAround(standbys), signal);
-      const { position, since } = await prove(this.#session, rows, standbys, isMember, signal);
+      const flushing = monotonic() - began;
+      const { position, since } = await prove(this.#session, rows, standbys, isMember, signal, flushing);
       const entitled = new Map(this.#kept(read, standbys));
       for (const name of added) entitled.set(name, position);
       await this.#write(read, entitled, signal);

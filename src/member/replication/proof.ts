@@ -105,6 +105,7 @@ export async function untilEnded(
  * test transaction in the WAL. The standbys flushed that much WAL in step 3, so they have all these commits.
  *
  * @param isMember - Checks that a walsender really belongs to the member whose name it uses.
+ * @param flushing - How long a few flushes take on this host. Each step that waits for a disk gets that much longer.
  * @throws PgcmError with the code `timed-out`, `aborted` or `conflict`, or any error that `session` throws
  */
 export async function prove(
@@ -113,16 +114,16 @@ export async function prove(
   standbys: ReadonlySet<string>,
   isMember: (walsender: Walsender) => boolean,
   signal: AbortSignal,
+  flushing: Milliseconds = 0,
 ): Promise<Proof> {
-  const since = await untilItWaits(session, first, standbys, signal);
-  const end = monotonic() + BLOCKED_LIMIT;
-  const left = (): Milliseconds => Math.max(1, end - monotonic());
-  await untilFlushed(session, standbys, isMember, left(), signal);
+  const step = BLOCKED_LIMIT + flushing;
+  const since = await untilItWaits(session, first, standbys, step, signal);
+  await untilFlushed(session, standbys, isMember, step, signal);
   await second.commit(signal);
-  await insist('the second test transaction waits for a standby', left(), signal, async () =>
+  await insist('the second test transaction waits for a standby', step, signal, async () =>
     (await session.waiting([second.pid], signal)).has(second.pid),
   );
-  const position = await untilFlushed(session, standbys, isMember, left(), signal);
+  const position = await untilFlushed(session, standbys, isMember, step, signal);
   const waiting = await session.waiting([first.pid, second.pid], signal);
   if (waiting.size === 2) return { position, since };
   throw new PgcmError(
@@ -143,13 +144,14 @@ async function untilItWaits(
   session: ReplicationSession,
   row: TestRow,
   standbys: ReadonlySet<string>,
+  within: Milliseconds,
   signal: AbortSignal,
 ): Promise<Milliseconds> {
   const end = monotonic() + BARRIER_LIMIT;
   while (monotonic() < end) {
     const since = monotonic();
     await row.commit(signal);
-    while (!row.acknowledged && monotonic() - since < BLOCKED_LIMIT) {
+    while (!row.acknowledged && monotonic() - since < within) {
       if ((await session.waiting([row.pid], signal)).has(row.pid)) return since;
       await pause(POLL_INTERVAL, signal);
     }
@@ -167,7 +169,7 @@ async function untilItWaits(
     'timed-out',
     row.acknowledged
       ? `pgcm changed synchronous_standby_names ${formatDuration(BARRIER_LIMIT)} ago, but commits still do not wait for standbys: PostgreSQL may be busy with a CHECKPOINT`
-      : `a test transaction has not ended within ${formatDuration(BLOCKED_LIMIT)}, but PostgreSQL does not report it as waiting for a standby`,
+      : `a test transaction has not ended within ${formatDuration(Math.round(within))}, but PostgreSQL does not report it as waiting for a standby`,
   );
 }
 

@@ -44,6 +44,8 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly serving?: EntitlementUpdaterOptions['serving'];
   readonly policy?: EntitlementUpdaterOptions['policy'];
+  /** Whether the promotion that the record announces is known to advance. */
+  readonly isClaimRenewed?: (() => boolean) | undefined;
   readonly log: Log;
   readonly onTurn?: () => void;
   /** Called when the entitlement record first confirms this node as the primary of a timeline. */
@@ -255,20 +257,21 @@ export class ReplicationManager implements Service {
   /**
    * Whether this manager must wait because another member is being promoted. That member is about to update the record
    * with a compare-and-swap, which would fail if this manager changed the record first. The wait ends after
-   * `CLAIM_LIFETIME` at the latest.
+   * `CLAIM_LIFETIME`, unless the claim is renewed.
    */
   #mustWait({ record: { claim } }: Own): boolean {
     if (claim?.timeline !== this.#claimed?.timeline) {
       this.#claimed = claim && { timeline: claim.timeline, since: monotonic() };
     }
-    const { since } = this.#claimed ?? {};
-    return claim?.member !== this.#self && since !== undefined && monotonic() - since < CLAIM_LIFETIME;
+    if (this.#claimed === undefined || claim?.member === this.#self) return false;
+    return monotonic() - this.#claimed.since < CLAIM_LIFETIME || this.#options.isClaimRenewed?.() === true;
   }
 
   /** True at most once in each `CLAIM_ABANDONED_AFTER`, so that a failing write is not repeated in every turn. */
   #isAbandoned({ record: { claim } }: Own): boolean {
     const claimed = this.#claimed;
-    if (claim === undefined || claimed === undefined) return false;
+    if (claim === undefined || claimed === undefined || this.#options.isClaimRenewed?.() === true)
+      return false;
     if (monotonic() - Math.max(claimed.since, this.#removedAt) < CLAIM_ABANDONED_AFTER) return false;
     this.#removedAt = monotonic();
     return true;

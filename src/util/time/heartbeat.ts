@@ -3,10 +3,10 @@ import type { Milliseconds } from '../../domain/time.js';
 const INTERVAL: Milliseconds = 1_000;
 
 /** Waits for work that may take hours. Keeps calling `beat`, so that the watchdog does not take the caller for stuck. */
-export async function withHeartbeat(beat: () => void, work: Promise<void> | undefined): Promise<void> {
+export async function withHeartbeat<T>(beat: () => void, work: T): Promise<Awaited<T>> {
   const timer = setInterval(beat, INTERVAL);
   try {
-    await work;
+    return await work;
   } finally {
     clearInterval(timer);
   }

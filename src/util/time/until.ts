@@ -2,6 +2,9 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from './clock.js';
 import { abortError, sleep } from './deadline.js';
 
+/** A long wait checks less often: after a hundredth of the time so far, up to this interval. */
+const RELAXED: Milliseconds = 100;
+
 export interface Polling {
   /** Names the wait in the error that an abort causes. */
   readonly what: string;
@@ -20,10 +23,12 @@ export async function until(
   { what, every, limit = Infinity }: Polling,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const end = monotonic() + limit;
+  const began = monotonic();
   while (!(await check())) {
-    if (monotonic() >= end) return false;
-    if ((await sleep(every, signal)) === 'aborted') throw abortError(signal, what);
+    const waited = monotonic() - began;
+    if (waited >= limit) return false;
+    const pause = Math.max(every, Math.min(RELAXED, waited / 100, limit - waited));
+    if ((await sleep(pause, signal)) === 'aborted') throw abortError(signal, what);
   }
   return true;
 }

@@ -43,6 +43,13 @@ export class FakeEtcd {
     process.listen(ETCD_PORT, member);
   }
 
+  /** A write needs a flush on a majority, and may first wait for one that has begun. */
+  get flushTime(): number {
+    const times = this.hosts.filter((host) => this.#runs(host)).map(({ flush }) => flush);
+    const time = times.sort((one, other) => one - other)[Math.floor(this.hosts.length / 2)] ?? 0;
+    return time && time * this.#world.random.between(1, 4);
+  }
+
   hasLeader(host: Host): boolean {
     return this.leader !== undefined && host.reaches(this.leader) && this.#couldLead(this.leader);
   }
@@ -239,7 +246,9 @@ export class EtcdMember {
     const { world, host } = this.process;
     const { trouble } = this.#etcd;
     await this.#until(() => !this.#isLeaderless);
-    await this.process.sleep(world.chance(trouble.late) ? world.span(100, 8_000) : this.#hop());
+    await this.process.sleep(
+      world.chance(trouble.late) ? world.span(100, 8_000) : this.#hop() + this.#etcd.flushTime,
+    );
     if (!this.#etcd.hasLeader(host)) await this.#until(() => false);
     const answer = await this.#answer(work());
     if (world.chance(trouble.unanswered)) await this.#until(() => false, world.span(10, REQUEST_LIMIT));

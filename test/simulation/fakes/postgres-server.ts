@@ -10,6 +10,7 @@ import type {
   Recovery,
   Server,
   ServerState,
+  ServerWork,
   Upstream,
 } from '../../../src/domain/server.js';
 import type { Configurator } from '../../../src/domain/operations/spec.js';
@@ -18,7 +19,7 @@ import { abortError, sleep, untilAborted } from '../../../src/util/time/deadline
 import { until } from '../../../src/util/time/until.js';
 import { Process, type Host, type World } from '../world/world.js';
 import { askOnce, Session, type Login } from './postgres-sessions.js';
-import { Data, positionOf, Postmaster } from './postgres.js';
+import { Data, FLUSHES, positionOf, Postmaster } from './postgres.js';
 
 /** The limits of src/postgres/server/. */
 const LIMITS = { start: 5_000, promotion: 60_000, fast: 60_000, immediate: 500, stall: 1_000, margin: 250 };
@@ -53,7 +54,9 @@ export class Installation {
     return {
       read: () => world.current.sleep(0.2).then(() => this.#files.get(name) as T | undefined),
       write: (value) =>
-        world.current.sleep(world.span(0.5, 30)).then(() => void this.#files.set(name, value)),
+        world.current
+          .sleep(world.span(0.5, 30) + FLUSHES.file * this.host.flush)
+          .then(() => void this.#files.set(name, value)),
     };
   }
 }
@@ -130,7 +133,20 @@ export class FakeServer implements Server, OldPrimary {
   async follow({ address }: Upstream, signal: AbortSignal): Promise<void> {
     const { postmaster } = this.#own;
     if (postmaster?.state === 'starting') postmaster.data.upstream = address;
-    else await askOnce(this.#login, (server) => server.follow(address), signal);
+    else await this.#work(FLUSHES.setting, (server) => server.follow(address), signal);
+  }
+
+  checkpoint(signal: AbortSignal): Promise<void> {
+    return this.#work(FLUSHES.checkpoint, () => undefined, signal);
+  }
+
+  work(): Promise<ServerWork> {
+    return Promise.resolve({ mark: this.#own.postmaster?.effort ?? 0 });
+  }
+
+  #work(flushes: number, work: (server: Postmaster) => void, signal: AbortSignal): Promise<void> {
+    const session = new Session(this.#login);
+    return session.work(flushes, work, signal).finally(session.wire.close);
   }
 
   async promote(timeline: number, signal: AbortSignal, shutdown?: number): Promise<bigint> {
@@ -144,7 +160,12 @@ export class FakeServer implements Server, OldPrimary {
           { what: 'waiting for the shutdown', every: 1, limit: shutdown + LIMITS.margin },
           signal,
         );
-      await session.query((server) => (server.inRecovery ? server.promote(timeline) : undefined), signal);
+      await session.work(
+        0,
+        (server) => (server.inRecovery ? server.promote(timeline) : undefined),
+        signal,
+        LIMITS.promotion,
+      );
       return await session.query((server) => positionOf(server.write().end), signal);
     } finally {
       session.wire.close();

@@ -19,6 +19,7 @@ import { listens } from '../../../src/util/net/listens.js';
 import { Wire } from '../world/network.js';
 import type { World } from '../world/world.js';
 import {
+  FLUSHES,
   NotAccepting,
   placeOf,
   positionOf,
@@ -27,6 +28,7 @@ import {
   type Backend,
   type Postmaster,
 } from './postgres.js';
+import { whileAdvancing } from '../../../src/util/time/advancing.js';
 
 /** It runs in PostgreSQL. */
 type Query<T> = (server: Postmaster, backend: Backend) => T | Promise<T>;
@@ -62,6 +64,20 @@ export class Session {
       wire.close();
       throw error;
     }
+  }
+
+  /** Like `Connection.work`. The statement takes effect after its flushes, unless its backend was terminated. */
+  async work<T>(flushes: number, work: Query<T>, signal: AbortSignal, stall = 5 * this.#timeout): Promise<T> {
+    let seen: Postmaster | undefined;
+    const slowly: Query<T> = async (server, backend) => {
+      seen = server;
+      await server.process.flush(flushes);
+      if (!server.backends.has(backend.wire))
+        throw new PgcmError('unavailable', 'the backend was terminated');
+      return work(server, backend);
+    };
+    const advancing = { what: 'PostgreSQL', gauge: () => seen?.effort, stall };
+    return whileAdvancing(advancing, signal, (on) => this.query(slowly, on, Infinity));
   }
 }
 
@@ -158,7 +174,12 @@ export function localPostgres(login: Login, onEnd: () => void): Postgres {
         signal,
       ),
     checkpoint: (signal) =>
-      askOnce(login, ({ process }) => process.sleep(login.world.span(10, 1_000)), signal, Infinity),
+      askOnce(
+        login,
+        ({ process }) => process.sleep(login.world.span(10, 1_000) + FLUSHES.checkpoint * process.host.flush),
+        signal,
+        Infinity,
+      ),
     terminate: () => Promise.resolve([]),
     endSessions: () => Promise.resolve([]),
     dataDirectory: (signal) => ask(() => '/data', signal),
@@ -214,7 +235,7 @@ async function replicationSession(login: Login, first: AbortSignal): Promise<Rep
     },
     look: (signal) => session.query(snapshotOf, signal),
     async setNames(names, signal) {
-      await session.query(({ data }) => (data.names = names), signal);
+      await session.work(FLUSHES.setting, ({ data }) => (data.names = names), signal);
       await session.query((server) => {
         server.process.note(`synchronous_standby_names = '${names.replace(/(pgcm_barrier, )+/, '..., ')}'`);
         server.reload();
@@ -223,7 +244,7 @@ async function replicationSession(login: Login, first: AbortSignal): Promise<Rep
     keepGate: () => Promise.resolve(),
     waiting: (pids, signal) =>
       session.query((server) => new Set(among(server, pids).map(({ pid }) => pid)), signal),
-    writeRecord: (signal) => session.query((server) => void server.write(), signal),
+    writeRecord: (signal) => session.work(FLUSHES.commit, (server) => void server.write(), signal),
     end: ({ pid }, signal) =>
       session.query(
         (server) => [...server.senders].some((one) => one.pid === pid && server.endSender(one)),
@@ -248,7 +269,9 @@ async function testRow(login: Login, first: AbortSignal): Promise<TestRow> {
       row.acknowledged = false;
       const onAnswer = (): void => void (row.acknowledged = true);
       const never = new AbortController().signal;
-      session.query((server, backend) => server.commit(backend), never, Infinity).then(onAnswer, onAnswer);
+      const commit: Query<boolean> = (server, backend) =>
+        server.process.flush(FLUSHES.commit).then(() => server.commit(backend));
+      session.query(commit, never, Infinity).then(onAnswer, onAnswer);
     },
     close: session.wire.close,
   };

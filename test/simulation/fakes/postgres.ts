@@ -11,6 +11,9 @@ export const STATUS_INTERVAL = 1_000;
 const RETRY_INTERVAL = 500;
 const WAL_TIMEOUT = 5_000;
 
+/** About as many as on ext4. */
+export const FLUSHES = { commit: 1, file: 4, setting: 6, checkpoint: 10, promotion: 14 };
+
 /** Servers share the objects. So two servers have the same WAL up to a record if both have that object. */
 export interface WalRecord {
   readonly timeline: number;
@@ -102,20 +105,29 @@ export class Postmaster {
   /** Whether commits wait. The checkpointer sets this, some time after a reload. */
   #waits: boolean;
   #pids = 100;
+  /** Counts the seconds in which the server has run. */
+  effort = 0;
+  /** How much of the received WAL a standby may confirm. */
+  #flushed: number;
+  #isFlushing = false;
 
   constructor(process: Process, data: Data) {
     this.process = process;
     this.data = data;
     this.settings = data.configuration.settings;
+    this.#flushed = data.last.end;
     this.names = data.names;
     this.#waits = data.names !== '';
     const { world } = process;
     process.listen(POSTGRES_PORT, this);
-    process.after(world.span(30, world.chance(0.1) ? 6_000 : 300), () => {
-      if (this.state !== 'starting') return;
-      this.state = 'running';
-      this.#connect();
-    });
+    process.after(
+      world.span(30, world.chance(0.1) ? 6_000 : 300) + FLUSHES.checkpoint * process.host.flush,
+      () => {
+        if (this.state !== 'starting') return;
+        this.state = 'running';
+        this.#connect();
+      },
+    );
     process.every(STATUS_INTERVAL, () => this.#checkStreams());
   }
 
@@ -189,6 +201,8 @@ export class Postmaster {
     this.data.upstream = undefined;
     const { world } = this.process;
     await this.process.sleep(world.span(15, world.chance(0.1) ? 4_000 : 80));
+    for (let done = 0; done < this.host.replay; done += 1_000) await this.process.sleep(1_000);
+    await this.process.flush(FLUSHES.promotion);
     if (this.state !== 'running') return;
     this.inRecovery = false;
     this.write(timeline);
@@ -203,6 +217,7 @@ export class Postmaster {
     for (const backend of this.backends.values()) this.terminate(backend);
     this.#disconnect(Infinity);
     await process.sleep(process.world.span(5, process.world.chance(0.1) ? 4_000 : 100));
+    await process.flush(FLUSHES.checkpoint);
     if (!this.inRecovery) this.write();
     this.hasShutDown = true;
     while ([...this.senders].some(({ flushed }) => flushed !== this.data.last.end)) await process.sleep(2);
@@ -223,7 +238,7 @@ export class Postmaster {
       const isFirst = !receiver.isStreaming;
       [receiver.isStreaming, receiver.heardAt] = [true, process.world.now];
       for (const record of records) data.wal.push(record);
-      if (isFirst || records.length > 0) this.#reply();
+      if (isFirst || records.length > 0) this.#flush();
       this.#sendWal();
     };
     const receiver: Receiver = {
@@ -245,14 +260,27 @@ export class Postmaster {
     if (pause !== Infinity) this.process.after(pause, () => this.#connect());
   }
 
-  #reply(): void {
-    const { receiver } = this;
+  #flush(): void {
+    if (this.#isFlushing) return;
     const { end } = this.data.last;
+    const onDisk = (): void => {
+      [this.#flushed, this.#isFlushing] = [end, false];
+      this.#reply();
+      if (end < this.data.last.end) this.#flush();
+    };
+    this.#isFlushing = true;
+    if (this.host.flush === 0) onDisk();
+    else this.process.after(this.host.flush, onDisk);
+  }
+
+  #reply(): void {
+    const [receiver, end] = [this.receiver, this.#flushed];
     if (receiver?.isStreaming === true) receiver.wire.send((upstream) => upstream.#onReply(receiver, end));
   }
 
   #checkStreams(): void {
     const { now } = this.process.world;
+    this.effort += 1;
     if (this.receiver && now - this.receiver.heardAt > WAL_TIMEOUT) this.#disconnect(RETRY_INTERVAL);
     this.#reply();
     for (const sender of this.senders) {

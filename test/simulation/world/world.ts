@@ -25,6 +25,10 @@ export class Host {
   readonly cutFrom = new Set<Host>();
   /** The longest extra delay of a packet from or to this host. */
   delay = 0;
+  /** How long the disk needs for a flush. */
+  flush = 0;
+  /** How long a promotion replays WAL. If PostgreSQL is stopped meanwhile, the next one begins again. */
+  replay = 0;
   /** How far the wall clock is wrong. */
   clockError = 0;
   isUp = true;
@@ -70,6 +74,11 @@ export class Process {
 
   after(ms: number, work: () => void): Timer {
     return this.world.agenda.add(new Timer(this, work), this.world.now + ms);
+  }
+
+  /** Waits for the disk. */
+  async flush(times: number): Promise<void> {
+    for (let left = times; left > 0 && this.host.flush > 0; left -= 1) await this.sleep(this.host.flush);
   }
 
   every(ms: number, work: () => void): void {

@@ -36,7 +36,7 @@ export function progressOf(
 /** Finds these background processes of a postmaster. It searches only once, because a server has thousands of others. */
 export function workersOf(
   postmaster: number,
-  kinds: readonly ('checkpointer' | 'startup' | 'walreceiver')[],
+  kinds: readonly ('checkpointer' | 'startup')[],
 ): () => readonly number[] {
   // The title may begin with cluster_name.
   const title = new RegExp(`^postgres: (.*: )?(${kinds.join('|')})\\b`);

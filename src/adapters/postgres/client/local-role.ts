@@ -15,7 +15,7 @@ const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
          CASE WHEN pg_is_in_recovery() THEN 0 ELSE ${WRITTEN_TIMELINE} END AS timeline,
          CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
-              ELSE pg_current_wal_flush_lsn() END::text AS position,
+              ELSE pg_current_wal_flush_lsn() END::text AS position, pg_last_wal_replay_lsn()::text AS replayed,
          (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming') AS received,
          (SELECT 1000 * extract(epoch FROM last_msg_receipt_time - last_msg_send_time)
           FROM pg_stat_wal_receiver)::float AS clock_ahead`;
@@ -51,6 +51,7 @@ export class LocalRoleReader implements LocalRoles {
         inRecovery: row?.['in_recovery'] !== false,
         timeline: Number(row?.['timeline'] ?? 0),
         position: parsePosition(textOf(row?.['position'])) ?? 0n,
+        replayed: parsePosition(textOf(row?.['replayed'])),
         receives: typeof row?.['received'] === 'number',
         received: Number(row?.['received'] ?? 0),
         clockAhead: Number(row?.['clock_ahead'] ?? 0),

@@ -14,12 +14,15 @@ import {
   type DataProcess,
 } from './processes.js';
 import { sleep } from '../../../util/time/deadline.js';
+import { effortOf } from '../../../util/effort.js';
+import { Stalled, whileAdvancing } from '../../../util/time/advancing.js';
+import { workersOf } from '../client/disk-work.js';
 
 /** How long to wait for an immediate shutdown. It takes only a few milliseconds, unless a PostgreSQL process hangs. */
 const IMMEDIATE_LIMIT: Milliseconds = 500;
 
-/** If a fast shutdown takes longer than this, pgcm falls back to an immediate shutdown, which skips the checkpoint. */
-const FAST_LIMIT: Milliseconds = 60_000;
+/** If a fast shutdown stands still for this long, pgcm falls back to an immediate one, which skips the checkpoint. */
+const FAST_STALL: Milliseconds = 60_000;
 
 const POLL_INTERVAL: Milliseconds = 1;
 
@@ -38,7 +41,12 @@ export async function stop(
   if (postmaster !== undefined && mode === 'fast') {
     sendSignal(postmaster.pid, 'SIGINT');
     const senders = new StaleSenders(options);
-    await untilGone(postmaster, FAST_LIMIT, signal, () => senders.end(signal));
+    const gauge = effortOf(workersOf(postmaster.pid, ['checkpointer', 'startup']));
+    await whileAdvancing({ what: 'stopping PostgreSQL', gauge, stall: FAST_STALL }, signal, (on) =>
+      untilGone(postmaster, Infinity, on, () => senders.end(on)),
+    ).catch((error: unknown) => {
+      if (!(error instanceof Stalled)) throw error;
+    });
   }
   if (postmaster !== undefined && isAlive(postmaster)) {
     sendSignal(postmaster.pid, 'SIGQUIT');
@@ -139,8 +147,11 @@ class StaleSenders {
     if (monotonic() < this.#nextCheckAt) return;
     this.#nextCheckAt = monotonic() + STALL_LIMIT;
     const { dataDirectory, binDir, local } = this.#options;
-    const { state } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-    if (!state.startsWith('shut down')) return;
+    // A question without an answer must not end the shutdown.
+    const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal).catch(
+      () => undefined,
+    );
+    if (control?.state.startsWith('shut down') !== true) return;
     const before = this.#titles;
     this.#titles = await sendersOf(dataDirectory);
     for (const [pid, title] of this.#titles) if (before.get(pid) === title) sendSignal(pid, 'SIGTERM');

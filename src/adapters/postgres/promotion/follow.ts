@@ -5,7 +5,7 @@ import { withAnyConnection } from '../client/kept-connection.js';
 import { applySettings } from '../settings/apply-settings.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, sendSignal } from '../process/processes.js';
-import { followSettings, writeSettings } from '../settings/settings.js';
+import { followSettings, readSettings, writeSettings } from '../settings/settings.js';
 
 /** Makes a running standby stream WAL from another member. See `Server.follow`. */
 export async function follow(
@@ -16,8 +16,11 @@ export async function follow(
 ): Promise<void> {
   const { local, dataDirectory } = options;
   const settings = followSettings(options, from);
+  const written = await readSettings(dataDirectory);
   try {
-    await withAnyConnection(local, signal, (connection) => applySettings(connection, settings, log, signal));
+    await withAnyConnection(local, signal, (connection) =>
+      applySettings(connection, settings, log, signal, written),
+    );
   } catch (error) {
     if (!isStarting(error)) throw error;
     // PostgreSQL is still starting. It may need WAL from the other member before it accepts connections. So do not wait

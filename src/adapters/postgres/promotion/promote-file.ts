@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import { barrierAround } from '../../../domain/replication/synchronous-names.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
+import { abortError, sleep } from '../../../util/time/deadline.js';
 import { isStarting, withConnection } from '../client/connection.js';
 import { reserveTimelines } from '../wal/histories.js';
 import type { ServerOptions } from '../options.js';
@@ -19,7 +19,6 @@ const POLL_INTERVAL: Milliseconds = 50;
 export async function promoteByFile(
   options: ServerOptions,
   timeline: number,
-  limit: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
   const { member, dataDirectory } = options;
@@ -34,17 +33,15 @@ export async function promoteByFile(
   await reserveTimelines(dataDirectory, timeline);
   await pauseForPromotionInFile(options, signal);
   await writeFile(join(dataDirectory, 'promote'), '');
-  await runWithDeadline(what, limit, signal, async (on) => {
-    do {
-      const postmaster = await findPostmaster(dataDirectory);
-      if (postmaster === undefined) {
-        throw new PgcmError('unavailable', (await whyDied(options)) ?? `${what}: it has stopped`);
-      }
-      // Repeat the signal, because the startup process can overlook it and go to sleep.
-      sendSignal(postmaster.pid, 'SIGUSR1');
-      if ((await sleep(POLL_INTERVAL, on)) === 'aborted') throw abortError(on, what);
-    } while (!(await isPrimary(options, on)));
-  });
+  do {
+    const postmaster = await findPostmaster(dataDirectory);
+    if (postmaster === undefined) {
+      throw new PgcmError('unavailable', (await whyDied(options)) ?? `${what}: it has stopped`);
+    }
+    // Repeat the signal, because the startup process can overlook it and go to sleep.
+    sendSignal(postmaster.pid, 'SIGUSR1');
+    if ((await sleep(POLL_INTERVAL, signal)) === 'aborted') throw abortError(signal, what);
+  } while (!(await isPrimary(options, signal)));
 }
 
 async function isPrimary(options: ServerOptions, signal: AbortSignal): Promise<boolean> {

@@ -23,9 +23,11 @@ import { promoteByFile } from './promote-file.js';
 import { checkFork, guardPromotion } from './promotion-guards.js';
 import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
 import { recoveryProcesses, untilStreamEnds, type RecoveryProcesses } from './stream-end.js';
+import { whileAdvancing } from '../../../util/time/advancing.js';
+import { watchWork } from '../process/work-watch.js';
 
-/** The time limit for a promotion. The standby may have to replay a lot of WAL first. */
-const PROMOTION_LIMIT: Milliseconds = 60_000;
+/** How long a promotion may stand still. While the standby replays WAL, it may take any time. */
+const PROMOTION_STALL: Milliseconds = 60_000;
 /** How long pgcm waits for a reload. PostgreSQL ignores a reload if a configuration file has a syntax error. */
 const RELOAD_LIMIT: Milliseconds = 5_000;
 /** How long pgcm waits for the calls of restore_command that PostgreSQL has already begun. */
@@ -82,13 +84,24 @@ export interface Promotion {
  * pg_promote() run. See `Server.promote`.
  */
 export async function promote(
-  options: ServerOptions,
+  given: ServerOptions,
   { timeline, shutdown, lowersLimits }: Promotion,
   log: Log,
   signal: AbortSignal,
   spare?: Connection,
 ): Promise<bigint> {
-  const { local, dataDirectory } = options;
+  // A question that times out would discard the whole promotion.
+  const options = {
+    ...given,
+    local: { ...given.local, timeout: Math.max(given.local.timeout, PROMOTION_STALL) },
+  };
+  const { local, dataDirectory, member } = options;
+  const replay = watchWork(dataDirectory, ['startup']);
+  const advancing = {
+    what: `promoting PostgreSQL of ${member}`,
+    gauge: async (): Promise<number> => (await replay()).mark,
+    stall: PROMOTION_STALL,
+  };
   let received = 0n;
   const work = async (connection: Connection, on: AbortSignal): Promise<bigint> => {
     if (await guardPromotion(options, connection, log, on)) {
@@ -110,14 +123,18 @@ export async function promote(
   };
   try {
     if (lowersLimits !== true || !(await canLowerLimits(options, log)))
-      return await withConnection(local, PROMOTION_LIMIT, signal, work, spare);
+      return await whileAdvancing(advancing, signal, (on) =>
+        withConnection(local, Infinity, on, work, spare),
+      );
     spare?.destroy();
     received = await restartWithOwnLimits(options, (shutdown ?? 0) + SHUTDOWN_MARGIN, log, signal);
   } catch (error) {
     if (!isStarting(error)) throw error;
   }
-  await promoteByFile(options, timeline, PROMOTION_LIMIT, signal);
-  return withConnection(local, PROMOTION_LIMIT, signal, work);
+  return whileAdvancing(advancing, signal, async (on) => {
+    await promoteByFile(options, timeline, on);
+    return withConnection(local, Infinity, on, work);
+  });
 }
 
 /**

@@ -13,6 +13,7 @@ const POLL_INTERVAL: Milliseconds = 2;
 /**
  * Changes settings, and waits until PostgreSQL uses them, even if a configuration file has an error.
  * @param settings values in the form in which SHOW prints them
+ * @param written the settings in postgresql.auto.conf. Each one that is right already saves several flushes.
  * @throws PgcmError `refused` if PostgreSQL does not take the values
  */
 export async function applySettings(
@@ -20,10 +21,12 @@ export async function applySettings(
   settings: Settings,
   log: Log,
   signal: AbortSignal,
+  written: Settings = {},
 ): Promise<void> {
   // This comes first, because ALTER SYSTEM fails if the error is in postgresql.auto.conf.
   if ((await brokenLines(connection)).length > 0) await unblockReloads(connection, log);
-  await setWhileRunning(connection, settings);
+  const missing = Object.entries(settings).filter(([name, value]) => written[name] !== value);
+  await setWhileRunning(connection, Object.fromEntries(missing));
   const values = Object.entries(settings).map(([name, value]) => `(${quoteText(name)}, ${quoteText(value)})`);
   let names: readonly string[] = [];
   const areInUse = async (): Promise<boolean> => {

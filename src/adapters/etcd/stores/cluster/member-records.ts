@@ -62,6 +62,13 @@ export const memberReport = new StoredRecord<MemberReport>(
         'The sequence number of the last liveness check that the member has answered. Only the primary answers these checks.',
       ),
       doing: text(1_000, 'What the member is doing or waiting for.'),
+      progress: text(
+        200,
+        'How far long work is, such as a replay. The text changes only when the work has advanced. Otherwise omitted.',
+      ).optional(),
+      is_promoting: flag(
+        "True during a slow promotion. Each new `progress` then renews the member's claim. Otherwise omitted.",
+      ).optional(),
       build: text(
         100,
         'The build of pgcm on the member, as `pgcm version` shows it. Version 0.1.0 omits this field.',
@@ -182,6 +189,8 @@ export const memberReport = new StoredRecord<MemberReport>(
     'answer',
     'readers',
     'drain',
+    'progress',
+    'isPromoting',
     'build',
     'unfit',
     'problem',

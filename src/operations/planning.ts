@@ -94,11 +94,17 @@ export function step(phase: string, text: string, change: Change = {}, spec?: Sp
   return spec === undefined ? next : { ...next, spec };
 }
 
+/** These grow with the data, but report no progress. Their member answers if they fail. */
+const SILENT_TASKS: readonly Order['kind'][] = ['survey', 'stage', 'vouch', 'forget', 'discard'];
+
 /**
  * The time that counts against a phase's limit. It begins again whenever one of these members reports progress.
  * @param members those that the phase waits for. By default, all that owe an answer, or any that could become the primary.
  */
 export function stoodStill(world: World, members: readonly string[] = awaited(world)): Milliseconds {
+  const isAtTask = ({ member, kind }: Order): boolean =>
+    SILENT_TASKS.includes(kind) && reportOf(world, member) !== undefined && !answerOf(world, member);
+  if (world.operation.orders.some((order) => members.includes(order.member) && isAtTask(order))) return 0;
   return Math.min(world.waited, ...members.map((name) => world.sinceProgress?.get(name) ?? Infinity));
 }
 

@@ -14,6 +14,7 @@ import type { Director } from '../director.js';
 import { leaveRecord } from './leave-record.js';
 import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
+import { withEither } from '../../util/time/deadline.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -127,7 +128,7 @@ export class DataRepair {
     if ((await this.#keepsOldData(signal)) || needsCopy || !allowed.rewind)
       return this.#copy(primary, local, signal);
     try {
-      await withHeartbeat(this.#options.onTurn, server.rewind(upstreamOf(shared, primary), signal));
+      await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on));
       log.info(
         events.nativeRepaired,
         { primary, why },
@@ -155,9 +156,22 @@ export class DataRepair {
       orders?.answerWithoutData();
       onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
     };
-    await withHeartbeat(this.#options.onTurn, server.copy(upstreamOf(shared, primary), onProgress, signal));
+    await this.#transfer(signal, (on) => server.copy(upstreamOf(shared, primary), onProgress, on));
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
+  }
+
+  /** A copy or a rewind sits out a silent primary, but not one that the cluster has replaced. */
+  #transfer(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    const { shared, onTurn } = this.#options;
+    const [source, replaced] = [shared.trusted?.primary, new AbortController()];
+    const beat = (): void => {
+      onTurn();
+      const now = shared.trusted?.primary;
+      if (source && now && now !== source)
+        replaced.abort(new PgcmError('unavailable', `${now} has replaced ${source}, from which this member was reading data`));
+    };
+    return withHeartbeat(beat, withEither(signal, replaced.signal, work));
   }
 
   #leaveRecord(signal: AbortSignal): Promise<void> {

@@ -84,8 +84,8 @@ export async function waitForCopy(
   const streams = async (): Promise<boolean> => {
     const { reports } = await store.read(signal);
     const own = reports.find(({ name }) => name === member);
-    if (own !== undefined) report(own.doing);
- said = own && `${own.doing} ${own.progress ?? ''}`;
+said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
+ if (said !== undefined) report(said);
     return own?.streams === true;
   };
   // The member itself ends a copy that stands still, and begins another.

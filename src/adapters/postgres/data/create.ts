@@ -33,7 +33,7 @@ const PG_CHECKPOINT_MIN_VERSION = 15;
  * @throws PgcmError `refused` if the data directory is not empty
  */
 export async function create(options: ServerOptions, signal: AbortSignal): Promise<string> {
-  const { dataDirectory, binDir, local } = options;
+  const { dataDirectory, binDir } = options;
   if (!(await isEmpty(dataDirectory)) && (await unfinishedWork(options)) !== 'create') {
     throw new PgcmError(
       'refused',

@@ -22,6 +22,7 @@ import { markFinished, markUnfinished } from './state-files.js';
 import { forTransfer, patient } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
+import { WHILE_ADVANCING } from '../../../util/exec.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
@@ -40,11 +41,11 @@ const CHECKPOINT_LIMIT: Milliseconds = 30_000;
  *   - `refused` if the data belongs to another cluster.
  *   - `unavailable`, `timed-out` or `aborted`.
  */
-export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal, onAdvance?: () => void): Promise<void> {
+export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
   await endOrphans(options, signal);
   await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);
-  const control = await ensureCleanShutdown(options, primary, from, signal, onAdvance);
+  const control = await ensureCleanShutdown(options, primary, from, signal);
   await saveConfiguration(options);
   const obstacle = await whyNoRewind(options, from, signal);
   if (obstacle !== undefined) {
@@ -52,7 +53,7 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
     throw new PgcmError('refused', `pgcm does not run pg_rewind on ${options.member}, because ${obstacle}`);
   }
   await markUnfinished(options, 'rewind');
-  const output = await runRewind(options, from, signal, onAdvance);
+  const output = await runRewind(options, from, signal);
   const isChanged = await checkResult(patient(options), from, primary, control, output, signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
@@ -93,8 +94,7 @@ async function ensureCleanShutdown(
   options: ServerOptions,
   primary: PrimaryWal,
   from: Upstream,
-  signal: AbortSignal,
- onAdvance?: () => void): Promise<DataControlFile> {
+  signal: AbortSignal,): Promise<DataControlFile> {
   const control = await readControl(options, signal);
   checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
   if (isClean(control)) return control;
@@ -106,7 +106,7 @@ async function ensureCleanShutdown(
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
   const settings = all.flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
-  const result = await runOnData(options, 'postgres', args, { signal, timeout: { advancing: { onAdvance } } });
+  const result = await runOnData(options, 'postgres', args, { signal, timeout: WHILE_ADVANCING });
   const recovered = await readControl(options, signal);
   if (result.status === 0 && isClean(recovered)) return recovered;
   await markUnfinished(options, 'refused rewind');
@@ -125,7 +125,7 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
 }
 
 /** @returns the output of pg_rewind */
-async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal, onAdvance?: () => void): Promise<string> {
+async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
   const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
   const source = conninfoTo(forTransfer(options), from, login);
   const args = [
@@ -138,7 +138,7 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
   const gaugeFrom = (effort: Gauge): Gauge => (on) => said.endsWith('reading source file list\n') ? monotonic() : effort(on);
   try {
     const onError = (text: string): void => void (said += text);
-    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: { advancing: { onAdvance }, gaugeFrom }, onError });
+    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: { advancing: {}, gaugeFrom }, onError });
     if (result.status === 0) return said;
     // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
     if (!hasChanged() && /connection to server .* failed/.test(said))

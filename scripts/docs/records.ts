@@ -34,6 +34,7 @@ import { caChange, certificateNames } from '../../src/adapters/etcd/stores/hosts
 import { moveInRecord } from '../../src/adapters/etcd/stores/hosts/move-in-store.js';
 import { hostReport } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
 import { sortOrderRecord } from '../../src/adapters/etcd/stores/cluster/sort-order-store.js';
+import { twinReport } from '../../src/adapters/etcd/stores/hosts/twins.js';
 import { turnRecord } from '../../src/adapters/etcd/stores/hosts/turn-store.js';
 import {
   lostCommits,
@@ -162,6 +163,13 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/cluster/recovery/returned/HOST_ID',
     about: '`pgcm supervise` on that host writes this key, with a lease.',
     record: lostCommits,
+  },
+  {
+    title: 'A second machine with the files of a member',
+    where: '/pgcm/cluster/twins/ID',
+    about:
+      '`pgcm supervise` on that machine writes this key, with a lease. On a witness, `pgcm upkeep` does.',
+    record: twinReport,
   },
   {
     title: 'The sort order',

@@ -32,6 +32,7 @@ export function memberApi(speakers: readonly NodeApi[], member: string): NodeApi
       return apis[0]?.endpoint ?? '';
     },
     isShared: true,
+    isUp: async (within, signal) => (await apis[0]?.isUp?.(within, signal)) === true,
     healthCheck: (timeout, signal) => ask(signal, (api) => api.healthCheck(timeout, signal)),
     inspect: (timeout, signal) => ask(signal, (api) => api.inspect(timeout, signal)),
     unloggedTables: (timeout, signal) => ask(signal, (api) => api.unloggedTables(timeout, signal)),

@@ -24,6 +24,8 @@ import { growsWith, type Limit } from '../util/time/limits.js';
 import { askPresentNodes, type Absence, type Attendance, type AbsenceLookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { NodeAnswer, NodeFacts } from './node-facts.js';
+import { askWhileUp, type NodeQuestion } from './slow-node.js';
+import type { Twin } from '../domain/cluster/twin.js';
 import type { CaChange, HostReport, HostReports } from '../domain/operations/upkeep.js';
 import type { Voter } from '../domain/checks/rehearsal.js';
 
@@ -58,7 +60,8 @@ export interface Facts {
   readonly coordination: NodeAnswer<
     Pick<Coordination, 'reports' | 'spec' | 'operations' | 'sortOrder' | 'turn'>
   >;
-  /** Only `pgcm status` reads these two. */
+  /** Only `pgcm status` reads these three. */
+  readonly twins?: NodeAnswer<readonly Twin[]>;
   readonly hosts?: NodeAnswer<readonly HostReport[]>;
   readonly caChange?: NodeAnswer<CaChange | undefined>;
   /** Undefined if this host cannot ask them. */
@@ -82,6 +85,7 @@ export interface Sources {
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<readonly Voter[] | undefined> };
   readonly lookout?: AbsenceLookout | undefined;
   readonly hosts?: HostReports;
+  readonly twins?: (signal: AbortSignal) => Promise<readonly Twin[]>;
   readonly certificates?: { caChange(signal: AbortSignal): Promise<CaChange | undefined> };
   /** When the CA in this host's own file expires. */
   readonly authorityExpires?: () => Date | undefined;
@@ -90,6 +94,8 @@ export interface Sources {
 export interface Timeouts {
   readonly etcd: Milliseconds;
   readonly inspection: Milliseconds;
+  /** How much longer a node may take while its host is up. By default, no longer. */
+  readonly patience?: Milliseconds | undefined;
   /** If undefined, the health checks are skipped. */
   readonly health?: Milliseconds;
   /** How old the results of the members' rehearsals may be. If undefined, they are not asked for. */
@@ -113,7 +119,8 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     work: (store: S, on: AbortSignal) => Promise<T>,
   ): Promise<NodeAnswer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
   const coordinating = read(sources.coordination, (store, on) => store.read(on));
-  const [hosts, caChange, alarms, { nodes, absent }, ...answers] = await Promise.all([
+  const [twins, hosts, caChange, alarms, { nodes, absent }, ...answers] = await Promise.all([
+    read(sources.twins, (list, on) => list(on)),
     read(sources.hosts, (store, on) => store.list(on)),
     read(sources.certificates, (store, on) => store.caChange(on)),
     read(sources.alarms, (store, on) => store.list(on)),
@@ -145,6 +152,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     voters,
     alarms,
     ...(sources.hosts && { hosts, caChange }),
+    ...(sources.twins && { twins }),
   };
 }
 
@@ -193,8 +201,7 @@ async function perMember(
 }
 
 async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): Promise<NodeFacts> {
-  const { health: limit = 0, inspection: timeout } = timeouts;
-  const check = timeouts.health && ((on: AbortSignal) => api.healthCheck(limit, on));
+  const { health: limit = 0, inspection: timeout, patience = 0 } = timeouts;
   const [{ rehearse }, { rehearsalAge: age }] = [api, timeouts];
   const needless = new AbortController();
   const rehearsing =
@@ -204,13 +211,45 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
       ask((within) => rehearse(age, REHEARSAL_TIMEOUT, within), api.endpoint, REHEARSAL_TIMEOUT, on),
     ).catch(() => undefined);
   const [health, inspection] = await Promise.all([
-    ask(check || undefined, api.endpoint, limit, signal),
-    ask((on) => api.inspect(timeout, on), api.endpoint, timeout, signal),
+    limit === 0
+      ? ({ kind: 'not-asked' } as const)
+      : askPatiently(
+          api,
+          {
+            timeout: limit,
+            patience,
+            ask: (within, on) => api.healthCheck(within, on),
+            isPartial: ({ parts }) => parts.some(({ message }) => isLate(message)),
+          },
+          signal,
+        ),
+    askPatiently(
+      api,
+      {
+        timeout,
+        patience,
+        ask: (within, on) => api.inspect(within, on),
+        isPartial: ({ postgres, checkup }) => postgres !== undefined && isLate(checkup?.failure),
+      },
+      signal,
+    ),
   ]);
   if (valueOf(inspection)?.postgres === undefined) needless.abort();
   const rehearsal = await rehearsing;
   const name = valueOf(inspection)?.node || (valueOf(health)?.node ?? '');
   return { api, name, health, inspection, ...(rehearsal && { rehearsal }) };
+}
+
+/** Whether a node says that its PostgreSQL took too long. The API has only the text of that error. */
+const isLate = (error = ''): boolean => error.includes('(postgres-timeout)');
+
+/** Like `ask`, for a node that may be slow. */
+export function askPatiently<T>(
+  api: NodeApi,
+  question: NodeQuestion<T>,
+  signal: AbortSignal,
+): Promise<NodeAnswer<T>> {
+  return answerOf(askWhileUp(api, question, signal), signal);
 }
 
 /** Runs one query with a deadline. Throws only if the caller aborts. */
@@ -221,9 +260,13 @@ export async function ask<T>(
   signal: AbortSignal,
 ): Promise<NodeAnswer<T>> {
   if (work === undefined) return { kind: 'not-asked' };
+  const limit: Limit = growsWith(timeout, whom === 'etcd' ? 'etcd-timeout' : 'health-check-timeout');
+  return answerOf(runWithDeadline(whom, limit, signal, work), signal);
+}
+
+async function answerOf<T>(asked: Promise<T>, signal: AbortSignal): Promise<NodeAnswer<T>> {
   try {
-    const limit: Limit = growsWith(timeout, whom === 'etcd' ? 'etcd-timeout' : 'health-check-timeout');
-    return { kind: 'answer', value: await runWithDeadline(whom, limit, signal, work) };
+    return { kind: 'answer', value: await asked };
   } catch (error) {
     if (signal.aborted) throw error;
     const refused = hasCode(error, 'unavailable') ? 'restarting' : 'other';

@@ -13,6 +13,8 @@ import type {
 import { statusFindings } from './findings/all.js';
 import { describeFinding } from './findings/finding.js';
 import { obstaclesOf } from './findings/manager.js';
+import { pausedHostFindings } from './findings/paused-hosts.js';
+import type { JournalEntry } from '../domain/operations/operation.js';
 import { vanishedProxies } from './findings/proxies.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
@@ -83,6 +85,11 @@ export function isWell({ wrong, unknown }: ClusterStatus): boolean {
 
 /** How many switchovers `pgcm status` shows. */
 const SWITCHOVERS_SHOWN = 5;
+
+export interface StatusSources extends Sources {
+  /** The journal, which the callers read anyway. */
+  readonly entries?: Promise<readonly JournalEntry[] | undefined>;
+}
 
 export interface StatusTimeouts extends Timeouts {
   /** How long to keep looking while every problem is of a kind that often ends by itself. By default, not at all. */
@@ -156,7 +163,7 @@ function mayPass(facts: Facts, findings: readonly Finding[]): boolean {
 
 /** Collects everything that `pgcm status` shows. `now` returns the wall-clock time. */
 export async function clusterStatus(
-  sources: Sources,
+  sources: StatusSources,
   timeouts: StatusTimeouts,
   now: () => Date,
   signal: AbortSignal,
@@ -174,6 +181,7 @@ export async function clusterStatus(
     ...backups.problems,
   ];
   const gaps = gapsIn(facts);
+  const paused = pausedHostFindings((await sources.entries) ?? [], now());
   return {
     takenAt: now().toISOString(),
     wrong: problems.map(describeFinding),
@@ -185,6 +193,7 @@ export async function clusterStatus(
       ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
       ...backups.notes.map(oneLine),
       ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
+      ...paused.map(describeFinding),
     ],
     limits: valueOf(facts.coordination)?.reports.flatMap(({ name, limits = [] }) =>
       limits.map(({ text }) => oneLine(`${name}: ${text}`)),

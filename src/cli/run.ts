@@ -1,8 +1,9 @@
-import { declaration, flagNames, type Config } from '../config/options.js';
+import { declaration, flagNames } from '../config/options.js';
 import { type CommandName, commandNames } from '../config/options/commands.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
 import { showConfig } from '../config/show.js';
 import type { Environment } from '../config/sources.js';
+import { conductOf } from '../daemons/identity/conduct.js';
 import { describeError, PgcmError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
@@ -123,7 +124,7 @@ async function runCommand(
     streams.stdout.write(showConfig(loaded));
     return 0;
   }
-  return await start(command, commands, loaded.config, {
+  return await start(command, commands, loaded, {
     log,
     env,
     streams,
@@ -145,13 +146,13 @@ interface Surroundings {
 async function start(
   name: CommandName,
   commands: Commands,
-  config: Config,
+  { config, origins }: Loaded,
   { log, env, streams, signal, flags, words }: Surroundings,
 ): Promise<number> {
   const own = flagNames.filter((option) => declaration(option).commands.includes(name));
-  nameLimitsOf(new Map(own.map((option) => [option, config[option]])));
+  nameLimitsOf(new Map(own.map((option) => [option, config[option]])), origins.keys());
   const command = await commands[name]();
-  return await command.run({
+  const context = {
     config,
     flags,
     words,
@@ -159,7 +160,13 @@ async function start(
     signal,
     env: { NOTIFY_SOCKET: env['NOTIFY_SOCKET'], WATCHDOG_USEC: env['WATCHDOG_USEC'] },
     ...streams,
-  });
+  };
+  const conduct = conductOf(name, flags);
+  if (conduct !== undefined) {
+    const { guardIdentity } = await import('../daemons/identity/guard.js');
+    if (!(await guardIdentity(name, conduct, context))) return 0;
+  }
+  return await command.run(context);
 }
 
 /** These commands write a full log. The other commands log only warnings and errors. */

@@ -27,6 +27,7 @@ import { repositoryKeys } from '../setup/certificates/repository-keys.js';
 import type { Sources } from '../checks/observe.js';
 import { EtcdCertificateStore } from '../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../adapters/etcd/stores/hosts/host-reports.js';
+import { readTwins } from '../adapters/etcd/stores/hosts/twins.js';
 import { followingRecoveries, installedNotices } from '../operations/recovery/installed.js';
 import type { Notices } from '../operations/recovery/notices.js';
 import { authorityEnd } from '../util/crypto/chains.js';
@@ -135,13 +136,18 @@ export function coordinationStore(
   return new EtcdCoordinationStore(etcd, options, log);
 }
 
-/** Where the status finds certificates and old code. */
+/** Where the status finds certificates, old code and copied machines. */
 export function careSources(
   etcd: Etcd,
   tls: Pem | undefined,
-): Pick<Sources, 'hosts' | 'certificates' | 'authorityExpires'> {
+): Pick<Sources, 'hosts' | 'certificates' | 'authorityExpires' | 'twins'> {
   const authorityExpires = (): Date | undefined => authorityEnd(tls?.cert, tls?.ca);
-  return { hosts: new EtcdHostReports(etcd), certificates: new EtcdCertificateStore(etcd), authorityExpires };
+  return {
+    hosts: new EtcdHostReports(etcd),
+    certificates: new EtcdCertificateStore(etcd),
+    authorityExpires,
+    twins: (signal) => readTwins(etcd, signal),
+  };
 }
 
 export const backupStoreOf = (etcd: Etcd): EtcdBackupStore => new EtcdBackupStore(etcd, repositoryKeys);

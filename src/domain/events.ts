@@ -129,6 +129,8 @@ export const events = {
   nativeEtcdLeader: 'native.etcd_leader',
   nativeError: 'native.failed',
 
+  secondMachine: 'identity.second_machine',
+
   recoveryLost: 'recovery.lost',
   recoveryError: 'recovery.error',
 

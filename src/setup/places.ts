@@ -41,6 +41,8 @@ export const places = {
   appPassfile: `${folder}/app.pgpass`,
   /** Exists only on a witness. */
   witness: `${folder}/witness`,
+  /** A witness has no state directory. */
+  witnessHome: statePath(folder, 'home.json'),
   etcdSettings: `${folder}/etcd.env`,
   /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
   reloadPending: '/run/pgcm-reload-pending',

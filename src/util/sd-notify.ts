@@ -15,6 +15,8 @@ export interface NotifyOptions {
   readonly ready?: Promise<unknown> | undefined;
   /** Returns why the daemon is stuck, or undefined if it is healthy. A stuck daemon sends no watchdog messages. */
   readonly stuck?: () => string | undefined;
+  /** The process goes on after this task, so systemd must not hear that it stops. */
+  readonly goesOn?: boolean;
 }
 
 /**
@@ -27,7 +29,7 @@ export interface NotifyOptions {
 export function sdNotify(
   env: NotifyEnvironment,
   onError: (error: unknown) => void,
-  { ready = Promise.resolve(), stuck = () => undefined }: NotifyOptions = {},
+  { ready = Promise.resolve(), stuck = () => undefined, goesOn = false }: NotifyOptions = {},
 ): Service | undefined {
   if (env.NOTIFY_SOCKET === undefined || env.NOTIFY_SOCKET === '') return undefined;
   const every = watchdogInterval(env.WATCHDOG_USEC);
@@ -58,7 +60,7 @@ export function sdNotify(
           );
       }
       if (every === undefined) await untilAborted(signal);
-      await send('STOPPING=1', new AbortController().signal);
+      await send(goesOn ? 'WATCHDOG=1' : 'STOPPING=1', new AbortController().signal);
     },
   };
 }

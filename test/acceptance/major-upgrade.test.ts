@@ -5,15 +5,7 @@ import { createCluster, type ReadmeHost } from '../../playground/hosts/installed
 import { addPostgresql } from '../../playground/hosts/postgresql.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
-import {
-  databaseHosts,
-  patiently,
-  sql,
-  switchOver,
-  targetOf,
-  untilWell,
-  Writers,
-} from './installed-cluster.js';
+import { databaseHosts, sql, switchOver, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { Readers } from './readers.js';
 import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
 import { bootInstalledHosts } from './readme-disks.js';
@@ -32,12 +24,6 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     // The pgBackRest of this release is too old for the new version.
     hosts = await bootInstalledHosts('t-major-upgrade', 'bookworm');
     await hosts.check('pg01', `pg_createcluster ${OLD} main --start -o listen_addresses='*'`, patient);
-    // The checks of an upgrade run in `pgcm supervise`, which does not get the environment of the command.
-    const dropIns = '/etc/systemd/system/pgcm-supervise.service.d';
-    for (const host of databaseHosts)
-      await hosts.check(host, `mkdir -p ${dropIns} && cat >${dropIns}/test.conf && systemctl daemon-reload`, {
-        input: `[Service]\nEnvironment=${patiently}\n`,
-      });
     await createCluster(hosts, () => undefined, `pgcm init --existing ${DATA}`);
     const { signal } = new AbortController();
     await addPostgresql(hosts, NEW, { environment: process.env, log: () => undefined, signal });
@@ -48,11 +34,11 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
   after(() => hosts.end());
 
   const run = (host: ReadmeHost, ...commands: readonly string[]): Promise<string> =>
-    hosts.check(host, ['set -e', 'cd /', `export ${patiently}`, ...commands].join('\n'), patient);
+    hosts.check(host, ['set -e', 'cd /', ...commands].join('\n'), patient);
 
   async function obstacles(): Promise<string> {
     await untilWell(hosts, 'pg01');
-    const { status, stdout, stderr } = await hosts.run('pg01', `${patiently} ${UPGRADE} --dry-run`, patient);
+    const { status, stdout, stderr } = await hosts.run('pg01', `${UPGRADE} --dry-run`, patient);
     assert.equal(status, 3, stdout + stderr);
     return stdout.replace(/\s+/g, ' ');
   }
@@ -99,7 +85,7 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     await untilWell(hosts, 'pg01');
     const command = hosts.run(
       'pg01',
-      `echo $$ >/run/upgrade.pid; ${patiently} exec ${UPGRADE} >/run/upgrade.log`,
+      `echo $$ >/run/upgrade.pid; exec ${UPGRADE} >/run/upgrade.log`,
       patient,
     );
     const log = (): Promise<string> => hosts.check('pg01', 'cat /run/upgrade.log 2>/dev/null; true');

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
@@ -190,6 +191,19 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       process.kill(receiver, 'SIGCONT');
     }
     await eventually(async () => (await sender()).stale === undefined);
+  });
+
+  it("does not blame a standby for the time of the primary's own flush", async () => {
+    const { rows } = await (
+      await client()
+    ).query<{ pid: number }>("SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'");
+    const writer = rows[0]?.pid ?? assert.fail('the primary has no WAL writer');
+    process.kill(writer, 'SIGSTOP');
+    const [{ stale }] = await Promise.all([
+      sender(),
+      delay(2_200).then(() => process.kill(writer, 'SIGCONT')),
+    ]);
+    assert.equal(stale, undefined);
   });
 
   async function receiverPid(): Promise<number> {

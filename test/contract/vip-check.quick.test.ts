@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { connect, createServer, type AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { checkScript } from '../../src/setup/vip/keepalived.js';
@@ -35,6 +35,15 @@ describe('the checks of PgBouncer for the virtual address', () => {
     const lines = await count();
     assert.deepEqual(await verdicts(), [true, true]);
     assert.equal(await count(), lines, server.log());
+  });
+
+  it('the script does not count an answer from an address that no interface has', async (t) => {
+    const other = createServer((socket) => socket.resume().end('N')).listen(0, '127.0.0.9');
+    t.after(() => other.close());
+    await once(other, 'listening');
+    const { port } = other.address() as AddressInfo;
+    const args = ['-c', checkScript, 'vip-check', 'answers', '127.0.0.9', String(port)];
+    await assert.rejects(promisify(execFile)('bash', args), { code: 1 });
   });
 
   it('pass during a pause', async () => {

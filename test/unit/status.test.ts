@@ -6,8 +6,14 @@ import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import type { PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { clusterStatus as statusRecord, historyJson, statusJson } from '../../src/cli/text/json.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
-import type { Sources } from '../../src/checks/observe.js';
-import { clusterStatus, isWell, type ClusterStatus } from '../../src/checks/status.js';
+import type { JournalEntry } from '../../src/domain/operations/operation.js';
+import { pausedHostFindings } from '../../src/checks/findings/paused-hosts.js';
+import {
+  clusterStatus,
+  isWell,
+  type ClusterStatus,
+  type StatusSources as Sources,
+} from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
 import { statusLines } from '../../src/cli/status/layout.js';
 import { plainText } from '../../src/cli/terminal/lines.js';
@@ -618,5 +624,37 @@ describe('certificates and updates', () => {
       status.notes.join('\n'),
       /^a, b: .*: pgbouncer .*reconnect once\)\nc: .*: pgcm-etcd \(run: pgcm restart --pending\)$/m,
     );
+  });
+});
+
+describe('hosts that were only paused', () => {
+  const now = new Date('2026-01-02T00:10:00Z');
+
+  function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {
+    const entry = (kind: string, after: number, text: string): JournalEntry => {
+      const at = new Date(now.getTime() - minutesAgo * 60_000 + after).toISOString();
+      return { id: kind + at, at, kind, text, by: '', elapsed: undefined, outcome: undefined };
+    };
+    return [
+      entry('needless-failover', span, `PostgreSQL on ${member} kept running while pg03 replaced it.`),
+      entry('failover', 0, `pg03 has replaced ${member}: its host is silent`),
+    ];
+  }
+  const last = paused('pg01', 5, 3_000);
+  const several = [...last, ...paused('pg02', 20, 8_000), ...paused('pg01', 60, 1_500)];
+
+  it('get a note with the pauses, and with a limit above the longest', async () => {
+    const status = await look(never, { entries: Promise.resolve(several) });
+    assert.match(
+      status.notes.join(),
+      /3 failovers .* 3.0 s on pg01, 8.0 s on pg02, 1.5 s on pg01 .*pgcm config set silence-timeout=10s/,
+    );
+    assert.ok(isWell(status));
+  });
+
+  it('get none for one pause, after a day, for a long outage, or with a sufficient limit', () => {
+    for (const earlier of [[], last, paused('pg02', 1_441, 3_000), paused('pg02', 60, 300_000)])
+      assert.deepEqual(pausedHostFindings([...last, ...earlier], now), []);
+    assert.deepEqual(pausedHostFindings(several, now, 10_000), []);
   });
 });

@@ -1,11 +1,12 @@
 import * as grpc from '@grpc/grpc-js';
 import type { z } from 'zod';
-import { parseAddress } from '../../domain/address.js';
+import { parseAddress, type Address } from '../../domain/address.js';
 import type { NodeApi, PauseOrder } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { growsWith, type TimeoutOption } from '../../util/time/limits.js';
+import { probeHost } from '../../util/net/probe-host.js';
 import { tlsHost } from '../../util/net/tls-host.js';
 import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
 import { optionalInt64Text } from './fields.js';
@@ -82,13 +83,18 @@ export interface ClientIdentity {
  * @param endpoint host:port or unix:/path
  */
 export function nodeApi(endpoint: string, { tls, token }: ClientIdentity = {}): NodeApi {
-  const host = tlsHost(endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''));
+  const name = endpoint.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
+  const host = tlsHost(name);
+  const port = Number(/:(\d+)$/.exec(endpoint)?.[1]);
+  const isUp: NodeApi['isUp'] = async (within, signal) =>
+    port < 65_536 &&
+    (await probeHost({ host: name as Address, ports: [port] }, within, signal)) === 'answers';
   const options = { ...CHANNEL_OPTIONS, ...(tls && host.channel) };
   const client = new grpc.Client(endpoint, clientCredentials(tls, host), options);
   const service = failoverService();
   const apiFor = (member: string | undefined): NodeApi => {
     const call = caller(client, service, { endpoint, token, member });
-    const own = { endpoint, certificateExpires: host.expires, on: apiFor, close: () => client.close() };
+    const own = { endpoint, isUp, certificateExpires: host.expires, on: apiFor, close: () => client.close() };
     return { ...own, ...observers(call), ...changers(call) };
   };
   return apiFor(undefined);

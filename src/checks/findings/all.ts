@@ -35,6 +35,7 @@ import {
 import { servingFindings } from './serving.js';
 import { chooseTarget, standbyFindings, type TargetOptions } from './standbys.js';
 import { blockerFindings, type BlockerOptions } from './transactions.js';
+import { twinFindings } from './twins.js';
 import { careFindings } from './care.js';
 import { majorityFindings } from './majority.js';
 import { rehearsalConcerns, rehearsalFindings } from './rehearsal.js';
@@ -174,6 +175,7 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),
     ...careFindings(facts),
+    ...twinFindings(facts),
   ];
 }
 

@@ -22,7 +22,7 @@ export const run: Command<'upgrade'> = (context) => {
 
 function upgrade(context: CommandContext<'upgrade'>, opened: Opened): Promise<number> {
   const { config, flags: typed = [] } = context;
-  const flags = flagsOf(config, 'finish', 'back', 'force');
+  const flags = [...flagsOf(config, 'finish', 'back', 'force'), ...switchoverFlags(config)];
   if (config.finish) return request(context, opened, { kind: 'upgrade', summary: 'upgrade --finish', flags });
   if (config.back) {
     const { upgraded } = opened.known.spec ?? {};

@@ -1,6 +1,7 @@
 import { duringMove } from '../../checks/during-move.js';
 import { clusterStatus, type ClusterStatus } from '../../checks/status.js';
 import { ask, valueOf } from '../../checks/observe.js';
+import { patienceOf } from '../../checks/slow-node.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Log } from '../../domain/log.js';
 import type { MoveIn } from '../../domain/move/move-in.js';
@@ -70,12 +71,15 @@ export class StatusReader {
   async read(settle: Milliseconds, signal: AbortSignal): Promise<StatusReading> {
     // Later looks use the members of the previous one, so that a lost etcd costs one timeout instead of two.
     const listing = apiEndpoints(this.#config, this.#etcd, this.#log, signal, this.#endpoints);
+    const journal = this.#journal(signal);
     const [endpoints, found, notices, returned, entries, move] = await Promise.all([
       listing,
-      Promise.resolve(this.#endpoints ?? listing).then((known) => this.#status(known, settle, signal)),
+      Promise.resolve(this.#endpoints ?? listing).then((known) =>
+        this.#status(known, journal, settle, signal),
+      ),
       this.#vipNotices(signal),
       this.#returned(signal),
-      this.#journal(signal),
+      journal,
       this.#move(signal),
     ]);
     this.#endpoints = endpoints;
@@ -98,7 +102,12 @@ export class StatusReader {
     this.#connect([]);
   }
 
-  #status(endpoints: readonly string[], settle: Milliseconds, signal: AbortSignal): Promise<ClusterStatus> {
+  #status(
+    endpoints: readonly string[],
+    entries: Promise<readonly JournalEntry[] | undefined>,
+    settle: Milliseconds,
+    signal: AbortSignal,
+  ): Promise<ClusterStatus> {
     const [config, etcd, log] = [this.#config, this.#etcd, this.#log];
     return clusterStatus(
       {
@@ -113,9 +122,15 @@ export class StatusReader {
         etcdMembers: { voters: (on) => askVoters(etcd, on) },
         alarms: etcdAlarms(etcd),
         ...careSources(etcd, this.#identity.tls),
+        entries,
         apis: this.#connect(endpoints),
       },
-      { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'], settle },
+      {
+        etcd: config['etcd-timeout'],
+        inspection: config['health-check-timeout'],
+        settle,
+        patience: patienceOf(settle > 0 ? 'command' : 'view'),
+      },
       () => new Date(),
       signal,
     );

@@ -4,6 +4,7 @@ import { env, pid } from 'node:process';
 import type { ConfigOf } from '../../config/options.js';
 import { forbids, notice } from '../../checks/findings/finding.js';
 import { managerName } from '../../checks/observe.js';
+import { patienceOf } from '../../checks/slow-node.js';
 import { events } from '../../domain/events.js';
 import { managerLog } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
@@ -155,6 +156,7 @@ export function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptio
   const expiry = config['pause-expiry'];
   return {
     healthCheckTimeout: config['health-check-timeout'],
+    patience: patienceOf('command'),
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
     quietTimeout: config['quiet-timeout'],

@@ -1,4 +1,5 @@
 import { declaration, flagNames, type Config, type OptionName } from '../../config/options.js';
+import { isChosenLimit } from '../../util/time/limits.js';
 
 /** An operation passes options on to its switchover as flags of the form `failover:NAME:VALUE`. */
 
@@ -20,7 +21,9 @@ const passed = flagNames.filter((name) => {
 
 /** @param given the options on the command line */
 export function switchoverFlags(config: Partial<Config>, given: Iterable<string> = []): readonly string[] {
-  const names = passed.filter((name) => [...given].includes(name));
+  // The checks run in another process, which has neither the environment nor the file of this command.
+  const chosen = [...given, ...(isChosenLimit('health-check-timeout') ? ['health-check-timeout'] : [])];
+  const names = passed.filter((name) => chosen.includes(name));
   return names.map((name: OptionName) => `${PREFIX}${name}:${declaration(name).kind.toText(config[name])}`);
 }
 

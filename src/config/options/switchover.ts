@@ -20,10 +20,11 @@ export const switchoverOptions = {
   'health-check-timeout': option({
     kind: duration(),
     default: 2_000,
-    commands: ['supervise', 'failover', ...looking],
+    commands: ['supervise', ...moving, ...looking],
     explain:
-      'How long each node may take to answer the checks of pgcm failover, pgcm status or the web page. Clients are not ' +
-      'paused during these checks.',
+      'How long each node may take to answer the checks of a switchover, an upgrade, pgcm status or the web page. Clients are not ' +
+      'paused during these checks. Unless you set this option, a command waits up to 14s longer for a node whose host ' +
+      'accepts connections.',
   }),
   'lock-timeout': option({
     kind: duration(),

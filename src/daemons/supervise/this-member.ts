@@ -5,6 +5,7 @@ import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
 import { configFileInUse } from '../../adapters/postgres/settings/moved-file.js';
 import type { ConfigOf } from '../../config/options.js';
+import { HomeFile } from '../identity/home.js';
 import { replicationOptions } from '../local-postgres.js';
 import { parseAddress, type Address } from '../../domain/address.js';
 import type { ListedMember } from '../../domain/cluster/coordination.js';
@@ -12,6 +13,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
 import { ownAddresses } from '../../setup/host.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { requireKnownFormat } from '../../util/files/state-format.js';
 import { statePath } from '../../util/files/state-paths.js';
 
 /** @throws PgcmError `usage` if an option is missing */
@@ -70,13 +72,16 @@ export async function thisMember(config: ConfigOf<'supervise'>): Promise<ListedM
   const address = memberAddress(config['member-address'] || (listed?.slice(name.length + 1) ?? ''));
   const [, port = ''] = /:(\d+)$/.exec(config['bind-address']) ?? [];
   const host = address.includes(':') ? `[${address}]` : address;
-  return {
+  const self = {
     name,
     host: await hostId(config['agent-state-dir']),
     address,
     port: config['postgres-port'],
     api: `${host}:${port}`,
   };
+  await requireKnownFormat(config['agent-state-dir']);
+  await new HomeFile(statePath(config['agent-state-dir'], 'home.json')).settle(self);
+  return self;
 }
 
 /** @throws PgcmError `usage` if member-address is empty, and this host does not have exactly one IPv4 address */

@@ -6,6 +6,7 @@ import type { ConfigOf } from '../../config/options.js';
 import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
+import type { Milliseconds } from '../../domain/time.js';
 import { askVoters } from '../../adapters/etcd/voters.js';
 import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
@@ -30,7 +31,7 @@ import {
   topologyStore,
 } from '../parts.js';
 
-type Config = ConfigOf<'supervise'>;
+type Config = ConfigOf<'supervise'> & { readonly patience?: Milliseconds };
 
 /** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
 const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
@@ -57,7 +58,11 @@ async function collect(config: Config): Promise<never> {
       alarms: etcdAlarms(etcd),
       ...careSources(etcd, apiTls),
     },
-    timeouts: { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
+    timeouts: {
+      etcd: config['etcd-timeout'],
+      inspection: config['health-check-timeout'],
+      patience: config.patience,
+    },
     host: config['member-name'] || hostname(),
     onView: (view) => parent.send?.(viewText(view)),
   });

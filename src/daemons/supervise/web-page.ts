@@ -1,4 +1,5 @@
 import { hostname } from 'node:os';
+import { patienceOf } from '../../checks/slow-node.js';
 import { httpPlace } from '../../config/network-kinds.js';
 import type { ConfigOf } from '../../config/options.js';
 import { events } from '../../domain/events.js';
@@ -19,7 +20,11 @@ export function webPage(config: ConfigOf<'supervise'>, build: string, log: Log):
   if (config['web-page-queries'])
     log.warn(events.configWarning, {}, 'web-page-queries has no effect, because pgcm stores no statements');
   if (!config['web-page']) return { pages: [], services: [] };
-  const feed = new Feed({ program: packageFile('dist', 'pgcm', 'web-collector.js'), input: config, log });
+  const feed = new Feed({
+    program: packageFile('dist', 'pgcm', 'web-collector.js'),
+    input: { ...config, patience: patienceOf('view') },
+    log,
+  });
   const listensOn = httpPlace(config['http-address'], 'supervise')?.host ?? '';
   const hosts = [hostname(), config['member-name'], listensOn, ...config['web-page-hosts']];
   return {

@@ -164,6 +164,8 @@ export interface NodeApi {
    * answer, pgcm tries another.
    */
   readonly isShared?: true;
+  /** Whether the endpoint accepts a TCP connection, as it does even on a very busy host. Never throws. */
+  readonly isUp?: (within: Milliseconds, signal: AbortSignal) => Promise<boolean>;
   healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;
   inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
   unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;

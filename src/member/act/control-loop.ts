@@ -248,8 +248,9 @@ export class ControlLoop implements Service {
         return;
       }
       case 'stop':
-        await server.stop('immediate', signal);
+        // The time of this entry counts as the end of the host's pause, so it comes before the stop.
         if (view.local === 'primary' && this.#wasConfirmed && !view.isConfirmed) this.#noteReplacement(view);
+        await server.stop('immediate', signal);
         return;
       case 'restart':
         // The next iteration starts PostgreSQL.

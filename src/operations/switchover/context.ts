@@ -26,6 +26,8 @@ import { Watched } from './watched.js';
 
 export interface SwitchoverOptions extends CheckOptions {
   readonly healthCheckTimeout: Milliseconds;
+  /** How much longer the checks wait for a node whose host is up. */
+  readonly patience?: Milliseconds;
   readonly lockTimeout: Milliseconds;
   /** With `skip`, pgcm does not run a checkpoint. */
   readonly checkpointTimeout: Milliseconds | 'skip';

@@ -8,7 +8,14 @@ import { blockingFindings, switchoverFindings } from '../../checks/findings/all.
 import { describeFinding } from '../../checks/findings/finding.js';
 import { unloggedFindings } from '../../checks/findings/losses.js';
 import { chooseTarget } from '../../checks/findings/standbys.js';
-import { addressOf, ask, observe, primaryNode, REHEARSAL_TIMEOUT, valueOf } from '../../checks/observe.js';
+import {
+  addressOf,
+  askPatiently,
+  observe,
+  primaryNode,
+  REHEARSAL_TIMEOUT,
+  valueOf,
+} from '../../checks/observe.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
@@ -45,6 +52,7 @@ export async function examine(
       etcd: options.etcdTimeout,
       inspection: inspectionTimeout(options),
       health: options.healthCheckTimeout,
+      patience: options.patience,
       rehearsalAge,
     },
     signal,
@@ -55,9 +63,13 @@ export async function examine(
   // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
   if (primary !== undefined && valueOf(primary.inspection)?.postgres?.withoutRole === undefined) {
     const { api, name } = primary;
-    const timeout = inspectionTimeout(options);
+    const [timeout, { patience = 0 }] = [inspectionTimeout(options), options];
     context.unlogged ??= unloggedFindings(
-      await ask((on) => api.unloggedTables(timeout, on), api.endpoint, timeout, signal),
+      await askPatiently(
+        api,
+        { timeout, patience, ask: (limit, on) => api.unloggedTables(limit, on) },
+        signal,
+      ),
       name,
     );
     context.findings = [...context.findings, ...context.unlogged];
@@ -123,7 +135,7 @@ const INTERVAL: Milliseconds = 300;
 export function settleTimeout(options: SwitchoverOptions): Milliseconds {
   return (
     Math.max(...Object.values(settling)) +
-    3 * inspectionTimeout(options) +
+    3 * (inspectionTimeout(options) + (options.patience ?? 0)) +
     REHEARSAL_TIMEOUT +
     2 * options.etcdTimeout
   );

@@ -88,6 +88,8 @@ export const checkScript = `#!/bin/bash
 ${HEADER}
 case $1 in
 answers) # ADDRESS PORT
+    # On a copy of this machine, ADDRESS leads to the PgBouncer of the original.
+    [ -n "$(ip -4 -oneline address show to "$2/32")" ] || exit 1
     # Asks for GSSAPI encryption. PgBouncer declines before any login, also while it is paused or full, and logs
     # nothing. A bare connection would not do: the kernel accepts it even if PgBouncer is frozen.
     exec 2>/dev/null 3<>"/dev/tcp/$2/$3" || exit 1

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 export type StateEntry =
   | 'format' // the format version of all other entries
   | 'host' // the id of this host, which survives restarts
+  | 'home.json' // the addresses of the machine on which this member has last run
   | 'highest' // the newest entitlement record that this member has seen
   | 'last-known' // what etcd last said about the primary and about maintenance mode
   | 'order' // the id of the last order that has restarted or rebuilt this member

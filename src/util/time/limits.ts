@@ -12,11 +12,19 @@ export type TimeoutOption = `${string}-timeout`;
 export type Limit = Milliseconds | { readonly span: Milliseconds; readonly source: string };
 
 let values: ReadonlyMap<string, unknown> = new Map();
+let chosen: ReadonlySet<string> = new Set();
 
-/** Call this once, with the options that the running command has. */
-export function nameLimitsOf(options: ReadonlyMap<string, unknown>): void {
+/** Call this once, with the options that the running command has, and the names that the administrator has set. */
+export function nameLimitsOf(options: ReadonlyMap<string, unknown>, set: Iterable<string> = []): void {
   values = options;
+  chosen = new Set(set);
 }
+
+/** Whether a flag, a variable or the file sets this option. */
+export const isChosenLimit = (option: TimeoutOption): boolean => chosen.has(option);
+
+/** Whether the running command has this option, and nobody has set it. */
+export const isDefaultLimit = (option: TimeoutOption): boolean => values.has(option) && !chosen.has(option);
 
 /** For a limit that may be the value of one of these options. */
 export function setBy(span: Milliseconds, ...options: readonly TimeoutOption[]): Limit {

@@ -143,13 +143,14 @@ export class Collector {
       },
       history: { list: (on) => this.#listHistory(on) },
     };
+    // An etcd role from an earlier release cannot read the journal.
+    const journal = ask((on) => sources.journal.entries(on), 'etcd', timeouts.etcd, signal).then(valueOf);
     const [status, entries] = await Promise.all([
-      clusterStatus(all, timeouts, () => new Date(), signal),
-      // An etcd role from an earlier release cannot read the journal.
-      ask((on) => sources.journal.entries(on), 'etcd', timeouts.etcd, signal),
+      clusterStatus({ ...all, entries: journal }, timeouts, () => new Date(), signal),
+      journal,
     ]);
     const reports = this.#history?.listing.reports.slice(0, MOST_EVENTS) ?? [];
-    return { status, reports, entries: valueOf(entries) ?? this.#checked?.entries ?? [] };
+    return { status, reports, entries: entries ?? this.#checked?.entries ?? [] };
   }
 
   /** The reports are large, so they are read again only if there is a new one. */

@@ -73,6 +73,9 @@ export const journalKeys = {
   specs: `${keys.journal}specs/`,
 } as const;
 
+/** The machines that have the files of a member, but not its address. */
+export const twinsKey = `${keys.coordination}twins/`;
+
 /** How far each host has got in `pgcm move-in` or `pgcm move-back`. */
 export const moveInKey = `${keys.coordination}move-in`;
 

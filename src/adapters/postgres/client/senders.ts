@@ -7,9 +7,11 @@ import { settingInMs, type Connection, type Row } from './connection.js';
 
 /**
  * How long a standby may take to acknowledge a WAL record. A standby answers immediately, or after its next fsync if it
- * is busy. pgcm adds wal_writer_delay to this limit, because the primary may take that long to send the record.
+ * is busy. The time counts from the primary's own fsync, and grows with what the standby's last fsync took.
  */
 const ANSWERS_WITHIN: Milliseconds = 1_500;
+/** However slow the disks are, the inspection must end within its own limit. */
+const LONGEST_WAIT: Milliseconds = 4_000;
 const CHECK_INTERVAL: Milliseconds = 50;
 
 /**
@@ -39,6 +41,7 @@ export const SENDERS = `
          GREATEST(0, pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn()
                                           ELSE pg_current_wal_lsn() END, s.flush_lsn))::text AS lag,
          s.reply_time::text AS reply,
+         (extract(epoch FROM s.flush_lag) * 1000)::float8 AS flush_ms,
          (extract(epoch FROM clock_timestamp() - COALESCE(s.reply_time, s.backend_start)) * 1000)::float8
            AS silent_ms,
          s.replay_lsn IS NOT NULL AND NOT EXISTS (
@@ -58,6 +61,11 @@ const SETTINGS = `
  */
 const WRITE_A_RECORD = 'BEGIN; SELECT pg_current_xact_id(); ROLLBACK';
 
+const WAL_END = 'SELECT pg_current_wal_insert_lsn()::text AS lsn';
+
+/** A primary sends only what it has flushed. */
+const FLUSHED_BEYOND = 'SELECT WHERE pg_current_wal_flush_lsn() > $1::pg_lsn';
+
 interface Settings {
   readonly senderTimeout: Milliseconds;
   readonly statusInterval: Milliseconds;
@@ -71,6 +79,8 @@ interface SenderRow {
   /** The time of the last reply. It is only used to detect that a new reply has arrived. */
   readonly reply: string;
   readonly silentFor: Milliseconds;
+  /** How long the standby has lately needed to flush a record. 0 if it is idle. */
+  readonly flushTime: Milliseconds;
   readonly standby: boolean;
 }
 
@@ -80,7 +90,7 @@ interface SenderRow {
  *
  * A healthy but idle standby can be silent for seconds, so silence does not prove that a standby hangs. On a primary,
  * pgcm therefore forces a reply: it writes one WAL record, which every standby has to acknowledge immediately. The
- * function returns once all standbys have answered and caught up. It waits at most ANSWERS_WITHIN plus
+ * function returns once all standbys have answered and caught up. It waits at most LONGEST_WAIT plus
  * wal_writer_delay.
  */
 export async function inspectSenders(
@@ -95,17 +105,25 @@ export async function inspectSenders(
     // force a reply. pgcm assumes that the standbys have the same setting as this server.
     return before.map((one) => ({ ...one.sender, stale: longSilent(one, settings) }));
   }
+  const [end] = await connection.query(WAL_END);
   await connection.query(WRITE_A_RECORD);
-  const limit = monotonic() + ANSWERS_WITHIN + settings.writerDelay;
   const start = monotonic();
+  let ownFlush: Milliseconds = 0;
   for (;;) {
+    const waited = monotonic() - start - settings.writerDelay;
+    if ((await connection.query(FLUSHED_BEYOND, [end?.['lsn']])).length === 0) ownFlush = Math.max(0, waited);
     const now = await querySenders(connection);
     const judged = now.map((one) => ({
       ...one.sender,
       stale: judge(one, before, settings, monotonic() - start),
     }));
-    const waiting = now.some((one, i) => one.standby && judged[i]?.stale !== undefined);
-    if (!waiting || monotonic() > limit || signal.aborted) return judged;
+    const waiting = now.some(
+      (one, i) =>
+        one.standby &&
+        judged[i]?.stale !== undefined &&
+        waited <= ownFlush + ANSWERS_WITHIN + 2 * one.flushTime,
+    );
+    if (!waiting || waited > LONGEST_WAIT || signal.aborted) return judged;
     await sleep(CHECK_INTERVAL, signal);
   }
 }
@@ -170,6 +188,7 @@ function toSenderRow(row: Row): SenderRow {
     },
     reply: text('reply'),
     silentFor: Number(row['silent_ms']),
+    flushTime: Number(row['flush_ms'] ?? 0),
     standby: row['standby'] === true,
   };
 }

@@ -6,8 +6,11 @@
  *     fill-most   the primary fills most of its WAL segment, so that checkpoints create the next one
  *     ready-wal   the target creates its next WAL segment, and removes those that a promotion would remove
  *     fill-rest   the primary fills its WAL segment, except for what its clients will write until the pause
+ *     flush       the member makes TEST_FLUSHES synced writes beside its WAL, so that the caller can time them
  */
-export const preparationTasks = ['list-cache', 'load-cache', 'fill-most', 'ready-wal', 'fill-rest'] as const;
+export const preparationTasks = ['list-cache', 'load-cache', 'fill-most', 'ready-wal', 'fill-rest', 'flush'] as const;
+
+export const TEST_FLUSHES = 4;
 
 export type PreparationTask = (typeof preparationTasks)[number];
 

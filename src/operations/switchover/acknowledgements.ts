@@ -7,6 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runUntil } from '../../util/time/deadline.js';
 import { describeLimit, growsWith, type Limit } from '../../util/time/limits.js';
 import { attemptOf, planOf, type SwitchoverContext } from './context.js';
+import { slackOf } from './pausing/pace.js';
 
 /**
  * Each proxy has a timeout for pausing or resuming its clients. `pgcm failover` waits for that timeout plus this
@@ -56,7 +57,7 @@ export async function untilProxiesPaused(
   await untilNoneMissing(
     context,
     missing,
-    growsWith(context.options.pauseTimeout + GRACE, 'pause-timeout'),
+    growsWith(context.options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
     signal,
     {
       what: 'that they had paused their clients',
@@ -119,7 +120,7 @@ export async function untilProxiesRun(
   await untilNoneMissing(
     context,
     missing,
-    growsWith(context.options.resumeTimeout + GRACE, 'resume-timeout'),
+    growsWith(context.options.resumeTimeout + GRACE + slackOf(context), 'resume-timeout'),
     signal,
     {
       what: 'that they had resumed their clients',

@@ -5,6 +5,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { retry } from '../../util/time/retry.js';
 import type { SwitchoverContext } from './context.js';
+import { handoverLimit } from './pausing/pace.js';
 
 /**
  * Returns the mandate: the proof that this `pgcm failover` process holds the failover lock in etcd. pgcm sends the
@@ -12,7 +13,7 @@ import type { SwitchoverContext } from './context.js';
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
-  const mandate = { switchover: holder.id, lockRevision: held.revision, handover: options.handoverTimeout };
+  const mandate = { switchover: holder.id, lockRevision: held.revision, handover: handoverLimit({ held, options }) };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }
 

@@ -6,6 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
 import { notice } from '../../checks/findings/finding.js';
+import { slackOf } from './pausing/pace.js';
 
 interface Task {
   readonly on: 'primary' | 'target';
@@ -15,9 +16,14 @@ interface Task {
   readonly cost: string;
 }
 
+/** Filling a segment takes dozens of commits. */
+const FILL_EXCHANGES = 8;
+
 const [COLD, LONGER] = ['the new primary may be slow at first', 'clients may wait longer'];
 
-const tasks: Readonly<Record<PreparationTask, Task>> = {
+type Saving = Exclude<PreparationTask, 'flush'>;
+
+const tasks: Readonly<Record<Saving, Task>> = {
   'list-cache': { on: 'primary', limit: 10_000, what: 'list the cached pages', cost: COLD },
   'load-cache': { on: 'target', limit: 10_000, what: "load all of the primary's cached pages", cost: COLD },
   'fill-most': { on: 'primary', limit: 5_000, what: 'fill the WAL segment', cost: LONGER },
@@ -31,7 +37,7 @@ const tasks: Readonly<Record<PreparationTask, Task>> = {
  */
 export async function prepareFor(
   context: SwitchoverContext,
-  task: PreparationTask,
+  task: Saving,
   signal: AbortSignal,
   cached: readonly CachedRelation[] = [],
 ): Promise<readonly CachedRelation[]> {
@@ -40,7 +46,7 @@ export async function prepareFor(
   const node = planOf(context)[on];
   try {
     return (
-      (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit, signal)) ?? []
+      (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit + FILL_EXCHANGES * slackOf(context), signal)) ?? []
     );
   } catch (error) {
     if (signal.aborted || hasCode(error, 'lock-lost')) throw error;

@@ -3,7 +3,7 @@ import { events } from '../../domain/events.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
+import { growsWith } from '../../util/time/limits.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
 import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
@@ -19,6 +19,7 @@ import { pause } from './steps/pause.js';
 import { protect } from './steps/protect.js';
 import { rejoin } from './steps/rejoin.js';
 import { verify } from './steps/verify.js';
+import { slackOf } from './pausing/pace.js';
 
 /**
  * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here.
@@ -120,7 +121,7 @@ async function store(context: SwitchoverContext, report: SwitchoverReport): Prom
   try {
     await runWithDeadline(
       what,
-      setBy(options.etcdTimeout, 'etcd-timeout'),
+      growsWith(options.etcdTimeout + slackOf(context, 'etcd-timeout'), 'etcd-timeout'),
       new AbortController().signal,
       (on) => history.add(report, on),
     );

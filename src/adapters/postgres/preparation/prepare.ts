@@ -6,6 +6,7 @@ import type { ServerOptions } from '../options.js';
 import { listCache, loadCache } from './cache.js';
 import { fillSegment } from './fill-segment.js';
 import { readyWal } from './future-segments.js';
+import { testFlushes } from './test-flushes.js';
 
 /** The caller has a shorter limit, and cancels the work. This one ends it if the caller's host is gone. */
 const LIMIT: Milliseconds = 120_000;
@@ -16,6 +17,7 @@ export function prepare(
   { task, cached }: Preparation,
   signal: AbortSignal,
 ): Promise<readonly CachedRelation[]> {
+  if (task === 'flush') return runWithDeadline(`writing to ${dataDirectory}`, LIMIT, signal, () => testFlushes(dataDirectory).then(() => []));
   if (task === 'load-cache')
     return runWithDeadline(`reading ${dataDirectory}`, LIMIT, signal, (on) =>
       loadCache(dataDirectory, cached, on).then(() => []),

@@ -43,7 +43,9 @@ export class LocalOldPrimary implements OldPrimary {
   async untilReplayed(target: string, limit: Milliseconds, signal: AbortSignal): Promise<boolean> {
     const began = monotonic();
     let mark: { readonly position: string; readonly at: Milliseconds } | undefined;
+    let commit = Infinity;
     while (monotonic() - began < limit) {
+      const asked = monotonic();
       // A standby reports its replay position only when it receives WAL. So each poll writes some.
       const [row] = await this.#connection.query(
         `SET LOCAL synchronous_commit = local;
@@ -54,7 +56,9 @@ export class LocalOldPrimary implements OldPrimary {
       );
       const now = monotonic();
       const isReplayed = row?.['replayed'] === true;
-      const accepted = Math.min(CLOSE.max, Math.max(CLOSE.min, (now - began) / 10));
+      // The news of a replay takes a few commits, which is long on a slow disk.
+ commit = Math.min(commit, now - asked);
+      const accepted = Math.min(CLOSE.max, Math.max(CLOSE.min, (now - began) / 10)) + 4 * commit;
       if (mark !== undefined && isReplayed && now - mark.at <= accepted) return true;
       if (mark === undefined || isReplayed) mark = { position: textOf(row?.['position']), at: now };
       const pause = Math.min(MAX_POLL_INTERVAL, 5 + (now - mark.at) / 10);

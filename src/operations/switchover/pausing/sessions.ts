@@ -12,6 +12,7 @@ import { hasPausedNow } from '../acknowledgements.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { transactionsOn } from './blockers.js';
+import { slackOf } from './pace.js';
 
 const INTERVAL: Milliseconds = 10;
 
@@ -55,7 +56,7 @@ export async function closeSessions(
     log.warn(events.sessionsClose, { error: describeError(error) }, text);
     return [];
   };
-  await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT, signal, async (on) => {
+  await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT + slackOf(context), signal, async (on) => {
     await request(on);
     await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
   }).catch(goOn);

@@ -11,6 +11,9 @@ import { apiOf, mandateOf, retryRequest } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { checkpoint } from './checkpoint.js';
 import { prepareFor } from '../preparations.js';
+import { describePatience, waitWhileAdvancing } from '../slow-work.js';
+import type { Gauge } from '../../../util/time/advancing.js';
+import { paceOf } from '../pausing/pace.js';
 
 /** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
 const CHECKPOINTS_LAST: Milliseconds = 2_000;
@@ -23,7 +26,7 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
   name: 'catch-up',
   describe: (context) =>
     handsOver(context)
-      ? `wait up to ${formatDuration(context.options.catchUpTimeout)} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
+      ? `wait up to ${describePatience(context.options.catchUpTimeout, 'catch-up-timeout')} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
       : 'skipped, because only a native cluster needs this',
   async run(context, signal) {
     if (!handsOver(context)) return;
@@ -31,7 +34,7 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
     const isReady = await prepare(context, signal);
     if (!isReady) return;
     await prepareFor(context, 'ready-wal', signal);
-    if (monotonic() - began >= CHECKPOINTS_LAST) {
+    if (monotonic() - began >= CHECKPOINTS_LAST + paceOf(context).checkpoint) {
       await checkpoint.run(context, signal);
       await prepare(context, signal);
     }
@@ -44,12 +47,13 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
   const { catchUpTimeout: timeout, force } = context.options;
   const { primary, target: member } = planOf(context);
   const api = apiOf(context, primary);
-  const state = await runWithDeadline(
+  const wait = (): Promise<TargetState> => runWithDeadline(
     `waiting for ${member} to catch up with ${primary}`,
     growsWith(timeout + GRACE, 'catch-up-timeout'),
     signal,
     (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
   );
+  const state = await waitWhileAdvancing(context, { step: catchUp.name, option: 'catch-up-timeout', gauge: backlogOf(context), isLate: (found) => found === 'replaying' }, wait);
   if (state === 'ready') return true;
   const text = `after ${formatDuration(timeout)} (catch-up-timeout), ${member} ${lacks[state]}`;
   if (state !== 'replaying' || !force) throw new PgcmError('refused', text);
@@ -59,6 +63,19 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
     `overridden by --force: ${text}`,
   );
   return false;
+}
+
+/** Only a new low is progress. A target that replays more slowly than the primary writes would never be ready. */
+function backlogOf(context: SwitchoverContext): Gauge {
+  const { primary, target } = planOf(context);
+  let least = Infinity;
+  return async (signal) => {
+    const { checkup, postgres } = await apiOf(context, primary).inspect(context.options.catchUpTimeout, signal);
+    const backlog = checkup?.server?.replays.find(({ name }) => name === target)?.backlog;
+    if (backlog === undefined) return undefined;
+    least = Math.min(least, backlog + (postgres?.senders.find(({ name }) => name === target)?.lag ?? 0));
+    return `${target} has ${Math.ceil(least / 2 ** 20)} MB of WAL left to replay`;
+  };
 }
 
 const lacks: Readonly<Record<Exclude<TargetState, 'ready'>, string>> = {

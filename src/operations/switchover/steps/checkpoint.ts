@@ -1,51 +1,66 @@
 import { describeError, hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { monotonic } from '../../../util/time/clock.js';
-import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
+import { monotonic, timerSpan } from '../../../util/time/clock.js';
+import { runWithDeadline, withTimeout } from '../../../util/time/deadline.js';
+import { setBy, isDefaultLimit } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { prepareFor, warmTarget } from '../preparations.js';
+import { notePace } from '../pausing/pace.js';
+import { measureFlushes, refuseUnlessForced, requireMoveFits } from '../pausing/forecast.js';
+import { describePatience } from '../slow-work.js';
+import { whileAdvancing, type Gauge } from '../../../util/time/advancing.js';
+import { overridable } from '../../../checks/findings/finding.js';
+
+/** After a longer checkpoint, another one is worth its time, as long as each is a third shorter than the last. */
+const SHORT: Milliseconds = 1_000;
 
 /**
  * The switchover step that runs two checkpoints on the old primary. In a later step, the old primary shuts down while
  * the clients are paused. This shutdown must write all dirty pages. A checkpoint before the pause leaves few dirty
  * pages to write. The first checkpoint can take a long time, so a second one flushes the pages that were dirtied in the
- * meantime. If a checkpoint fails, the switchover continues, because the only harm is a longer pause.
+ * meantime. The step refuses the switchover if a checkpoint does not end, or if the move would outlast the pause.
  */
 export const checkpoint: SwitchoverStep<SwitchoverContext> = {
   name: 'checkpoint',
+ refuses: true,
   describe(context) {
     const { options, plan } = context;
     const { checkpointTimeout: timeout } = options;
     if (timeout === 'skip') return 'skipped, because no-checkpoint is set';
     if (hasNoRole(context)) return 'skipped, because pgcm cannot query PostgreSQL on the primary';
     const warm = handsOver(context) ? `load the primary's cached pages on ${plan?.target ?? ''}; ` : '';
-    return `${warm}make two checkpoints on ${plan?.primary ?? ''}, in at most ${formatDuration(timeout)}`;
+    return `${warm}make two checkpoints on ${plan?.primary ?? ''}, in at most ${runsPostgres(context) ? describePatience(timeout, 'checkpoint-timeout') : formatDuration(timeout)}`;
   },
   async run(context, signal) {
     const { log, options } = context;
     const { primary } = planOf(context);
     const timeout = options.checkpointTimeout;
+    await measureFlushes(context, signal);
+ requireMoveFits(context);
     if (timeout === 'skip' || hasNoRole(context)) return;
     await warmTarget(context, signal);
     await prepareFor(context, 'fill-most', signal);
     try {
-      await runWithDeadline('checkpoint', setBy(timeout, 'checkpoint-timeout'), signal, (on) =>
-        twice(context, timeout, on),
-      );
+      await withinLimit(context, timeout, signal);
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
+      const why = describeError(error);
+      if (hasCode(error, 'timed-out', 'unavailable')) {
+        const text = `the checkpoint has not ended, so clients would wait for the rest of it: ${why}`;
+        refuseUnlessForced(context, overridable('checkpoint-unfinished', primary, text, 'check its disk, and try again, or raise checkpoint-timeout'));
+      }
       log.warn(
         events.checkpointError,
-        { node: primary, error: describeError(error) },
+        { node: primary, error: why },
         'the checkpoint failed, but the switchover continues: the old primary may take longer to shut down, so clients may wait longer',
       );
     }
+    requireMoveFits(context);
   },
 };
 
@@ -55,10 +70,33 @@ function hasNoRole({ facts }: SwitchoverContext): boolean {
   return (primary && valueOf(primary.inspection))?.postgres?.withoutRole !== undefined;
 }
 
-async function twice(context: SwitchoverContext, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
+/** Only on the server's own host can pgcm see whether a checkpoint advances. */
+function runsPostgres({ facts }: SwitchoverContext): boolean {
+  const primary = facts && primaryNode(facts);
+  return (primary && valueOf(primary.inspection))?.checkup?.runsPostgres === true;
+}
+
+async function withinLimit(context: SwitchoverContext, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
+  const limit = setBy(timeout, 'checkpoint-timeout');
+  if (!isDefaultLimit('checkpoint-timeout') || !runsPostgres(context))
+    return runWithDeadline('checkpoint', limit, signal, (on) => repeatedly(context, timeout, timeout, on));
+  // The primary itself ends a checkpoint that stands still. So it only has to stay alive.
   const api = apiOf(context, planOf(context).primary);
-  const deadline = monotonic() + timeout;
-  for (let round = 0; round < 2; round += 1) {
-    await retryRequest(signal, () => api.checkpoint(mandateOf(context), deadline - monotonic(), signal));
-  }
+  const gauge: Gauge = (on) => api.probe(0, timeout, on).then(monotonic);
+  return whileAdvancing({ what: 'checkpoint', gauge, stall: limit }, signal, (on) => repeatedly(context, Infinity, timeout, on));
+}
+
+/** @param retryFor how long a request that fails is repeated */
+async function repeatedly(context: SwitchoverContext, limit: Milliseconds, retryFor: Milliseconds, signal: AbortSignal): Promise<void> {
+  const api = apiOf(context, planOf(context).primary);
+  const end = monotonic() + limit;
+  const once = (): Promise<Milliseconds> =>
+    retryRequest(withTimeout(signal, retryFor), async () => {
+      const began = monotonic();
+      await api.checkpoint(mandateOf(context), timerSpan(end - began), signal);
+      return Math.round(monotonic() - began);
+    });
+  let [before, last] = [await once(), await once()];
+  while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end) [before, last] = [last, await once()];
+  notePace(context, { checkpoint: last });
 }

@@ -2,12 +2,13 @@ import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { HeldLock } from '../../../domain/stores.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { growsWith } from '../../../util/time/limits.js';
+import { growsWith, isDefaultLimit } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
+import { slackOf } from '../pausing/pace.js';
 
 /** Takes the failover lock in etcd, so that only one switchover at a time runs in the cluster. */
 export const lock: SwitchoverStep<SwitchoverContext> = {
@@ -33,7 +34,7 @@ export const lock: SwitchoverStep<SwitchoverContext> = {
   undo: {
     name: 'unlock',
     describe: () => 'release the lock',
-    timeout: ({ options }) => options.etcdTimeout,
+    timeout: (context) => context.options.etcdTimeout + slackOf(context, 'etcd-timeout'),
     option: 'etcd-timeout',
     async run({ held, log }, signal) {
       if (held === undefined) return;
@@ -53,16 +54,19 @@ export const lock: SwitchoverStep<SwitchoverContext> = {
 
 async function acquire(context: SwitchoverContext, signal: AbortSignal): Promise<HeldLock> {
   const { options, holder } = context;
+  // The default is meant for the wait behind another switchover. Even a free lock takes several writes to etcd.
+  const isFree = !context.findings.some(({ kind }) => kind === 'lock-held');
+  const limit = options.lockTimeout + (isFree && isDefaultLimit('lock-timeout') ? 2 * options.etcdTimeout : 0);
   const waiting = new AbortController();
   const timer = setTimeout(
     () =>
       waiting.abort(
         new PgcmError(
           'timed-out',
-          `pgcm did not get the failover lock within ${formatDuration(options.lockTimeout)} (lock-timeout)`,
+          `pgcm did not get the failover lock within ${formatDuration(limit)} (lock-timeout)`,
         ),
       ),
-    options.lockTimeout,
+    limit,
   );
   try {
     return await context.lock.acquire(holder, AbortSignal.any([signal, waiting.signal]));

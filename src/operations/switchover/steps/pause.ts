@@ -18,6 +18,7 @@ import type { SwitchoverStep } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
+import { expectedMove, slackOf } from '../pausing/pace.js';
 
 /**
  * Extra time on top of pause-timeout. A node gives up pausing its clients after pause-timeout, and then needs a moment
@@ -92,7 +93,7 @@ async function attempt(
   const isLast = !mayRepeat(context) || wanted * 1.5 > options.pauseTimeout;
   const limit = isLast ? options.pauseTimeout : wanted;
   try {
-    await runWithDeadline('pause', growsWith(options.pauseTimeout + GRACE, 'pause-timeout'), signal, (on) =>
+    await runWithDeadline('pause', growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'), signal, (on) =>
       pauseAll(context, pausing, limit, on),
     );
     return 'paused';
@@ -153,12 +154,12 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   const { pausing, options } = context;
   if (pausing === undefined)
     throw new PgcmError('internal', 'cannot move the primary before the pause step has run');
-  const left = timeLeft(pausing.since, options.pauseExpiry);
+  const left = timeLeft(pausing.since, context);
   // A node without a proxy does not report whether its clients are still paused. So pgcm pauses them again.
   if (pausing.byRpc.length > 0) {
     await runWithDeadline(
       'pausing again',
-      growsWith(options.pauseTimeout + GRACE, 'pause-timeout'),
+      growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
       signal,
       (on) =>
         all(
@@ -167,16 +168,17 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
           ),
         ),
     );
-    timeLeft(pausing.since, options.pauseExpiry);
+    timeLeft(pausing.since, context);
   }
   requireProxiesPaused(context, pausing);
 }
 
 /** @throws PgcmError `timed-out` if the pause could expire before the primary has moved */
-function timeLeft(since: Milliseconds, expiry: Milliseconds | 'never'): Milliseconds | 'never' {
+function timeLeft(since: Milliseconds, context: SwitchoverContext): Milliseconds | 'never' {
+ const { pauseExpiry: expiry, force } = context.options;
   if (expiry === 'never') return 'never';
   const left = Math.floor(since + expiry - monotonic());
-  if (left >= Math.min(TIME_RESERVED_FOR_MOVE, expiry / 2)) return left;
+  if (left >= Math.min(TIME_RESERVED_FOR_MOVE, expiry / 2) && (force || left >= expectedMove(context))) return left;
   throw new PgcmError(
     'timed-out',
     `the pause ends in ${formatDuration(Math.max(0, left))} (pause-expiry is ${formatDuration(expiry)}), ` +

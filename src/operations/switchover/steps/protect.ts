@@ -4,11 +4,11 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
 import { describeLimit, setBy } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../domain/spans.js';
 import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
+import { describePatience, whileMembersAdvance } from '../slow-work.js';
 
 const POLL_INTERVAL: Milliseconds = 100;
 
@@ -16,14 +16,14 @@ const POLL_INTERVAL: Milliseconds = 100;
 const INSPECTION_INTERVAL: Milliseconds = 2_000;
 
 /** Waits until a standby may be promoted again. Until then, the cluster would not survive the loss of the primary. */
-export const protect: SwitchoverStep<SwitchoverContext> = withStepTimeout({
+const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: 'protect',
   cleanup: true,
   describe(context) {
     const { rejoinTimeout: timeout } = context.options;
     if (!handsOver(context)) return 'skipped, because the cluster manager chooses the next standby';
     if (timeout === 'skip') return 'skipped, because no-rejoin is set';
-    return `wait up to ${formatDuration(timeout)} until a standby may be promoted again`;
+    return `wait up to ${describePatience(timeout, 'rejoin-timeout')} until a standby may be promoted again`;
   },
   timeout: (context) => limitOf(context) + 2 * inspectionTimeout(context.options),
   option: 'rejoin-timeout',
@@ -46,6 +46,8 @@ export const protect: SwitchoverStep<SwitchoverContext> = withStepTimeout({
     }
   },
 });
+
+export const protect: SwitchoverStep<SwitchoverContext> = whileMembersAdvance((context, member) => member !== context.plan?.target, once);
 
 function limitOf(context: SwitchoverContext): Milliseconds {
   const { rejoinTimeout: timeout } = context.options;

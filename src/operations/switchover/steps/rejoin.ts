@@ -3,10 +3,10 @@ import { PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import { reportedSteps, type Finding } from '../../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { formatDuration } from '../../../domain/spans.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
+import { describePatience, whileMembersAdvance } from '../slow-work.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
@@ -18,12 +18,12 @@ const GRACE: Milliseconds = 3_000;
  * Waits until the old primary is a standby that receives WAL. If PostgreSQL is down on that node, pgcm asks the cluster
  * manager to start PostgreSQL. If the node's WAL has diverged from the new primary, pgcm makes no such request.
  */
-export const rejoin: SwitchoverStep<SwitchoverContext> = withStepTimeout({
+const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   name: reportedSteps.rejoin,
   cleanup: true,
   describe({ options: { rejoinTimeout: timeout }, plan }) {
     if (timeout === 'skip') return 'skipped, because no-rejoin is set';
-    return `bring ${plan?.primary ?? ''} back as a standby, in at most ${formatDuration(timeout)}`;
+    return `bring ${plan?.primary ?? ''} back as a standby, in at most ${describePatience(timeout, 'rejoin-timeout')}`;
   },
   timeout: ({ options }) => (options.rejoinTimeout === 'skip' ? 0 : options.rejoinTimeout) + GRACE,
   option: 'rejoin-timeout',
@@ -45,6 +45,8 @@ export const rejoin: SwitchoverStep<SwitchoverContext> = withStepTimeout({
     throw new PgcmError('refused', `${old} was not brought back as a standby: ${outcome.why}${run}`);
   },
 });
+
+export const rejoin: SwitchoverStep<SwitchoverContext> = whileMembersAdvance((context, member) => member === planOf(context).primary, once);
 
 function forced(old: string): Finding {
   return notice(

@@ -1,0 +1,68 @@
+import { TEST_FLUSHES, type PreparationTask } from '../../../domain/cluster/preparation.js';
+import { describeWeighed, overridable } from '../../../checks/findings/finding.js';
+import type { Finding } from '../../../domain/cluster/switchover.js';
+import { hasCode } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import { formatDuration } from '../../../domain/spans.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { handsOver, planOf, type SwitchoverContext } from '../context.js';
+import { requireNone } from '../examine.js';
+import { apiOf, mandateOf } from '../nodes.js';
+import { expectedMove, notePace, paceOf } from './pace.js';
+
+/** With such flushes, all default limits suffice. */
+const QUICK: Milliseconds = 10;
+
+const MEASURE_LIMIT: Milliseconds = 20_000;
+
+/** The times that members publish are too coarse and too old for a promise to clients, so this measures afresh. */
+export async function measureFlushes(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
+  if (!handsOver(context) || paceOf(context).slowest !== '') return;
+  const { primary, target } = planOf(context);
+  const [old, next] = await Promise.all([flushOn(context, primary, signal), flushOn(context, target, signal)]);
+  notePace(context, { flush: Math.max(old, next), slowest: next > old ? target : primary });
+}
+
+async function flushOn(context: SwitchoverContext, member: string, signal: AbortSignal): Promise<Milliseconds> {
+  const time = async (task: PreparationTask): Promise<Milliseconds> => {
+    const began = monotonic();
+    try {
+      await apiOf(context, member).prepareMove?.({ task, cached: [] }, mandateOf(context), MEASURE_LIMIT, signal);
+    } catch (error) {
+      if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
+      // For example, the member runs an earlier release.
+      if (!hasCode(error, 'timed-out')) return 0;
+    }
+    return (monotonic() - began) / TEST_FLUSHES;
+  };
+  const first = await time('flush');
+  if (first < QUICK) return 0;
+  // Neither one spike nor the way to the member may count. Without a list, `load-cache` does nothing.
+  const best = Math.min(first, await time('flush'));
+  return Math.max(0, Math.round(best - (await time('load-cache'))));
+}
+
+/** @throws PgcmError `refused` if the move would outlast the pause */
+export function requireMoveFits(context: SwitchoverContext): void {
+  const { pauseExpiry, promoteTimeout, isOutage } = context.options;
+  const [option, limit] = pauseExpiry !== 'never' && pauseExpiry <= promoteTimeout ? ['pause-expiry', pauseExpiry] : ['promote-timeout', promoteTimeout];
+  const expected = expectedMove(context);
+  // An upgrade has a forecast of its own.
+  if (isOutage === true || expected <= limit) return;
+  const { flush, slowest, checkpoint } = paceOf(context);
+  const [member, cause] = checkpoint > expected / 2
+      ? [planOf(context).primary, `the last checkpoint took ${formatDuration(checkpoint)}`]
+      : [slowest, `a synced write takes ${formatDuration(flush)}`];
+  const seconds = Math.ceil(expected / 1_000);
+  refuseUnlessForced(context, overridable('pause-too-long', member,
+    `${cause}, so clients would wait about ${seconds}s, but ${option} is ${formatDuration(limit)}`,
+    `try again when the disk is faster, or if clients can wait that long, use --${option} ${Math.ceil(1.5 * seconds)}s`));
+}
+
+export function refuseUnlessForced(context: SwitchoverContext, finding: Finding): void {
+  const { kind, weight } = finding;
+  context.findings = [...context.findings.filter((one) => one.kind !== kind), finding];
+  if (!context.options.force) requireNone([finding]);
+  context.log.warn(events.checkFinding, { kind, weight }, describeWeighed(finding, true));
+}

@@ -55,6 +55,7 @@ const absences: Record<DecisionName, Absence> = {
   elsewhere: 'in the model, a standby finds the primary by itself',
   outdated: outside,
   claimed: noTime,
+  backlog: noTime,
   requested: outside,
   'requested-away': 'handover.test.ts shows that no handover is clean without this row',
   'giving-up': 'serving.test.ts shows that a primary behind a firewall keeps its role without this row',

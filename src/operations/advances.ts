@@ -10,7 +10,8 @@ export class Advances {
   see(reports: readonly Pick<MemberReport, 'name' | 'progress'>[]): ReadonlyMap<string, Milliseconds> {
     const now = monotonic();
     for (const { name, progress } of reports) {
-      if (progress !== undefined && progress !== this.#last.get(name)?.progress) this.#last.set(name, { progress, at: now });
+      if (progress !== undefined && progress !== this.#last.get(name)?.progress)
+        this.#last.set(name, { progress, at: now });
     }
     return new Map([...this.#last].map(([name, { at }]) => [name, now - at]));
   }

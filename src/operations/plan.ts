@@ -77,7 +77,8 @@ function choose(world: World): Next {
   const silent = operation.orders
     .filter(({ kind, member }) => QUICK.includes(kind) && !answerOf(world, member))
     .map(({ member }) => member);
-  if (silent.length > 0) return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
+  if (silent.length > 0)
+    return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
   // A failover has priority. But new settings, or older data, may be all that a primary needs to start.
   if (primary === '' && !['configure', 'restore', 'upgrade'].includes(operation.kind))
     return withoutPrimary(world, phase);

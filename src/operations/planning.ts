@@ -38,7 +38,7 @@ export interface World {
   /** The time since the last step of the operation. */
   readonly waited: Milliseconds;
   /** The time since each member has last reported progress. */
- readonly sinceProgress?: ReadonlyMap<string, Milliseconds>;
+  readonly sinceProgress?: ReadonlyMap<string, Milliseconds>;
   /** The time by which the operation is overdue. */
   readonly late: Milliseconds;
   readonly now: string;
@@ -113,7 +113,12 @@ function awaited(world: World): readonly string[] {
   return world.primary === '' ? world.members : owing;
 }
 
-export function waitAtMost(world: World, limit: Milliseconds, what: string, members?: readonly string[]): Next {
+export function waitAtMost(
+  world: World,
+  limit: Milliseconds,
+  what: string,
+  members?: readonly string[],
+): Next {
   if (stoodStill(world, members) < limit) return wait(what);
   return end('stopped', `pgcm has waited in vain until ${what}. To see why, run: pgcm status`);
 }

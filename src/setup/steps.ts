@@ -68,9 +68,9 @@ export async function insist(
   let problem = '';
   const holds = async (): Promise<boolean> => {
     try {
- const result = await check();
- problem = '';
- return result;
+      const result = await check();
+      problem = '';
+      return result;
     } catch (error) {
       if (!(error instanceof PgcmError) || hasCode(error, 'refused')) throw error;
       problem = `: ${describeError(error)}`;
@@ -78,8 +78,12 @@ export async function insist(
     }
   };
   if (typeof limit === 'object') {
-    await whileAdvancing({ what, ...limit }, signal, (on) => until(holds, { what, every: POLL_INTERVAL }, on)).catch((error: unknown) => {
-      throw error instanceof Stalled ? new PgcmError('timed-out', `${error.message}${problem}. ${advice}`) : error;
+    await whileAdvancing({ what, ...limit }, signal, (on) =>
+      until(holds, { what, every: POLL_INTERVAL }, on),
+    ).catch((error: unknown) => {
+      throw error instanceof Stalled
+        ? new PgcmError('timed-out', `${error.message}${problem}. ${advice}`)
+        : error;
     });
     return;
   }

@@ -151,7 +151,7 @@ function enforce(
 ): () => void {
   if (typeof limit === 'object' && 'advancing' in limit) {
     const effort = effortOf(() => (pid === undefined ? [] : familyOf(pid)));
-const gauge = limit.gaugeFrom?.(effort) ?? effort;
+    const gauge = limit.gaugeFrom?.(effort) ?? effort;
     return watchProgress({ what: `${what}: killed by pgcm`, gauge, ...limit.advancing }, end);
   }
   const late = (): void =>

@@ -3,9 +3,10 @@ import { execFileSync } from 'node:child_process';
 import {
   existsSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
+  readdirSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -136,6 +137,28 @@ describe('a restore beside a live server', () => {
       `CREATE TABLE ${name} TABLESPACE ${name} AS SELECT generate_series(1, 100) AS n`,
     );
   }
+
+  it('keeps its files when the repository fails during the copy, and again during the replay', async (test) => {
+    await sql('CREATE TABLE t AS SELECT 42 AS n');
+    const [last, path] = [await archive(), process.env['PATH'] ?? ''];
+    const script = `#!/bin/sh
+      PATH='${path}'
+      case "$*" in
+        *--delta*) ;;
+        *' restore '*) pgbackrest "$@"; ln ${at('copy/data/PG_VERSION')} ${at('first')}; exit 49 ;;
+        *'archive-get ${last}'*) mkdir ${at('copy/failed')} && exit 49 ;;
+      esac
+      exec pgbackrest "$@"`;
+    mkdirSync(at('programs'));
+    writeFileSync(at('programs/pgbackrest'), script, { mode: 0o700 });
+    process.env['PATH'] = `${at('programs')}:${path}`;
+    test.after(() => void (process.env['PATH'] = path));
+    const { ask } = await copyAt(END);
+    assert.deepEqual(
+      [await ask('SELECT n FROM t'), statSync(at('first')).nlink, existsSync(at('copy/failed'))],
+      [42, 2, true],
+    );
+  });
 
   it('leaves a tablespace alone that is newer than the backup, however it ends', async () => {
     await tablespace('fast');

@@ -99,6 +99,24 @@ describe('copying the data of the primary', () => {
     );
   });
 
+  it("outlasts the primary's wal_sender_timeout, also with options of the administrator", async (test) => {
+    const set = async (value: string): Promise<void> => {
+      await primary.ask(`ALTER SYSTEM SET wal_sender_timeout = ${value}`);
+      await primary.ask('SELECT pg_reload_conf()');
+    };
+    test.after(() => set('DEFAULT'));
+    await set('500');
+    const options = withBackupProgram(`exec ${join(BINARIES, 'pg_basebackup')} --max-rate=10M "$@"`);
+    const standbyConninfo = `${options.standbyConninfo} options='-c work_mem=5MB'`;
+    const copying = copy({ ...options, standbyConninfo }, primary.upstream, () => undefined, never);
+    const streams = `SELECT count(*) > 0 FROM pg_stat_replication WHERE application_name = 'pgcm copy' AND state = 'streaming'`;
+    await eventually(async () => (await primary.ask(streams)) === true);
+    const [group = assert.fail('the copy has ended')] = childrenNamed('pg_basebackup');
+    process.kill(-group, 'SIGSTOP');
+    setTimeout(() => process.kill(-group, 'SIGCONT'), 1_500);
+    await assert.doesNotReject(copying);
+  });
+
   it('if pg_basebackup is killed, the incomplete copy is removed', async () => {
     // With --max-rate=1M, pg_basebackup needs many seconds. So it is still running when the test kills it.
     const isSlow = `exec ${join(BINARIES, 'pg_basebackup')} --max-rate=1M "$@"`;

@@ -44,14 +44,14 @@ describe('the preparations for a switchover', () => {
   it("carry the primary's cache to the target, and fill the WAL segment last", async () => {
     assert.equal((await switchOver()).status, 0);
     assert.deepEqual(calls, [
-      ...['list-cache pg01 0', 'load-cache pg02 1'],
+      ...['flush pg01 0', 'flush pg02 0', 'list-cache pg01 0', 'load-cache pg02 1'],
       ...['fill-most pg01 0', 'ready-wal pg02 0', 'fill-rest pg01 0'],
     ]);
   });
 
   it('leave the cache alone with --no-checkpoint', async () => {
     assert.equal((await switchOver(undefined, { checkpointTimeout: 'skip' })).status, 0);
-    assert.deepEqual(calls, ['ready-wal pg02 0', 'fill-rest pg01 0']);
+    assert.deepEqual(calls, ['flush pg01 0', 'flush pg02 0', 'ready-wal pg02 0', 'fill-rest pg01 0']);
   });
 
   it('may fail, which is only a warning', async () => {

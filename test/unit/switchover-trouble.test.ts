@@ -6,7 +6,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { describeReport } from '../../src/operations/switchover/report.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
-import { fail, FakeCluster, hang } from '../fakes/switchover.js';
+import { fail, FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -142,10 +142,10 @@ describe('a switchover with problems', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
-  it('continues if the checkpoint fails', async () => {
+  it('continues if pgcm may not run a checkpoint', async () => {
     const cluster = new FakeCluster();
-    cluster.faults.set('checkpoint', hang);
-    const outcome = await run(cluster, cluster.context({ checkpointTimeout: 50 }));
+    cluster.faults.set('checkpoint', fail('refused', 'the role is not allowed to run CHECKPOINT'));
+    const outcome = await run(cluster);
     assert.equal(outcome.status, 0, outcome.message);
     assert.equal(cluster.log.of(events.checkpointError).length, 1);
   });

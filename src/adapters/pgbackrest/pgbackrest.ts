@@ -42,7 +42,11 @@ const MOST_IN_VAIN = 3;
  * Repeats work after a stall, or an outage of the repository, unless several attempts have got no further.
  * @param reached how far the best attempt has got
  */
-export function despiteOutages<T>(work: () => Promise<T>, signal: AbortSignal, reached: () => number = () => 0): Promise<T> {
+export function despiteOutages<T>(
+  work: () => Promise<T>,
+  signal: AbortSignal,
+  reached: () => number = () => 0,
+): Promise<T> {
   let [best, inVain] = [0, 0];
   return retry(work, { min: 1_000, max: 30_000 }, signal, (error) => {
     [best, inVain] = reached() > best ? [reached(), 0] : [best, inVain + 1];
@@ -183,7 +187,10 @@ export class PgBackRest {
   }
 
   async push(path: string, signal: AbortSignal): Promise<void> {
-    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], { signal, timeout: WHILE_ADVANCING });
+    await this.#run('archive a WAL file', [STANZA, 'archive-push', path], {
+      signal,
+      timeout: WHILE_ADVANCING,
+    });
   }
 
   /** @param zone the value of TZ, from which pgBackRest makes the label */
@@ -278,8 +285,8 @@ export class PgBackRest {
       if (percent !== undefined) onPercent(Number(percent));
     };
     const timeout = args[0] === 'backup' ? { advancing: { stall: BACKUP_STALL } } : WHILE_ADVANCING;
-// There is one line for each file, so only the end is kept.
-const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
+    // There is one line for each file, so only the end is kept.
+    const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
     await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);
   }
 
@@ -313,7 +320,7 @@ const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, data,
     if (result.status === 127)
       throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
     const error = this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
- throw OUTAGES.includes(result.status) ? new Outage(error.code, error.message) : error;
+    throw OUTAGES.includes(result.status) ? new Outage(error.code, error.message) : error;
   }
 
   #error(what: string, output: string): PgcmError {

@@ -93,7 +93,9 @@ function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runne
   if (percent !== undefined) return `${progressBar(Number(percent))} of ${size ?? ''}`;
   const job = reports.find((one) => one.job?.kind === 'restore')?.job;
   if (job !== undefined) return `${progressBar(job.percent)} ${job.step}`;
-  const working = reports.flatMap(({ name, progress }) => (progress === undefined ? [] : `${name}: ${progress}`));
+  const working = reports.flatMap(({ name, progress }) =>
+    progress === undefined ? [] : `${name}: ${progress}`,
+  );
   const details = [doing ?? [], working].flat().join('; ');
   return waitsFor && `waiting until ${waitsFor}${details && ` (${details})`}`;
 }

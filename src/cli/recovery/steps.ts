@@ -142,7 +142,7 @@ export function finishingSteps(
         const advice = `See: pgcm status, and journalctl --unit ${SUPERVISE}`;
         await insist(
           `waiting until ${name} is the primary`,
-{ gauge: () => progress, stall: 3_600_000 },
+          { gauge: () => progress, stall: 3_600_000 },
           () => isPromoted(report),
           advice,
           signal,

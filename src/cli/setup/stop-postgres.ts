@@ -38,9 +38,9 @@ export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) 
   // supervise has stopped, so the proxies send the readers of this standby elsewhere.
   if (role?.['standby'] === true) await untilNoReaders(() => countReaders(local, signal), signal);
   // Clients can still work during this checkpoint. During the one of the shutdown, they have no primary.
-  await withConnection(local, CHECKPOINT_LIMIT, withTimeout(signal, CHECKPOINT_LIMIT), (connection) => connection.query('CHECKPOINT')).catch(
-    (error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`),
-  );
+  await withConnection(local, CHECKPOINT_LIMIT, withTimeout(signal, CHECKPOINT_LIMIT), (connection) =>
+    connection.query('CHECKPOINT'),
+  ).catch((error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`));
   await stop({ dataDirectory, binDir, local }, 'fast', signal);
   stdout.write(`PostgreSQL in ${dataDirectory} has stopped\n`);
   return 0;

@@ -8,7 +8,14 @@
  *     fill-rest   the primary fills its WAL segment, except for what its clients will write until the pause
  *     flush       the member makes TEST_FLUSHES synced writes beside its WAL, so that the caller can time them
  */
-export const preparationTasks = ['list-cache', 'load-cache', 'fill-most', 'ready-wal', 'fill-rest', 'flush'] as const;
+export const preparationTasks = [
+  'list-cache',
+  'load-cache',
+  'fill-most',
+  'ready-wal',
+  'fill-rest',
+  'flush',
+] as const;
 
 export const TEST_FLUSHES = 4;
 

@@ -169,7 +169,12 @@ export class DataRepair {
       onTurn();
       const now = shared.trusted?.primary;
       if (source && now && now !== source)
-        replaced.abort(new PgcmError('unavailable', `${now} has replaced ${source}, from which this member was reading data`));
+        replaced.abort(
+          new PgcmError(
+            'unavailable',
+            `${now} has replaced ${source}, from which this member was reading data`,
+          ),
+        );
     };
     return withHeartbeat(beat, withEither(signal, replaced.signal, work));
   }

@@ -129,7 +129,7 @@ async function findDamage(
     '--progress',
   ];
   // pg_amcheck is idle while the server checks a table.
- const timeout = { advancing: { gauge: server.effort() } };
+  const timeout = { advancing: { gauge: server.effort() } };
   const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, what: 'pg_amcheck' };
   const { status, stdout, stderr } = await exec('env', args, how);
   if (status === 0) return undefined;

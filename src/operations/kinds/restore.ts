@@ -1,5 +1,18 @@
 import type { Milliseconds } from '../../domain/time.js';
-import { answerOf, answers, end, has, named, orders, present, problems, refuseAbsent, refuseLayout, reportOf, stoodStill } from '../planning.js';
+import {
+  answerOf,
+  answers,
+  end,
+  has,
+  named,
+  orders,
+  present,
+  problems,
+  refuseAbsent,
+  refuseLayout,
+  reportOf,
+  stoodStill,
+} from '../planning.js';
 import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;

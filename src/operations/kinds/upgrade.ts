@@ -2,7 +2,19 @@ import type { Milliseconds } from '../../domain/time.js';
 import { withSystem } from '../../domain/operations/upgrade.js';
 import type { Upgraded } from '../../domain/operations/upgrade-state.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
-import { answerOf, answers, end, has, named, orders, problems, reportOf, step, wait, stoodStill } from '../planning.js';
+import {
+  answerOf,
+  answers,
+  end,
+  has,
+  named,
+  orders,
+  problems,
+  reportOf,
+  step,
+  wait,
+  stoodStill,
+} from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
 import { checks, planOf } from './upgrade-checks.js';
 import { beginEnding, endings, returnToReserve } from './upgrade-endings.js';

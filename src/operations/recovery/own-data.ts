@@ -106,7 +106,8 @@ export async function sealData(
   signal: AbortSignal,
 ): Promise<OwnData> {
   await endWriting(options, log, signal);
-  const fetch = withArchive && (await archiveReader(options, 'for-recovery', signal, WHILE_ADVANCING, giveUp));
+  const fetch =
+    withArchive && (await archiveReader(options, 'for-recovery', signal, WHILE_ADVANCING, giveUp));
   if (fetch) {
     const [wal, last] = await endOfWal(options, signal);
     await (await LaterWal.find(wal, last, fetch, signal)).store(options.dataDirectory, signal);

@@ -22,7 +22,6 @@ const HALF_DROPPED = `
 const DESTROYS = /^rmgr: (Database|Tablespace) .* desc: DROP |^rmgr: Heap .* desc: INPLACE .* rel 1664\/0\//;
 const COMMITS = /^rmgr: Transaction .* desc: (COMMIT|PREPARE)/;
 
-
 export interface Replayed {
   readonly tool: PgBackRest;
   readonly route: RestoreRoute;

@@ -175,12 +175,16 @@ export class SeparateServer {
 
   /** Moves while the server works. Only processes without children count: even an idle postmaster reads its lock file. */
   effort(): Gauge {
-    return effortOf(() => (this.#process ? familyOf(this.#process.pid) : []).filter((pid) => childrenOf(pid).length === 0));
+    return effortOf(() =>
+      (this.#process ? familyOf(this.#process.pid) : []).filter((pid) => childrenOf(pid).length === 0),
+    );
   }
 
   async #await(work: string, isOver: () => boolean | Promise<boolean>, signal: AbortSignal): Promise<void> {
     const what = `${work} in ${this.data} on ${this.#member.member}`;
-    await whileAdvancing({ what, gauge: this.effort() }, signal, (on) => until(isOver, { what, every: POLL_INTERVAL }, on));
+    await whileAdvancing({ what, gauge: this.effort() }, signal, (on) =>
+      until(isOver, { what, every: POLL_INTERVAL }, on),
+    );
   }
 
   get #address(): Settings {

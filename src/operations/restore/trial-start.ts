@@ -15,7 +15,6 @@ import {
 import { removeFile } from '../../util/files/folders.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
 
-
 /** What the running member holds, or what would reach beyond the sandbox. PostgreSQL still checks the configured values. */
 const BESIDE_MEMBER: Settings = {
   shared_buffers: '16MB',
@@ -56,11 +55,11 @@ export async function trialStart(
   const redirects = new Map(control.state === 'shut down' ? [[controlFile, controlCopy]] : []);
   try {
     await launchAsStandby(options, server, control, { redirects }, signal);
-      if (!(await server.untilReady(signal))) throw refusal(await server.failure());
-      await server.query('SELECT', signal).catch((error: unknown) => {
-        throw refusal(describeError(error));
-      });
-      await server.shutDown(signal);
+    if (!(await server.untilReady(signal))) throw refusal(await server.failure());
+    await server.query('SELECT', signal).catch((error: unknown) => {
+      throw refusal(describeError(error));
+    });
+    await server.shutDown(signal);
   } finally {
     await killRestored(data);
     await removeFile(keyCopyIn(folder));

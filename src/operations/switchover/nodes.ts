@@ -13,7 +13,11 @@ import { handoverLimit } from './pausing/pace.js';
  */
 export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
-  const mandate = { switchover: holder.id, lockRevision: held.revision, handover: handoverLimit({ held, options }) };
+  const mandate = {
+    switchover: holder.id,
+    lockRevision: held.revision,
+    handover: handoverLimit({ held, options }),
+  };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }
 

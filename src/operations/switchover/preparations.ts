@@ -46,7 +46,12 @@ export async function prepareFor(
   const node = planOf(context)[on];
   try {
     return (
-      (await apiOf(context, node).prepareMove?.({ task, cached }, mandateOf(context), limit + FILL_EXCHANGES * slackOf(context), signal)) ?? []
+      (await apiOf(context, node).prepareMove?.(
+        { task, cached },
+        mandateOf(context),
+        limit + FILL_EXCHANGES * slackOf(context),
+        signal,
+      )) ?? []
     );
   } catch (error) {
     if (signal.aborted || hasCode(error, 'lock-lost')) throw error;

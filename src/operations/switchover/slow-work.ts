@@ -20,7 +20,11 @@ interface SlowWork<T> {
  * Repeats a wait that has run out of time, if the work has advanced meanwhile, and nobody has set `option`. Members of all
  * releases understand such a wait, and its end says what is missing.
  */
-export async function waitWhileAdvancing<T>({ log }: SwitchoverContext, { step, option, gauge, isLate }: SlowWork<T>, wait: () => Promise<T>): Promise<T> {
+export async function waitWhileAdvancing<T>(
+  { log }: SwitchoverContext,
+  { step, option, gauge, isLate }: SlowWork<T>,
+  wait: () => Promise<T>,
+): Promise<T> {
   if (!isDefaultLimit(option)) return wait();
   let [advances, text] = [0, ''];
   const noting: Gauge = async (signal) => {
@@ -58,9 +62,13 @@ export function whileMembersAdvance(
     run(context, signal) {
       const gauge: Gauge = async (on) =>
         (await context.coordination?.read(on))?.reports
-          .flatMap(({ name, progress }) => (progress !== undefined && isAwaited(context, name) ? `${name}: ${progress}` : []))
+          .flatMap(({ name, progress }) =>
+            progress !== undefined && isAwaited(context, name) ? `${name}: ${progress}` : [],
+          )
           .join('; ') || undefined;
-      return waitWhileAdvancing(context, { step: step.name, option: 'rejoin-timeout', gauge }, () => step.run(context, signal));
+      return waitWhileAdvancing(context, { step: step.name, option: 'rejoin-timeout', gauge }, () =>
+        step.run(context, signal),
+      );
     },
   };
 }

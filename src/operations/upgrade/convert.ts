@@ -46,7 +46,7 @@ export async function convertPrimary(
   tools: Tools,
   bundle: string,
   primary: Pick<OldPrimary, 'shutDown'>,
- maxPause: Milliseconds = 0,
+  maxPause: Milliseconds = 0,
 ): Promise<UpgradeFindings> {
   const { data, staged } = tools.folders;
   // The other half of the pause is for pg_upgrade, or for the way back.

@@ -21,7 +21,7 @@ export async function startWithDebian(given: Tidying & { readonly signal: AbortS
   // Debian protects the packages of the servers that it knows from apt autoremove.
   await system.run('/usr/share/postgresql-common/pg_updateaptconfig', []);
   const advancing = { gauge: serverEffort(system, secrets.place.dataDirectory) };
- await system.run('systemctl', ['start', cluster.unit], { timeout: { advancing } });
+  await system.run('systemctl', ['start', cluster.unit], { timeout: { advancing } });
   const isWritable = async (): Promise<boolean> =>
     (await sql(system, secrets.place, 'SELECT pg_is_in_recovery()')) === 'f';
   const advice = `To see why, run: journalctl --unit ${cluster.unit}. Then run pgcm leave again`;

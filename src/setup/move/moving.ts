@@ -77,5 +77,11 @@ export async function startUnmanaged(given: Moving): Promise<void> {
       return (await ask(given, 'SELECT 1')) === '1';
     throw new PgcmError('refused', `PostgreSQL did not start on ${host.name}. ${SEE_LOG}`);
   };
-  await insist(`starting PostgreSQL on ${host.name}`, { gauge: serverEffort(system, data), stall: RECOVERY_LIMIT }, answers, SEE_LOG, signal);
+  await insist(
+    `starting PostgreSQL on ${host.name}`,
+    { gauge: serverEffort(system, data), stall: RECOVERY_LIMIT },
+    answers,
+    SEE_LOG,
+    signal,
+  );
 }

@@ -38,7 +38,7 @@ export async function createDatabase(
     await system.run(execPath, [programFile(), 'create', ...files, ...restore], {
       as: 'postgres',
       // The command itself ends work that stands still.
- timeout: Infinity,
+      timeout: Infinity,
       what: 'pgcm create',
     });
   } finally {
@@ -67,7 +67,13 @@ export async function startSupervise(system: System): Promise<void> {
 export async function waitForPrimary(system: System, server: Place, signal: AbortSignal): Promise<void> {
   const isPrimary = async (): Promise<boolean> =>
     (await sql(system, server, 'SELECT pg_is_in_recovery()')) === 'f';
-  await insist('waiting until PostgreSQL is the primary', { gauge: serverEffort(system, server.dataDirectory) }, isPrimary, SEE_LOG_ADVICE, signal);
+  await insist(
+    'waiting until PostgreSQL is the primary',
+    { gauge: serverEffort(system, server.dataDirectory) },
+    isPrimary,
+    SEE_LOG_ADVICE,
+    signal,
+  );
 }
 
 /**
@@ -84,12 +90,18 @@ export async function waitForCopy(
   const streams = async (): Promise<boolean> => {
     const { reports } = await store.read(signal);
     const own = reports.find(({ name }) => name === member);
-said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
- if (said !== undefined) report(said);
+    said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
+    if (said !== undefined) report(said);
     return own?.streams === true;
   };
   // The member itself ends a copy that stands still, and begins another.
-  await insist('waiting for the copy of the data', { gauge: () => said, stall: 24 * 3_600_000 }, streams, SEE_LOG_ADVICE, signal);
+  await insist(
+    'waiting for the copy of the data',
+    { gauge: () => said, stall: 24 * 3_600_000 },
+    streams,
+    SEE_LOG_ADVICE,
+    signal,
+  );
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */

@@ -61,7 +61,8 @@ export async function stopPostgres(system: System, data: string): Promise<void> 
   try {
     await system.run(programOf(version, 'pg_ctl'), args, how);
   } catch (cause) {
-    if (await isRunning(system, data)) throw new PgcmError('timed-out', `PostgreSQL in ${data} did not stop. Run pgcm leave again`, { cause });
+    if (await isRunning(system, data))
+      throw new PgcmError('timed-out', `PostgreSQL in ${data} did not stop. Run pgcm leave again`, { cause });
   }
 }
 

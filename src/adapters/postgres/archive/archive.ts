@@ -11,7 +11,6 @@ import { PAUSED_COMMAND } from '../settings/settings.js';
 import { valueInMainFile, configuredValue } from '../process/start-settings.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
-
 /** The time limit for one background call of archive_command or restore_command. Only a call that hangs reaches it. */
 const COMMAND_LIMIT: Milliseconds = 3_600_000;
 

@@ -23,7 +23,6 @@ import { forTransfer } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
 
-
 /** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
 const ROOM_FOR_WAL = 1024 ** 3;
 

@@ -22,7 +22,6 @@ import { rememberNew, unfinishedWork } from './state-files.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
 
-
 /** The first PostgreSQL major version with the role pg_checkpoint. */
 const PG_CHECKPOINT_MIN_VERSION = 15;
 

@@ -30,7 +30,6 @@ import { WHILE_ADVANCING } from '../../../util/exec.js';
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
 
-
 /**
  * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
  *
@@ -94,7 +93,8 @@ async function ensureCleanShutdown(
   options: ServerOptions,
   primary: PrimaryWal,
   from: Upstream,
-  signal: AbortSignal,): Promise<DataControlFile> {
+  signal: AbortSignal,
+): Promise<DataControlFile> {
   const control = await readControl(options, signal);
   checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
   if (isClean(control)) return control;
@@ -135,10 +135,17 @@ async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSi
   let said = '';
   const hasChanged = (): boolean => said.includes('need to copy');
   // pg_rewind is idle while the primary lists its files.
-  const gaugeFrom = (effort: Gauge): Gauge => (on) => said.endsWith('reading source file list\n') ? monotonic() : effort(on);
+  const gaugeFrom =
+    (effort: Gauge): Gauge =>
+    (on) =>
+      said.endsWith('reading source file list\n') ? monotonic() : effort(on);
   try {
     const onError = (text: string): void => void (said += text);
-    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: { advancing: {}, gaugeFrom }, onError });
+    const result = await runOnData(options, 'pg_rewind', args, {
+      signal,
+      timeout: { advancing: {}, gaugeFrom },
+      onError,
+    });
     if (result.status === 0) return said;
     // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
     if (!hasChanged() && /connection to server .* failed/.test(said))

@@ -19,7 +19,6 @@ import { statePath } from '../../../util/files/state-paths.js';
 
 type Owner = Pick<ServerOptions, 'member' | 'dataDirectory' | 'stateDirectory'>;
 
-
 const ledger = ({ stateDirectory }: Owner): string => statePath(stateDirectory, 'places');
 const notesOf = (options: Owner, data: string): string => join(ledger(options), basename(data));
 

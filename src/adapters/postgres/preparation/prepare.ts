@@ -17,7 +17,10 @@ export function prepare(
   { task, cached }: Preparation,
   signal: AbortSignal,
 ): Promise<readonly CachedRelation[]> {
-  if (task === 'flush') return runWithDeadline(`writing to ${dataDirectory}`, LIMIT, signal, () => testFlushes(dataDirectory).then(() => []));
+  if (task === 'flush')
+    return runWithDeadline(`writing to ${dataDirectory}`, LIMIT, signal, () =>
+      testFlushes(dataDirectory).then(() => []),
+    );
   if (task === 'load-cache')
     return runWithDeadline(`reading ${dataDirectory}`, LIMIT, signal, (on) =>
       loadCache(dataDirectory, cached, on).then(() => []),

@@ -10,7 +10,7 @@ export async function testFlushes(dataDirectory: string): Promise<void> {
   const file = await open(path, 'w', 0o600);
   try {
     for (let round = 0; round < TEST_FLUSHES; round += 1) {
-      await file.write(Buffer.alloc(8_192, round), { position: 0 });
+      await file.write(Buffer.alloc(8_192, round), 0, undefined, 0);
       await file.datasync();
     }
   } finally {

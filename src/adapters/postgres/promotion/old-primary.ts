@@ -57,7 +57,7 @@ export class LocalOldPrimary implements OldPrimary {
       const now = monotonic();
       const isReplayed = row?.['replayed'] === true;
       // The news of a replay takes a few commits, which is long on a slow disk.
- commit = Math.min(commit, now - asked);
+      commit = Math.min(commit, now - asked);
       const accepted = Math.min(CLOSE.max, Math.max(CLOSE.min, (now - began) / 10)) + 4 * commit;
       if (mark !== undefined && isReplayed && now - mark.at <= accepted) return true;
       if (mark === undefined || isReplayed) mark = { position: textOf(row?.['position']), at: now };

@@ -20,15 +20,27 @@ const MEASURE_LIMIT: Milliseconds = 20_000;
 export async function measureFlushes(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   if (!handsOver(context) || paceOf(context).slowest !== '') return;
   const { primary, target } = planOf(context);
-  const [old, next] = await Promise.all([flushOn(context, primary, signal), flushOn(context, target, signal)]);
+  const [old, next] = await Promise.all([
+    flushOn(context, primary, signal),
+    flushOn(context, target, signal),
+  ]);
   notePace(context, { flush: Math.max(old, next), slowest: next > old ? target : primary });
 }
 
-async function flushOn(context: SwitchoverContext, member: string, signal: AbortSignal): Promise<Milliseconds> {
+async function flushOn(
+  context: SwitchoverContext,
+  member: string,
+  signal: AbortSignal,
+): Promise<Milliseconds> {
   const time = async (task: PreparationTask): Promise<Milliseconds> => {
     const began = monotonic();
     try {
-      await apiOf(context, member).prepareMove?.({ task, cached: [] }, mandateOf(context), MEASURE_LIMIT, signal);
+      await apiOf(context, member).prepareMove?.(
+        { task, cached: [] },
+        mandateOf(context),
+        MEASURE_LIMIT,
+        signal,
+      );
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
       // For example, the member runs an earlier release.
@@ -46,18 +58,28 @@ async function flushOn(context: SwitchoverContext, member: string, signal: Abort
 /** @throws PgcmError `refused` if the move would outlast the pause */
 export function requireMoveFits(context: SwitchoverContext): void {
   const { pauseExpiry, promoteTimeout, isOutage } = context.options;
-  const [option, limit] = pauseExpiry !== 'never' && pauseExpiry <= promoteTimeout ? ['pause-expiry', pauseExpiry] : ['promote-timeout', promoteTimeout];
+  const [option, limit] =
+    pauseExpiry !== 'never' && pauseExpiry <= promoteTimeout
+      ? ['pause-expiry', pauseExpiry]
+      : ['promote-timeout', promoteTimeout];
   const expected = expectedMove(context);
   // An upgrade has a forecast of its own.
   if (isOutage === true || expected <= limit) return;
   const { flush, slowest, checkpoint } = paceOf(context);
-  const [member, cause] = checkpoint > expected / 2
+  const [member, cause] =
+    checkpoint > expected / 2
       ? [planOf(context).primary, `the last checkpoint took ${formatDuration(checkpoint)}`]
       : [slowest, `a synced write takes ${formatDuration(flush)}`];
   const seconds = Math.ceil(expected / 1_000);
-  refuseUnlessForced(context, overridable('pause-too-long', member,
-    `${cause}, so clients would wait about ${seconds}s, but ${option} is ${formatDuration(limit)}`,
-    `try again when the disk is faster, or if clients can wait that long, use --${option} ${Math.ceil(1.5 * seconds)}s`));
+  refuseUnlessForced(
+    context,
+    overridable(
+      'pause-too-long',
+      member,
+      `${cause}, so clients would wait about ${seconds}s, but ${option} is ${formatDuration(limit)}`,
+      `try again when the disk is faster, or if clients can wait that long, use --${option} ${Math.ceil(1.5 * seconds)}s`,
+    ),
+  );
 }
 
 export function refuseUnlessForced(context: SwitchoverContext, finding: Finding): void {

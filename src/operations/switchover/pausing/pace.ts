@@ -20,7 +20,8 @@ type Run = Pick<SwitchoverContext, 'held' | 'options'>;
 
 const measured = new WeakMap<HeldLock, Pace>();
 
-export const paceOf = ({ held }: Run): Pace => (held && measured.get(held)) ?? { flush: 0, slowest: '', checkpoint: 0 };
+export const paceOf = ({ held }: Run): Pace =>
+  (held && measured.get(held)) ?? { flush: 0, slowest: '', checkpoint: 0 };
 
 export function notePace(run: Run, found: Partial<Pace>): void {
   if (run.held !== undefined) measured.set(run.held, { ...paceOf(run), ...found });

@@ -56,10 +56,15 @@ export async function closeSessions(
     log.warn(events.sessionsClose, { error: describeError(error) }, text);
     return [];
   };
-  await runWithDeadline('asking the proxies to close the sessions', ANSWER_TIMEOUT + slackOf(context), signal, async (on) => {
-    await request(on);
-    await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
-  }).catch(goOn);
+  await runWithDeadline(
+    'asking the proxies to close the sessions',
+    ANSWER_TIMEOUT + slackOf(context),
+    signal,
+    async (on) => {
+      await request(on);
+      await context.watched?.proxies.until((listing) => allClose(listing, context) || undefined, on);
+    },
+  ).catch(goOn);
   // One slow proxy must not cost the open transactions their time, or their place in the report.
   const aborted = await untilEnded(context, pids, end, signal).catch(goOn);
   for (const transaction of aborted) noteAborted(context, transaction);

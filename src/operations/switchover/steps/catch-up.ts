@@ -47,13 +47,23 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
   const { catchUpTimeout: timeout, force } = context.options;
   const { primary, target: member } = planOf(context);
   const api = apiOf(context, primary);
-  const wait = (): Promise<TargetState> => runWithDeadline(
-    `waiting for ${member} to catch up with ${primary}`,
-    growsWith(timeout + GRACE, 'catch-up-timeout'),
-    signal,
-    (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
+  const wait = (): Promise<TargetState> =>
+    runWithDeadline(
+      `waiting for ${member} to catch up with ${primary}`,
+      growsWith(timeout + GRACE, 'catch-up-timeout'),
+      signal,
+      (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
+    );
+  const state = await waitWhileAdvancing(
+    context,
+    {
+      step: catchUp.name,
+      option: 'catch-up-timeout',
+      gauge: backlogOf(context),
+      isLate: (found) => found === 'replaying',
+    },
+    wait,
   );
-  const state = await waitWhileAdvancing(context, { step: catchUp.name, option: 'catch-up-timeout', gauge: backlogOf(context), isLate: (found) => found === 'replaying' }, wait);
   if (state === 'ready') return true;
   const text = `after ${formatDuration(timeout)} (catch-up-timeout), ${member} ${lacks[state]}`;
   if (state !== 'replaying' || !force) throw new PgcmError('refused', text);
@@ -70,7 +80,10 @@ function backlogOf(context: SwitchoverContext): Gauge {
   const { primary, target } = planOf(context);
   let least = Infinity;
   return async (signal) => {
-    const { checkup, postgres } = await apiOf(context, primary).inspect(context.options.catchUpTimeout, signal);
+    const { checkup, postgres } = await apiOf(context, primary).inspect(
+      context.options.catchUpTimeout,
+      signal,
+    );
     const backlog = checkup?.server?.replays.find(({ name }) => name === target)?.backlog;
     if (backlog === undefined) return undefined;
     least = Math.min(least, backlog + (postgres?.senders.find(({ name }) => name === target)?.lag ?? 0));

@@ -27,7 +27,7 @@ const SHORT: Milliseconds = 1_000;
  */
 export const checkpoint: SwitchoverStep<SwitchoverContext> = {
   name: 'checkpoint',
- refuses: true,
+  refuses: true,
   describe(context) {
     const { options, plan } = context;
     const { checkpointTimeout: timeout } = options;
@@ -41,7 +41,7 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
     const { primary } = planOf(context);
     const timeout = options.checkpointTimeout;
     await measureFlushes(context, signal);
- requireMoveFits(context);
+    requireMoveFits(context);
     if (timeout === 'skip' || hasNoRole(context)) return;
     await warmTarget(context, signal);
     await prepareFor(context, 'fill-most', signal);
@@ -52,7 +52,15 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
       const why = describeError(error);
       if (hasCode(error, 'timed-out', 'unavailable')) {
         const text = `the checkpoint has not ended, so clients would wait for the rest of it: ${why}`;
-        refuseUnlessForced(context, overridable('checkpoint-unfinished', primary, text, 'check its disk, and try again, or raise checkpoint-timeout'));
+        refuseUnlessForced(
+          context,
+          overridable(
+            'checkpoint-unfinished',
+            primary,
+            text,
+            'check its disk, and try again, or raise checkpoint-timeout',
+          ),
+        );
       }
       log.warn(
         events.checkpointError,
@@ -76,18 +84,29 @@ function runsPostgres({ facts }: SwitchoverContext): boolean {
   return (primary && valueOf(primary.inspection))?.checkup?.runsPostgres === true;
 }
 
-async function withinLimit(context: SwitchoverContext, timeout: Milliseconds, signal: AbortSignal): Promise<void> {
+async function withinLimit(
+  context: SwitchoverContext,
+  timeout: Milliseconds,
+  signal: AbortSignal,
+): Promise<void> {
   const limit = setBy(timeout, 'checkpoint-timeout');
   if (!isDefaultLimit('checkpoint-timeout') || !runsPostgres(context))
     return runWithDeadline('checkpoint', limit, signal, (on) => repeatedly(context, timeout, timeout, on));
   // The primary itself ends a checkpoint that stands still. So it only has to stay alive.
   const api = apiOf(context, planOf(context).primary);
   const gauge: Gauge = (on) => api.probe(0, timeout, on).then(monotonic);
-  return whileAdvancing({ what: 'checkpoint', gauge, stall: limit }, signal, (on) => repeatedly(context, Infinity, timeout, on));
+  return whileAdvancing({ what: 'checkpoint', gauge, stall: limit }, signal, (on) =>
+    repeatedly(context, Infinity, timeout, on),
+  );
 }
 
 /** @param retryFor how long a request that fails is repeated */
-async function repeatedly(context: SwitchoverContext, limit: Milliseconds, retryFor: Milliseconds, signal: AbortSignal): Promise<void> {
+async function repeatedly(
+  context: SwitchoverContext,
+  limit: Milliseconds,
+  retryFor: Milliseconds,
+  signal: AbortSignal,
+): Promise<void> {
   const api = apiOf(context, planOf(context).primary);
   const end = monotonic() + limit;
   const once = (): Promise<Milliseconds> =>
@@ -97,6 +116,7 @@ async function repeatedly(context: SwitchoverContext, limit: Milliseconds, retry
       return Math.round(monotonic() - began);
     });
   let [before, last] = [await once(), await once()];
-  while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end) [before, last] = [last, await once()];
+  while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end)
+    [before, last] = [last, await once()];
   notePace(context, { checkpoint: last });
 }

@@ -56,7 +56,8 @@ async function acquire(context: SwitchoverContext, signal: AbortSignal): Promise
   const { options, holder } = context;
   // The default is meant for the wait behind another switchover. Even a free lock takes several writes to etcd.
   const isFree = !context.findings.some(({ kind }) => kind === 'lock-held');
-  const limit = options.lockTimeout + (isFree && isDefaultLimit('lock-timeout') ? 2 * options.etcdTimeout : 0);
+  const limit =
+    options.lockTimeout + (isFree && isDefaultLimit('lock-timeout') ? 2 * options.etcdTimeout : 0);
   const waiting = new AbortController();
   const timer = setTimeout(
     () =>

@@ -93,8 +93,11 @@ async function attempt(
   const isLast = !mayRepeat(context) || wanted * 1.5 > options.pauseTimeout;
   const limit = isLast ? options.pauseTimeout : wanted;
   try {
-    await runWithDeadline('pause', growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'), signal, (on) =>
-      pauseAll(context, pausing, limit, on),
+    await runWithDeadline(
+      'pause',
+      growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
+      signal,
+      (on) => pauseAll(context, pausing, limit, on),
     );
     return 'paused';
   } catch (error) {
@@ -175,10 +178,11 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
 
 /** @throws PgcmError `timed-out` if the pause could expire before the primary has moved */
 function timeLeft(since: Milliseconds, context: SwitchoverContext): Milliseconds | 'never' {
- const { pauseExpiry: expiry, force } = context.options;
+  const { pauseExpiry: expiry, force } = context.options;
   if (expiry === 'never') return 'never';
   const left = Math.floor(since + expiry - monotonic());
-  if (left >= Math.min(TIME_RESERVED_FOR_MOVE, expiry / 2) && (force || left >= expectedMove(context))) return left;
+  if (left >= Math.min(TIME_RESERVED_FOR_MOVE, expiry / 2) && (force || left >= expectedMove(context)))
+    return left;
   throw new PgcmError(
     'timed-out',
     `the pause ends in ${formatDuration(Math.max(0, left))} (pause-expiry is ${formatDuration(expiry)}), ` +

@@ -47,7 +47,10 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   },
 });
 
-export const protect: SwitchoverStep<SwitchoverContext> = whileMembersAdvance((context, member) => member !== context.plan?.target, once);
+export const protect: SwitchoverStep<SwitchoverContext> = whileMembersAdvance(
+  (context, member) => member !== context.plan?.target,
+  once,
+);
 
 function limitOf(context: SwitchoverContext): Milliseconds {
   const { rejoinTimeout: timeout } = context.options;

@@ -46,7 +46,10 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   },
 });
 
-export const rejoin: SwitchoverStep<SwitchoverContext> = whileMembersAdvance((context, member) => member === planOf(context).primary, once);
+export const rejoin: SwitchoverStep<SwitchoverContext> = whileMembersAdvance(
+  (context, member) => member === planOf(context).primary,
+  once,
+);
 
 function forced(old: string): Finding {
   return notice(

@@ -155,7 +155,7 @@ describe('a restore beside a live server', () => {
     test.after(() => void (process.env['PATH'] = path));
     const { ask } = await copyAt(END);
     assert.deepEqual(
-      [await ask('SELECT n FROM t'), statSync(at('first')).nlink, existsSync(at('copy/failed'))],
+      [await ask('SELECT n FROM public.t'), statSync(at('first')).nlink, existsSync(at('copy/failed'))],
       [42, 2, true],
     );
   });

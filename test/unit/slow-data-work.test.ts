@@ -80,7 +80,10 @@ describe('a copy', () => {
   it('waits for a silent primary only until another member has replaced it', async () => {
     const shared = { trusted: { primary: 'pg01' }, upstream: () => ({}), see: () => undefined };
     const server: Pick<Server, 'copy'> = { copy: (_from, _onProgress, signal) => hang(signal) };
-    const store = { read: () => Promise.resolve({ kind: 'record', record: { entitled: new Map() } }), write: () => Promise.resolve({ kind: 'written' }) };
+    const store = {
+      read: () => Promise.resolve({ kind: 'record', record: { entitled: new Map() } }),
+      write: () => Promise.resolve({ kind: 'made' }),
+    };
     const options = { member: 'pg03', shared, server, store, onTurn: () => undefined, log: new FakeLog() };
     const repair = new DataRepair(options as unknown as DataRepairOptions, () => false);
     setTimeout(() => (shared.trusted.primary = 'pg02'), 10_000);

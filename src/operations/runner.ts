@@ -24,7 +24,7 @@ import { WakeUp } from '../util/tasks/wake-up.js';
 import { plan } from './plan.js';
 import type { Next, World } from './planning.js';
 import type { HostReports } from '../domain/operations/upkeep.js';
-import { Advances } from './advances.js';
+import { Advances } from '../util/time/advances.js';
 
 export interface RunnerOptions {
   readonly member: string;

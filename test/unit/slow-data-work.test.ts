@@ -6,7 +6,7 @@ import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { CopyProgress, Server } from '../../src/domain/server.js';
 import { DataRepair, type DataRepairOptions } from '../../src/member/act/data-repair.js';
 import type { LocalView } from '../../src/member/observe/local-view.js';
-import { Advances } from '../../src/operations/advances.js';
+import { Advances } from '../../src/util/time/advances.js';
 import { plan } from '../../src/operations/plan.js';
 import { runToEnd } from '../../src/operations/restore/replay.js';
 import { insist } from '../../src/setup/steps.js';

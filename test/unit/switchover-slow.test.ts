@@ -70,7 +70,7 @@ describe('a switchover with slow disks or much data', () => {
   }
 
   function checkpointsTake(...times: number[]): void {
-    cluster.faults.set('checkpoint', async (on) => void (await sleep(times.shift() ?? 0, on)));
+    cluster.faults.set('checkpoint', (on) => sleep(times.shift() ?? 0, on).then(() => undefined));
   }
 
   it('is refused if the pause would expire, and works with the value that it advises', async () => {

@@ -8,7 +8,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import { until } from '../../util/time/until.js';
 import { ownMemberWorks } from './etcd-health.js';
 import type { ThisHost } from './this-host.js';
-import type { Advances } from '../advances.js';
+import type { Advances } from '../../util/time/advances.js';
 
 /** Hosts go down on purpose one at a time. A turn ends when its host works again, or after TURN_LIMIT without progress. */
 

@@ -21,7 +21,7 @@ import type { ThisHost } from './this-host.js';
 import { endTurn } from './turns.js';
 import { oldUnits, restartUnits } from './units.js';
 import type { KeyValue } from '../../adapters/etcd/client/kv.js';
-import { Advances } from '../advances.js';
+import { Advances } from '../../util/time/advances.js';
 
 /** While the host has a turn, or the CA is being replaced. */
 const BUSY_INTERVAL: Milliseconds = 2_000;

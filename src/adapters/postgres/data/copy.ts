@@ -180,10 +180,11 @@ export function parseProgress(text: string): CopyProgress | undefined {
  */
 async function checkRoom(
   { folder, tablespaces, wal = folder, room, makeRoom }: Target,
-  { total }: CopyProgress,
+  { copied, total }: CopyProgress,
 ): Promise<void> {
   const needs: readonly Need[] = [
-    [folder, Math.max(0, total - totalSize(tablespaces))],
+    // What is copied already has its room. The tablespaces come first.
+    [folder, Math.max(0, total - Math.max(copied, totalSize(tablespaces)))],
     [wal, Math.min(ROOM_FOR_WAL, (await diskOf(wal)).size / 10)],
     ...tablespaces.map(({ place, size }): Need => [place, size]),
   ];

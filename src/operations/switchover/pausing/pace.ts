@@ -8,7 +8,7 @@ import type { SwitchoverContext } from '../context.js';
 const FLUSHES = { pause: 85, shutdown: 40, exchange: 10 } as const;
 
 /** 0 means quick, or not measured. */
-export interface Pace {
+interface Pace {
   /** One synced write on the primary or on the target, whichever is slower. */
   readonly flush: Milliseconds;
   readonly slowest: string;

@@ -1,6 +1,6 @@
-import type { MemberReport } from '../domain/cluster/coordination.js';
-import type { Milliseconds } from '../domain/time.js';
-import { monotonic } from '../util/time/clock.js';
+import type { MemberReport } from '../../domain/cluster/coordination.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from './clock.js';
 
 /** Notes when the work of each member has last advanced. The clocks of hosts differ, so reports carry no such time. */
 export class Advances {

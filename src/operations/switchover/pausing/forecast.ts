@@ -76,7 +76,7 @@ export function requireMoveFits(context: SwitchoverContext): void {
     overridable(
       'pause-too-long',
       member,
-      `${cause}, so clients would wait about ${seconds}s, but ${option} is ${formatDuration(limit)}`,
+      `${cause}, so clients could wait ${seconds}s, but ${option} is ${formatDuration(limit)}`,
       `try again when the disk is faster, or if clients can wait that long, use --${option} ${Math.ceil(1.5 * seconds)}s`,
     ),
   );

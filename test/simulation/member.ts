@@ -44,6 +44,7 @@ import { POSTGRES_PORT } from './fakes/postgres.js';
 import { absent, quietParts, watchdog } from './left-out.js';
 import { logOf } from './world/unit.js';
 import type { Process } from './world/world.js';
+import { MOST_STRETCH } from '../../src/adapters/etcd/client/pace.js';
 
 export interface MemberSite {
   readonly config: Config;
@@ -69,7 +70,7 @@ export async function runSupervise(site: MemberSite, process: Process, signal: A
     lock: new EtcdLockView(etcd, masterKey),
     mandates: new EtcdMandateCheck(etcd, masterKey),
     retryInterval: config['host-key-update-retry-interval'],
-    etcdTimeout: config['etcd-timeout'],
+    etcdTimeout: MOST_STRETCH * config['etcd-timeout'],
     postgres: localPostgres(login, () => daemon.monitor.now()),
     bouncers: site.hasBouncer ? [bouncerConsole(world, host, config['pgbouncer-timeout'])] : [],
     proxy: nodeApi(world, `${host.address}:${PROXY_PORT}`),

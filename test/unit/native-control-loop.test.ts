@@ -35,6 +35,9 @@ describe('the loop that runs PostgreSQL', () => {
   let store: FakeEntitlements;
   let failures: Map<string, Error>;
   let rewinding: Promise<void>;
+  let promoting: Promise<void>;
+  let effort: () => number;
+  let shown: LocalView[];
   let rewound: () => void;
   let loop: ControlLoop;
   let stop: AbortController;
@@ -44,6 +47,7 @@ describe('the loop that runs PostgreSQL', () => {
     [did, reports, turns, view, log] = [[], [], 0, standby, new FakeLog()];
     failures = new Map();
     failedStarts = [];
+    [promoting, effort, shown] = [Promise.resolve(), () => 0, []];
     rewinding = Promise.resolve();
     store = new FakeEntitlements();
     const entitled = new Map(['pg01', 'pg02'].map((name) => [name, 0x100n]));
@@ -96,7 +100,8 @@ describe('the loop that runs PostgreSQL', () => {
         ...{ seen: () => Promise.resolve([]), latest: () => undefined },
         ...{ onPromoted: () => undefined, onWritten: () => undefined },
       },
-      onReport: (_, doing, problem) => {
+      onReport: (found, doing, problem) => {
+        shown.push(found);
         reports.push(doing);
         failedStarts.push(problem);
       },
@@ -132,7 +137,7 @@ describe('the loop that runs PostgreSQL', () => {
       hasWal: () => Promise.reject(new Error('not used')),
       keepSettings: () => Promise.reject(new Error('not used')),
       fitness: () => Promise.reject(new Error('not used')),
-      work: () => Promise.resolve({ mark: 0 }),
+      work: () => Promise.resolve({ mark: effort() }),
       checkpoint: () => does('checkpoint'),
       whyDied: () => Promise.resolve(undefined),
       keepSlots: () => Promise.resolve(),
@@ -149,6 +154,7 @@ describe('the loop that runs PostgreSQL', () => {
         return does(`copy ${from.name}`);
       },
       promote: async (timeline) => {
+        await promoting;
         await does(`promote ${timeline}`);
         return 0x200n;
       },
@@ -233,6 +239,24 @@ describe('the loop that runs PostgreSQL', () => {
     const before = reports.length;
     await becomes({ isRequested: true });
     assert.ok(!reports.slice(before).some((text) => text.includes('requested a switchover')));
+  });
+
+  it('a long promotion reports its progress and feeds the watchdog, but only while it advances', async () => {
+    const stalls = performance.now() + 12_000;
+    [promoting, effort] = [setTimeout(26_000), () => Math.min(performance.now(), stalls)];
+    view = { ...standby, isRequested: true };
+    loop.wake();
+    await setTimeout(500);
+    const before = turns;
+    await setTimeout(16_000);
+    const texts = () =>
+      new Set(shown.filter(({ isPromoting }) => isPromoting).map(({ progress }) => progress)).size;
+    const atStall = [turns, texts()];
+    assert.ok(turns - before >= 3 && texts() >= 3);
+    await setTimeout(9_000);
+    assert.deepEqual([turns, texts()], atStall);
+    await setTimeout(1_000);
+    assert.deepEqual([shown.at(-1)?.isPromoting, shown.at(-1)?.progress], [undefined, undefined]);
   });
 
   it('after a failure, the loop delays the next attempt, even if something changes in etcd', async () => {

@@ -71,6 +71,12 @@ describe('the promotion of a member', () => {
     assert.deepEqual([...entitled], [['pg02', 0x200n]]);
   });
 
+  it('a primary that has returned while the member waited for etcd keeps its role', async () => {
+    options = { ...options, hasReturned: () => true };
+    await assert.rejects(promote(), /the primary answers again/);
+    assert.deepEqual(steps(), []);
+  });
+
   it('a handover is not confirmed after the switchover has given up', async () => {
     const request = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02', handover: 1_000 };
     onPromote = () => store.withdrawn.add('a');

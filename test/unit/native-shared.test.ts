@@ -86,6 +86,25 @@ describe('what a member knows from etcd', () => {
     assert.deepEqual(withOld('standby'), [0, false]);
   });
 
+  it('a claim lasts while its member reports that the promotion advances, and no longer', () => {
+    void shared.run(new AbortController().signal);
+    see({ counter: 6, highest: 4, claim: { member: 'pg03', timeline: 4 } });
+    const isClaimedAfter = (name: string, progress: string, isPromoting = true) => {
+      tell({
+        members: [],
+        moves: [],
+        maintenance: false,
+        reports: [{ ...memberReport(name), progress, isPromoting }],
+      });
+      now += 6_000;
+      return shared.isClaimed;
+    };
+    for (let step = 0; step <= 100; step += 1) assert.ok(isClaimedAfter('pg03', `step ${step}`));
+    assert.ok(!isClaimedAfter('pg03', 'step 100'));
+    assert.ok(!isClaimedAfter('pg03', 'a start after the failure', false));
+    assert.ok(!isClaimedAfter('pg01', 'another member'));
+  });
+
   it('a claim blocks other promotions for 2 s; after a failed promotion, the next claim lasts twice as long (30 s at most)', () => {
     let highest = 3;
     const claim = (): void => {

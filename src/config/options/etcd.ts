@@ -32,7 +32,8 @@ export const etcdOptions = {
     default: 3_000,
     commands: usingEtcd,
     explain:
-      'How long a request to etcd may take. pgcm supervise and pgcm proxy retry failed requests, and ' +
+      'How long a request to etcd may take. While etcd answers slowly, a request gets up to four times as long. ' +
+      'pgcm supervise and pgcm proxy retry failed requests, and ' +
       'clients do not notice these failures. If a request of pgcm failover fails before the primary has ' +
       'moved, the switchover is undone. Clients then continue on the old primary.',
   }),

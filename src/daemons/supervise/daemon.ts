@@ -60,6 +60,7 @@ export interface SuperviseAdapters {
   readonly dataDirectory: string;
   /** The option `host-key-update-retry-interval`. */
   readonly retryInterval: Milliseconds;
+  /** The longest time of a request, also while etcd is slow. */
   readonly etcdTimeout: Milliseconds;
   readonly postgresTimeout: Milliseconds;
   readonly bouncerTimeout: Milliseconds;

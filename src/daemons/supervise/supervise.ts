@@ -50,6 +50,7 @@ import type { Certificates } from '../../util/crypto/certificates.js';
 import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { buildId, version } from '../../util/version.js';
+import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -83,7 +84,7 @@ export const run: Command<'supervise'> = async (given) => {
     vitals,
     allows: allowedBy(config['route-allow']),
     retryInterval: config['host-key-update-retry-interval'],
-    etcdTimeout: config['etcd-timeout'],
+    etcdTimeout: MOST_STRETCH * config['etcd-timeout'],
   };
   const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, deciders, recovery };
   try {

@@ -139,9 +139,10 @@ export function etcdSettings({
     // Disable etcd's HTTP gateway. The gateway logs in with etcd's own certificate, so every client of the gateway
     // would get full access.
     ENABLE_GRPC_GATEWAY: 'false',
-    // On a local network, the next two settings let etcd replace a lost leader in less than a second.
-    HEARTBEAT_INTERVAL: '50',
-    ELECTION_TIMEOUT: '500',
+    // A vote needs a flush, so the timeout must outlast one on a slow disk. A failover rarely waits for an election,
+    // because pgcm keeps the leader off the primary's host.
+    HEARTBEAT_INTERVAL: '100',
+    ELECTION_TIMEOUT: '1000',
     AUTO_COMPACTION_RETENTION: '1h',
     LOGGER: 'zap',
     LOG_LEVEL: 'warn',

@@ -75,11 +75,12 @@ export function watchProgress(
   };
   const end = (): void => {
     isOver = true;
-    clearInterval(timer);
+    clearTimeout(timer);
     if (isReading) reading.abort();
   };
   // This counts rounds, and reads no clock. So time in which this host was paused says nothing against the work.
-  const timer = setInterval(() => {
+  const round = (): void => {
+    timer = setTimeout(round, every);
     still += every;
     if (still > spanOf(stall)) {
       end();
@@ -90,6 +91,7 @@ export function watchProgress(
         .catch(() => undefined)
         .finally(() => (isReading = false));
     }
-  }, every);
+  };
+  let timer = setTimeout(round, every);
   return end;
 }

@@ -22,7 +22,7 @@ export interface EtcdOptions {
   readonly endpoints: readonly string[];
   /** A prefix for every key. */
   readonly namespace: string;
-  /** The time limit for one call, including retries on other etcd members. */
+  /** The time limit for one call, including retries on other etcd members. `Pace` stretches it. */
   readonly timeout: Milliseconds;
   readonly dialTimeout: Milliseconds;
   readonly keepAliveTime: Milliseconds;
@@ -135,7 +135,7 @@ export class Etcd {
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
     return runWithDeadline(
       `${this.name}: ${whatIsRead(range)}`,
-      setBy(timeout, 'etcd-timeout', 'etcd-get-timeout'),
+      setBy(this.#members.pace.limit(timeout), 'etcd-timeout', 'etcd-get-timeout'),
       signal,
       () => this.#together.read(range),
     );

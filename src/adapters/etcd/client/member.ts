@@ -300,8 +300,13 @@ function exchange<T>(
 ): Promise<T> {
   const fail = (kind: MemberFailure['kind'], text: string): MemberFailure =>
     new MemberFailure(kind, url, text);
+  const state = (): grpc.connectivityState =>
+    channel?.getConnectivityState(false) ?? grpc.connectivityState.READY;
+  // A request that may have been sent must never count as `not-sent`. The failure of another call closes the channel,
+  // and only the calls that were already sent go on.
+  const wasReady = state() === grpc.connectivityState.READY;
   const connected = (): boolean =>
-    channel === undefined || channel.getConnectivityState(false) === grpc.connectivityState.READY;
+    wasReady || state() === grpc.connectivityState.READY || state() === grpc.connectivityState.SHUTDOWN;
   return new Promise<T>((resolve, reject) => {
     let cancel = (): void => undefined;
     const settle = (finish: () => void): void => {

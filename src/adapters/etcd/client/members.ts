@@ -9,6 +9,7 @@ import { setBy } from '../../../util/time/limits.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure } from './failure.js';
 import type { Limits, EtcdConnection } from './member.js';
+import { Pace } from './pace.js';
 
 export type MemberCall<T> = (member: EtcdConnection, limits: Limits) => Promise<T>;
 
@@ -34,6 +35,7 @@ type OnMembers = (urls: readonly string[]) => Promise<void>;
  * then on.
  */
 export class EtcdConnections {
+  readonly pace = new Pace();
   #members: readonly EtcdConnection[];
   readonly #open: (urls: readonly string[]) => readonly EtcdConnection[];
   #listedAt: Milliseconds = -Infinity;
@@ -125,7 +127,7 @@ export class EtcdConnections {
     call: MemberCall<T>,
     timeout = this.#timeout,
   ): Promise<T> {
-    return namingLimit(timeout, (end) => this.#rounds(what, signal, end, call));
+    return namingLimit(timeout, this.pace, (end) => this.#rounds(what, signal, end, call));
   }
 
   /**
@@ -209,7 +211,7 @@ export class EtcdConnections {
     probe: MemberCall<unknown>,
     call: MemberCall<T>,
   ): Promise<T> {
-    return namingLimit(this.#timeout, (end) => this.#once(what, signal, end, probe, call));
+    return namingLimit(this.#timeout, this.pace, (end) => this.#once(what, signal, end, probe, call));
   }
 
   async #once<T>(
@@ -221,9 +223,11 @@ export class EtcdConnections {
   ): Promise<T> {
     for (;;) {
       const member = await this.#liveMember(what, signal, end, probe);
-      const timeout = Math.max(1, end - monotonic());
+      // The probe's time does not count, because a write that is given up too early is in doubt.
+      const [timeout, sentAt] = [this.pace.limit(this.#timeout), monotonic()];
       try {
         const value = await call(member, { signal, timeout });
+        this.pace.note(monotonic() - sentAt);
         this.#answered(member);
         return value;
       } catch (error) {
@@ -294,7 +298,7 @@ export class EtcdConnections {
    */
   #round<T>(signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<Outcome<T>> {
     const order = this.#order();
-    const patience = Math.min(500, this.#timeout / (order.length + 1));
+    const patience = this.pace.patience(Math.min(500, this.#timeout / (order.length + 1)), end - monotonic());
     const losers = new AbortController();
     const failures: MemberFailure[] = [];
     return new Promise((resolve, reject) => {
@@ -316,9 +320,12 @@ export class EtcdConnections {
         asked += 1;
         dropNext();
         if (asked < order.length) dropNext = patientTimer(patience, ask);
-        const timeout = Math.max(1, end - monotonic());
-        call(member, { signal: losers.signal, timeout }).then(
-          (value) => settle(() => resolve({ member, value, failures })),
+        const sentAt = monotonic();
+        call(member, { signal: losers.signal, timeout: Math.max(1, end - sentAt) }).then(
+          (value) => {
+            this.pace.note(monotonic() - sentAt);
+            settle(() => resolve({ member, value, failures }));
+          },
           (error: unknown) => {
             if (settled) return;
             if (!(error instanceof MemberFailure)) {
@@ -419,8 +426,12 @@ function asError(error: unknown): Error {
 const TIMER_SLACK: Milliseconds = 5;
 
 /** If `work` has used up its time, its error says which option gives it more. */
-async function namingLimit<T>(timeout: Milliseconds, work: (end: Milliseconds) => Promise<T>): Promise<T> {
-  const end = monotonic() + timeout;
+async function namingLimit<T>(
+  timeout: Milliseconds,
+  pace: Pace,
+  work: (end: Milliseconds) => Promise<T>,
+): Promise<T> {
+  const end = monotonic() + pace.limit(timeout);
   try {
     return await work(end);
   } catch (error) {

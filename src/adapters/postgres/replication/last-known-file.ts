@@ -11,6 +11,7 @@ import { setBy } from '../../../util/time/limits.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, replaceDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { STALL_LIMIT } from '../../../util/time/advancing.js';
 
 const FORMAT = 1;
 
@@ -52,7 +53,7 @@ export class LastKnownFile implements LastKnownStore {
   }
 
   write(known: LastKnown, signal: AbortSignal): Promise<void> {
-    return runWithDeadline(`writing ${this.#file}`, setBy(this.#within, 'postgres-timeout'), signal, (on) => {
+    return runWithDeadline(`writing ${this.#file}`, STALL_LIMIT, signal, (on) => {
       const write = async (): Promise<void> => {
         if (on.aborted) return;
         const fields = { ...(await this.#fields()), format: FORMAT, ...known };

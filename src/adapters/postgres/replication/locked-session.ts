@@ -24,9 +24,10 @@ import {
 import { CAN_COPY } from '../client/slot-conditions.js';
 import { quoteText, type Settings } from '../settings/settings.js';
 import { appendSettings, isUnwritable } from './append-settings.js';
-import { takeLock, tryLock } from './names-lock.js';
+import { isHolderWriting, takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
 import { SlotGate } from './slot-gate.js';
+import { STALL_LIMIT } from '../../../util/time/advancing.js';
 
 /** How long another session of pgcm, or of a superuser, may keep the lock before pgcm terminates that session. */
 const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
@@ -97,13 +98,15 @@ export class LockedSession implements ReplicationSession {
   }
 
   async lock(signal: AbortSignal): Promise<void> {
-    const patient = monotonic() + LOCK_HOLDER_GRACE;
-    const impatient = patient + this.#options.timeout;
+    const began = monotonic();
+    let patient = began + LOCK_HOLDER_GRACE;
     const isLocked = async (): Promise<boolean> => {
       if (await this.#ask(signal, tryLock)) return true;
       const now = monotonic();
+      const isDue = now > patient - LOCK_HOLDER_GRACE / 2 && now - began < STALL_LIMIT;
+      if (isDue && (await this.#ask(signal, isHolderWriting))) patient = now + LOCK_HOLDER_GRACE;
       if (await this.#takeLock(now > patient ? 'anybody' : 'ordinary roles', signal)) return true;
-      if (now <= impatient) return false;
+      if (now <= patient + this.#options.timeout) return false;
       const why =
         'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
       throw new PgcmError('conflict', `${this.#what}: ${why}`);

@@ -39,6 +39,15 @@ export async function tryLock(connection: Connection): Promise<boolean> {
   return row?.['locked'] === true;
 }
 
+/** Whether the holder of the lock is changing a setting. A termination would not make its disk any faster. */
+export async function isHolderWriting(connection: Connection): Promise<boolean> {
+  const rows = await connection.query(
+    `SELECT FROM (${LOCKS}) AS locks JOIN pg_stat_activity USING (pid)
+     WHERE granted AND NOT (${ORDINARY}) AND state = 'active' AND query LIKE 'ALTER SYSTEM %'`,
+  );
+  return rows.length > 0;
+}
+
 /**
  * Makes one attempt to take the lock away from other sessions. Every role may take any advisory lock, so pgcm cannot
  * keep them from asking for it.

@@ -28,7 +28,5 @@ END
 # test's load) are late now and then without being gone. pgcm's agent waits for etcd before it promotes: etcd's own default there.
 etcd_election() {
     [ "$NODE_AGENT" = stock ] && heartbeat=200 || heartbeat=100
-    # docs/manual-setup.md recommends this.
-    [ "$CLUSTER_MANAGER" != native ] || heartbeat=50
     printf 'ETCD_HEARTBEAT_INTERVAL=%s\nETCD_ELECTION_TIMEOUT=%s\n' "$heartbeat" "$((heartbeat * 10))"
 }

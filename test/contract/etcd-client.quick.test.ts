@@ -19,14 +19,14 @@ describe('a real etcd', () => {
   it('a write stays in doubt if the timeout of another request has closed its connection', async () => {
     const [etcd, { signal }] = [connect(servers, { timeout: 1_500 }), new AbortController()];
     await etcd.get('/key', signal);
-    servers.member(1).freeze();
+    servers.member(0).freeze();
     try {
       await Promise.all([
         assert.rejects(etcd.put('/key', 'late', signal), { code: 'in-doubt' }),
         assert.rejects(etcd.read({ key: '/other' }, signal, 100)),
       ]);
     } finally {
-      servers.member(1).thaw();
+      servers.member(0).thaw();
     }
   });
 });

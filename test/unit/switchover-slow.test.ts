@@ -120,6 +120,14 @@ describe('a switchover with slow disks or much data', () => {
     await isRefused(/no progress for 4s/);
   });
 
+  it('asks for the checkpoint again if a question has timed out', async () => {
+    let calls = 0;
+    cluster.faults.set('checkpoint', () =>
+      ++calls > 1 ? Promise.resolve() : fail('timed-out', 'reading the lock')(),
+    );
+    await succeeds();
+  });
+
   /** The target needs three times the limit. */
   function replayChangesBy(megabytes: number): void {
     let [rounds, left] = [0, 1_000];

@@ -43,8 +43,8 @@ async function flushOn(
       );
     } catch (error) {
       if (signal.aborted || hasCode(error, 'lock-lost')) throw error;
-      // For example, the member runs an earlier release.
-      if (!hasCode(error, 'timed-out')) return 0;
+      // For example, the member runs an earlier release, or etcd elects a leader.
+      if (monotonic() - began < 0.9 * MEASURE_LIMIT) return 0;
     }
     return (monotonic() - began) / TEST_FLUSHES;
   };

@@ -7,7 +7,7 @@ import { setBy, isDefaultLimit } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
-import { apiOf, retryRequest, mandateOf } from '../nodes.js';
+import { apiOf, mandateOf } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { prepareFor, warmTarget } from '../preparations.js';
 import { notePace } from '../pausing/pace.js';
@@ -15,6 +15,7 @@ import { measureFlushes, refuseUnlessForced, requireMoveFits } from '../pausing/
 import { describePatience } from '../slow-work.js';
 import { whileAdvancing, type Gauge } from '../../../util/time/advancing.js';
 import { overridable } from '../../../checks/findings/finding.js';
+import { retry } from '../../../util/time/retry.js';
 
 /** After a longer checkpoint, another one is worth its time, as long as each is a third shorter than the last. */
 const SHORT: Milliseconds = 1_000;
@@ -109,12 +110,16 @@ async function repeatedly(
 ): Promise<void> {
   const api = apiOf(context, planOf(context).primary);
   const end = monotonic() + limit;
+  const timed = async (): Promise<Milliseconds> => {
+    const began = monotonic();
+    await api.checkpoint(mandateOf(context), timerSpan(end - began), signal);
+    return Math.round(monotonic() - began);
+  };
+  // An early timeout is that of a question, for example about the lock while etcd elects a leader.
   const once = (): Promise<Milliseconds> =>
-    retryRequest(withTimeout(signal, retryFor), async () => {
-      const began = monotonic();
-      await api.checkpoint(mandateOf(context), timerSpan(end - began), signal);
-      return Math.round(monotonic() - began);
-    });
+    retry(timed, { min: 100, max: 100 }, withTimeout(signal, retryFor), (error) =>
+      hasCode(error, 'unavailable', 'timed-out'),
+    );
   let [before, last] = [await once(), await once()];
   while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end)
     [before, last] = [last, await once()];

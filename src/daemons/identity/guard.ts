@@ -45,8 +45,8 @@ export async function guardIdentity(
     const text = explain(home, file.path);
     if (conduct === 'moves' && !(await answers(home, context))) return true;
     if (conduct !== 'waits') throw new PgcmError('refused', `cannot run pgcm ${command}: ${text}`);
-    context.log.error(events.secondMachine, { member: home.name, address: home.address }, text);
     if (ownsFile) await file.remember(home);
+    context.log.error(events.secondMachine, { member: home.name, address: home.address }, text);
     if (!(await standBy(look, ownsFile, context))) return false;
   }
   // On a database host, thisMember() does this.

@@ -31,12 +31,17 @@ import {
   topologyStore,
 } from '../parts.js';
 
-type Config = ConfigOf<'supervise'> & { readonly patience?: Milliseconds };
+type Config = ConfigOf<'supervise'>;
+
+interface Input {
+  readonly config: Config;
+  readonly patience: Milliseconds;
+}
 
 /** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
 const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
 
-async function collect(config: Config): Promise<never> {
+async function collect({ config, patience }: Input): Promise<never> {
   const [apiTls, etcdTls] = [await certificates('api', config, log), await certificates('etcd', config, log)];
   const etcd = await openEtcd(config, log, etcdTls);
   const masterKey = config['etcd-postgres-master-key'];
@@ -61,7 +66,7 @@ async function collect(config: Config): Promise<never> {
     timeouts: {
       etcd: config['etcd-timeout'],
       inspection: config['health-check-timeout'],
-      patience: config.patience,
+      patience,
     },
     host: config['member-name'] || hostname(),
     onView: (view) => parent.send?.(viewText(view)),
@@ -87,8 +92,8 @@ function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): Collect
 
 // The channel also closes if `pgcm supervise` is killed.
 parent.once('disconnect', () => parent.exit(0));
-const [config] = (await once(parent, 'message')) as [Config];
-await collect(config).catch((error: unknown) => {
+const [input] = (await once(parent, 'message')) as [Input];
+await collect(input).catch((error: unknown) => {
   parent.stderr.write(`pgcm: could not collect the data of the web page: ${describeError(error)}\n`);
   parent.exit(1);
 });

@@ -22,7 +22,7 @@ export function webPage(config: ConfigOf<'supervise'>, build: string, log: Log):
   if (!config['web-page']) return { pages: [], services: [] };
   const feed = new Feed({
     program: packageFile('dist', 'pgcm', 'web-collector.js'),
-    input: { ...config, patience: patienceOf('view') },
+    input: { config, patience: patienceOf('view') },
     log,
   });
   const listensOn = httpPlace(config['http-address'], 'supervise')?.host ?? '';

@@ -6,6 +6,7 @@ import type { ConfigOf } from '../../config/options.js';
 import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
+import type { Milliseconds } from '../../domain/time.js';
 import { askVoters } from '../../adapters/etcd/voters.js';
 import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
@@ -32,10 +33,15 @@ import {
 
 type Config = ConfigOf<'supervise'>;
 
+interface Input {
+  readonly config: Config;
+  readonly patience: Milliseconds;
+}
+
 /** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
 const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
 
-async function collect(config: Config): Promise<never> {
+async function collect({ config, patience }: Input): Promise<never> {
   const [apiTls, etcdTls] = [await certificates('api', config, log), await certificates('etcd', config, log)];
   const etcd = await openEtcd(config, log, etcdTls);
   const masterKey = config['etcd-postgres-master-key'];
@@ -57,7 +63,11 @@ async function collect(config: Config): Promise<never> {
       alarms: etcdAlarms(etcd),
       ...careSources(etcd, apiTls),
     },
-    timeouts: { etcd: config['etcd-timeout'], inspection: config['health-check-timeout'] },
+    timeouts: {
+      etcd: config['etcd-timeout'],
+      inspection: config['health-check-timeout'],
+      patience,
+    },
     host: config['member-name'] || hostname(),
     onView: (view) => parent.send?.(viewText(view)),
   });
@@ -82,8 +92,8 @@ function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): Collect
 
 // The channel also closes if `pgcm supervise` is killed.
 parent.once('disconnect', () => parent.exit(0));
-const [config] = (await once(parent, 'message')) as [Config];
-await collect(config).catch((error: unknown) => {
+const [input] = (await once(parent, 'message')) as [Input];
+await collect(input).catch((error: unknown) => {
   parent.stderr.write(`pgcm: could not collect the data of the web page: ${describeError(error)}\n`);
   parent.exit(1);
 });

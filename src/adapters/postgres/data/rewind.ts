@@ -19,17 +19,16 @@ import { reasonIn, runOnData } from '../process/programs.js';
 import { endOrphans } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
+import { forTransfer, patient } from './patience.js';
+import type { Gauge } from '../../../util/time/advancing.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { WHILE_ADVANCING } from '../../../util/exec.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
  * retries the rewind later.
  */
 const CHECKPOINT_LIMIT: Milliseconds = 30_000;
-
-/**
- * The timeout for pg_rewind, and for the crash recovery before it. Either can take hours with a lot of data or WAL.
- */
-const REWIND_LIMIT: Milliseconds = 6 * 3_600_000;
 
 /**
  * Runs pg_rewind, which undoes all local changes that the primary (`from`) never received. PostgreSQL must be stopped.
@@ -54,11 +53,11 @@ export async function rewind(options: ServerOptions, from: Upstream, signal: Abo
   }
   await markUnfinished(options, 'rewind');
   const output = await runRewind(options, from, signal);
-  const isChanged = await checkResult(options, from, primary, control, output, signal);
+  const isChanged = await checkResult(patient(options), from, primary, control, output, signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
-  await forgetSourceStatus(options, signal);
-  if (isChanged) await checkWal(options, from, primary, signal);
+  await forgetSourceStatus(patient(options), signal);
+  if (isChanged) await checkWal(patient(forTransfer(options)), from, primary, signal);
   await markFinished(options);
 }
 
@@ -107,7 +106,7 @@ async function ensureCleanShutdown(
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
   const settings = all.flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
-  const result = await runOnData(options, 'postgres', args, { signal, timeout: REWIND_LIMIT });
+  const result = await runOnData(options, 'postgres', args, { signal, timeout: WHILE_ADVANCING });
   const recovered = await readControl(options, signal);
   if (result.status === 0 && isClean(recovered)) return recovered;
   await markUnfinished(options, 'refused rewind');
@@ -127,19 +126,26 @@ function isClean({ state, timeline, recovered }: DataControlFile): boolean {
 
 /** @returns the output of pg_rewind */
 async function runRewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<string> {
-  // Turn JIT off. Otherwise the primary would spend 0.3 s compiling pg_rewind's query for the file list.
-  const standbyConninfo = `options='-c jit=off' ${options.standbyConninfo}`;
   const login = { dbname: 'postgres', application_name: 'pgcm rewind' };
-  const source = conninfoTo({ ...options, standbyConninfo }, from, login);
+  const source = conninfoTo(forTransfer(options), from, login);
   const args = [
     ...['--target-pgdata', options.dataDirectory, '--source-server', source],
     ...['--progress', '--no-ensure-shutdown'],
   ];
   let said = '';
   const hasChanged = (): boolean => said.includes('need to copy');
+  // pg_rewind is idle while the primary lists its files.
+  const gaugeFrom =
+    (effort: Gauge): Gauge =>
+    (on) =>
+      said.endsWith('reading source file list\n') ? monotonic() : effort(on);
   try {
     const onError = (text: string): void => void (said += text);
-    const result = await runOnData(options, 'pg_rewind', args, { signal, timeout: REWIND_LIMIT, onError });
+    const result = await runOnData(options, 'pg_rewind', args, {
+      signal,
+      timeout: { advancing: {}, gaugeFrom },
+      onError,
+    });
     if (result.status === 0) return said;
     // A primary without a free connection slot can refuse pg_rewind, and accept the next login.
     if (!hasChanged() && /connection to server .* failed/.test(said))

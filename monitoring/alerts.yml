@@ -121,6 +121,14 @@ groups:
           summary: '{{ $labels.instance }}: the {{ $labels.disk }} disk is nearly full.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#wal-fills-the-disk
 
+      - alert: PgcmDiskBad
+        expr: pgcm_disk_faulty == 1 or pgcm_disk_write_seconds > 0.5
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }}: the disk of {{ $labels.path }} hangs, fails or is very slow. Run `pgcm status`.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#a-failover-might-not-work
+
       - alert: PgcmArchiveBehind
         expr: pgcm_archive_failing == 1 or pgcm_archive_oldest_waiting_seconds > 300
         for: 5m

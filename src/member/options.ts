@@ -1,4 +1,5 @@
 import type { ArchiveKeeping } from '../domain/backup/archive.js';
+import type { DiskProbe } from '../domain/checks/disk-health.js';
 import type { MemberTrials } from '../domain/checks/rehearsal.js';
 import type { AdmissionProbes, LocalClients } from '../domain/checks/serving.js';
 import type { CoordinationStore, ListedMember, MemberReport } from '../domain/cluster/coordination.js';
@@ -33,6 +34,7 @@ export interface MemberOptions {
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly prepare?: Prepare;
   readonly disks: Disks;
+  readonly diskProbe?: DiskProbe;
   readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;
   readonly trials: MemberTrials;

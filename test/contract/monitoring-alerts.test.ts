@@ -65,6 +65,8 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ),
   ['PgcmFailoverEndangered', { 'pg02 pgcm_replica_lag_bytes': 2e9 }],
   ['PgcmDiskFull', { 'pg01 pgcm_disk_free_bytes disk=wal': 9 }],
+  ['PgcmDiskBad', { 'pg02 pgcm_disk_faulty path=/srv': 1 }],
+  ['PgcmDiskBad', { 'pg02 pgcm_disk_write_seconds path=/srv': 0.8 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_failing queue=spool': 1 }],
   ['PgcmArchiveBehind', { 'pg01 pgcm_archive_oldest_waiting_seconds queue=spool': 400 }],
   ['PgcmBackupProblem', { 'pg02 pgcm_backup_problems': 1 }],

@@ -20,12 +20,14 @@ const failing = (failures: number, unreached: readonly string[] = []) => ({
 describe('the rehearsal of a member', () => {
   let reports: readonly MemberReport[];
   let calls: string[];
+  let diskFault: string | undefined;
   let found: { local: readonly Failure[]; ofProxies: readonly Failure[]; proxies: number; unreached: string };
   let standing: RehearsalStanding | undefined;
   let rehearsal: MemberRehearser;
   let stop: () => Promise<void>;
 
   beforeEach(() => {
+    diskFault = undefined;
     reports = ['pg01', 'pg02', 'pg03'].map((name) => memberReport(name));
     [calls, standing, found] = [[], undefined, { local: [], ofProxies: [], proxies: 4, unreached: '' }];
     const answer = <T>(call: string, value: T): Promise<T> => {
@@ -50,6 +52,7 @@ describe('the rehearsal of a member', () => {
       member: 'pg02',
       shared,
       trials,
+      diskFault: () => diskFault,
       log: new FakeLog(),
       onChange: (now) => (standing = now),
     });
@@ -61,6 +64,17 @@ describe('the rehearsal of a member', () => {
     };
   });
   afterEach(() => stop());
+
+  it('names a hanging disk at once, and does not touch it', async () => {
+    await rehearsal.result(0, never);
+    [calls, diskFault] = [[], 'the disk of /srv hangs'];
+    const { failures } = await rehearsal.result(60_000, never);
+    assert.deepEqual(
+      failures.map(({ member, why }) => [member, why]),
+      [['pg02', diskFault]],
+    );
+    assert.deepEqual(calls, []);
+  });
 
   it('counts what it, the proxies and the other members have found about it, and nothing else', async () => {
     const of = (member: string): Failure => ({ part: 'clients', member, about: '', why: 'no' });

@@ -83,6 +83,21 @@ describe('the standbys', () => {
     assert.equal(slotOf('PG-02.example'), 'pg_02_example');
   });
 
+  it('stay while they catch up with slow flushes, unless they stop or are far behind', () => {
+    const at = (now: number, flushed: bigint): readonly string[] => {
+      const both = look(
+        sender('pg02', { state: 'catchup', flushed: 0x0fff_0000n + flushed }),
+        sender('pg03', { state: 'catchup', flushed }),
+      );
+      return [...standbys.there(['pg02', 'pg03'], both, now, () => 2_000)];
+    };
+    assert.deepEqual(at(0, 1n), ['pg02', 'pg03']);
+    assert.deepEqual(at(1_900, 1n), ['pg02', 'pg03']);
+    assert.deepEqual(at(2_000, 2n), ['pg02']);
+    assert.deepEqual(at(3_900, 2n), ['pg02']);
+    assert.deepEqual(at(4_000, 2n), []);
+  });
+
   it('count as gone after one second in the "catchup" state, or as soon as they disconnect', () => {
     const away = look(sender('pg02', { state: 'catchup' }));
     assert.deepEqual([...standbys.there(['pg02', 'pg03'], away, 0)], ['pg02']);

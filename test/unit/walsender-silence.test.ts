@@ -26,9 +26,14 @@ const look = (
 });
 
 /** Polls the walsender every 100 ms of simulated time. Returns the time at which it is first reported as silent. */
-function silentAfter(lookAt: (ms: number) => ReplicationSnapshot, until = 10_000): number | undefined {
+function silentAfter(
+  lookAt: (ms: number) => ReplicationSnapshot,
+  until = 10_000,
+  patience = 0,
+): number | undefined {
   const silence = new WalsenderSilence();
-  for (let ms = 0; ms <= until; ms += 100) if (silence.update(lookAt(ms), 5_000 + ms).size > 0) return ms;
+  for (let ms = 0; ms <= until; ms += 100)
+    if (silence.update(lookAt(ms), 5_000 + ms, () => patience).size > 0) return ms;
   return undefined;
 }
 
@@ -38,6 +43,21 @@ describe('a silent walsender', () => {
     assert.equal(
       silentAfter(() => look()),
       2_000,
+    );
+  });
+
+  it('gets more time if the disk of the primary is slow too, but never less', () => {
+    assert.equal(
+      silentAfter(() => look(), 10_000, 4_500),
+      4_500,
+    );
+    assert.equal(
+      silentAfter(() => look(), 10_000, 8),
+      2_000,
+    );
+    assert.equal(
+      silentAfter((ms) => look({ reply: String(Math.floor(ms / 4_200)) }), 20_000, 4_500),
+      undefined,
     );
   });
 

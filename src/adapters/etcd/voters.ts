@@ -1,9 +1,11 @@
 import { once } from 'node:events';
 import { connect } from 'node:tls';
 import { describeError } from '../../domain/errors.js';
+import { CLEARLY } from '../../domain/checks/disk-health.js';
 import { isHostOf, type Failure, type Voter } from '../../domain/checks/rehearsal.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
+import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { hangUp, openSocket } from '../../util/net/sockets.js';
 import { EtcdAdmin, type EtcdMember } from './admin.js';
@@ -19,6 +21,22 @@ async function listVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly Etc
   return (await new EtcdAdmin(etcd).members(signal)).filter(({ isLearner }) => !isLearner);
 }
 
+/** How long the member at each URL needs for a write. This also covers witnesses, on which no daemon of pgcm runs. */
+async function timeWrites(
+  etcd: Etcd,
+  urls: readonly string[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Milliseconds>> {
+  const [began, times] = [monotonic(), new Map<string, Milliseconds>()];
+  await runWithDeadline(etcd.name, ANSWER_LIMIT, signal, (on) =>
+    etcd.testWrites(urls, (url) => times.set(url, monotonic() - began), {
+      signal: on,
+      timeout: ANSWER_LIMIT,
+    }),
+  ).catch(() => signal.throwIfAborted());
+  return times;
+}
+
 /**
  * Asks each voting member.
  * @returns undefined if this host reaches etcd only through a proxy, and so cannot ask them
@@ -26,13 +44,23 @@ async function listVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly Etc
 export async function askVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly Voter[] | undefined> {
   const voters = await listVoters(etcd, signal);
   const urls = voters.flatMap(({ clientUrls }) => clientUrls);
-  const answers = await etcd.standings(urls, ANSWER_LIMIT, signal);
-  const found = voters.map(({ id, name, peerUrls, clientUrls }) => ({
-    name: name || (peerUrls[0] ?? id),
-    hosts: [...new Set([...peerUrls, ...clientUrls].map(hostIn))],
+  const [answers, times] = await Promise.all([
+    etcd.standings(urls, ANSWER_LIMIT, signal),
+    timeWrites(etcd, urls, signal),
+  ]);
+  // If all disks are slow, a missing answer proves nothing.
+  const isQuick = CLEARLY * Math.min(...times.values()) <= ANSWER_LIMIT;
+  const found = voters.map(({ id, name, peerUrls, clientUrls }): Voter => {
     // A member that is cut off from the others still answers, but knows no leader.
-    works: answers.some((answer) => answer.id === id && answer.leader !== '0'),
-  }));
+    const own = answers.filter((answer) => answer.id === id && answer.leader !== '0');
+    const isStalled = isQuick && own.length > 0 && !own.some(({ url }) => times.has(url));
+    return {
+      name: name || (peerUrls[0] ?? id),
+      hosts: [...new Set([...peerUrls, ...clientUrls].map(hostIn))],
+      works: own.length > 0 && !isStalled,
+      ...(isStalled && { isStalled }),
+    };
+  });
   return found.every(({ works }) => works) || answers.some(({ url }) => urls.includes(url))
     ? found
     : undefined;

@@ -48,7 +48,14 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-function silentVoter({ name, hosts }: Voter, consequence: string, hasMajority: boolean): Finding {
+function silentVoter({ name, hosts, isStalled }: Voter, consequence: string, hasMajority: boolean): Finding {
+  if (isStalled === true)
+    return forbids(
+      'etcd-member-down',
+      name,
+      `this member of etcd (${hosts.join(', ')}) answers, but does not store writes in time. The disk of its data directory probably hangs${consequence}`,
+      'check the storage of that host, and run there: journalctl --dmesg',
+    );
   const otherwise = hasMajority
     ? 'If it has lost its data or has a new address, run there: pgcm repair-etcd'
     : 'If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';

@@ -1,4 +1,4 @@
-import { isSameFailure, UNLOADED, type Failure } from '../../domain/checks/rehearsal.js';
+import { BAD_DISK, isSameFailure, UNLOADED, type Failure } from '../../domain/checks/rehearsal.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
@@ -192,6 +192,8 @@ export function rehearsalConcerns(facts: Facts): readonly Concern[] {
   const isSilent = (voter: string): boolean =>
     valueOf(facts.voters)?.some(({ name, works }) => name === voter && !works) === true;
   const relevant = all.filter(({ part, member, about }) => {
+    // See diskFindings().
+    if (part === 'promotion' && about === BAD_DISK) return false;
     if (part === 'etcd') return !losesMajority(facts);
     if (part === 'etcd-link') return !isSilent(about);
     return member === '' || member === primary || isPromotable(spec, member);

@@ -155,6 +155,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
       answers,
       mostLag,
       checkups,
+      disk: member?.observing.disk,
       longestSilence: member && (() => member.observing.host.longestSilence),
       coordination: member && (() => member.shared.coordination),
     }),

@@ -8,6 +8,7 @@ import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { listen } from '../../adapters/grpc/listen.js';
 import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
+import { ForkingDiskProbe } from '../../adapters/postgres/checkup/disk-probe.js';
 import { PostgresClients } from '../../adapters/postgres/client/local-clients.js';
 import { LocalRoleReader } from '../../adapters/postgres/client/local-role.js';
 import { PostgresLoginProbes } from '../../adapters/postgres/client/login-probes.js';
@@ -127,6 +128,11 @@ export async function nativeOptions(
     prepare: async (work, signal) =>
       (await import('../../adapters/postgres/preparation/prepare.js')).prepare(options, work, signal),
     disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
+    diskProbe: new ForkingDiskProbe({
+      data: options.dataDirectory,
+      state: stateDirectory,
+      etcd: places.etcdData,
+    }),
     sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
     probes: new PostgresLoginProbes(local),
     trials: memberTrials(

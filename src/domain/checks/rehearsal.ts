@@ -124,8 +124,10 @@ export interface Voter {
   readonly name: string;
   /** The host names and addresses in its URLs. */
   readonly hosts: readonly string[];
-  /** Whether it answers, and knows a leader. */
+  /** Whether it answers, knows a leader, and stores writes. */
   readonly works: boolean;
+  /** Set if it answers and knows a leader, but has not stored a write that others have stored quickly. */
+  readonly isStalled?: boolean;
 }
 
 /** The more proxies there are, the slower each one goes. So the load on a member has a limit. */
@@ -172,3 +174,6 @@ export function isHostOf(
 
 /** The `about` of a failure of the part `promotion` whose `why` lists edits that PostgreSQL has not loaded. */
 export const UNLOADED = 'unloaded edits';
+
+/** The same for a disk that hangs or fails. */
+export const BAD_DISK = 'bad disk';

@@ -1,5 +1,6 @@
 import type { Address } from '../address.js';
 import type { BackupNews, Job } from '../backup/backup.js';
+import type { DiskHealth } from '../checks/disk-health.js';
 import type { LayoutLimit } from '../checks/layout.js';
 import type { Answer, Operation } from '../operations/operation.js';
 import type { Spec } from '../operations/spec.js';
@@ -99,6 +100,8 @@ export interface MemberReport {
   readonly answer?: Answer | undefined;
   /** Absent in the reports of earlier builds, and with another cluster manager. */
   readonly limits?: readonly LayoutLimit[] | undefined;
+  /** The disks that are not quick, the worst first. Absent until they are measured, and in the reports of earlier builds. */
+  readonly disks?: readonly DiskHealth[] | undefined;
   readonly job?: Job | undefined;
   /** Absent if the rehearsal has found nothing, and in the reports of earlier builds. */
   readonly rehearsal?: RehearsalStanding | undefined;

@@ -2,6 +2,7 @@ import type { Job } from '../../domain/backup/backup.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { NEWEST_FORMAT } from '../../domain/formats.js';
 import type { Registration } from '../../domain/stores.js';
+import type { DiskCheck } from '../observe/disk-check.js';
 import { UNKNOWN, type LocalView } from '../observe/local-view.js';
 import type { Orders } from '../act/orders.js';
 import type { ReaderDrain } from '../act/reader-drain.js';
@@ -13,8 +14,9 @@ export interface ReporterOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
-  /** Whether disk I/O or new logins hang on this member. Only the primary reports this. */
-  readonly diskHangs: () => boolean;
+  /** Why the others should treat this member as lost. Only a primary reports this. */
+  readonly loss: () => 'hanging' | 'giving-up' | undefined;
+  readonly disk: Pick<DiskCheck, 'published' | 'fault'>;
   readonly serving: () => Pick<MemberReport, 'admission' | 'recheck' | 'unserved'>;
   readonly readers: Pick<ReaderDrain, 'state' | 'request'>;
   /** Undefined if an external cluster manager decides when PostgreSQL runs. */
@@ -43,19 +45,17 @@ export class Reporter {
 
   /** Reports what the control loop has found, and what it is doing. */
   report(local: LocalView, doing: string, problem?: string): void {
-    const { member: name, shared, diskHangs, orders } = this.#options;
+    const { member: name, shared, orders } = this.#options;
     const { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } =
       local;
-    const lost =
-      diskHangs() && state === 'primary' ? 'hanging' : local.givesUp === true ? 'giving-up' : undefined;
     this.#notePosition(position);
     this.#lastReport = {
       name,
       streams,
       position: this.#position,
       doing: doing.slice(0, MAX_DOING_LENGTH),
-      state: lost ?? (isKnown ? state : UNKNOWN),
-      primaryOf: lost === undefined ? timeline : 0,
+      state: isKnown ? state : UNKNOWN,
+      primaryOf: timeline,
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       asks: 0,
       answers: 0,
@@ -91,14 +91,21 @@ export class Reporter {
    * Publishes the last report again, and updates only the fields with which members talk to each other. A standby uses
    * `asks` to ask whether the primary is alive, and the primary replies in `answers` (see SecondOpinion). For `drain`
    * and `readers`, see ReaderDrain. For `admission` and `recheck`, see ServingCheck.
+   *
+   * The verdicts on the disks are added here too, because the control loop may be waiting for such a disk.
    */
   publish(): void {
     if (this.#lastReport === undefined) return;
-    const { member, shared, opinion, readers, serving, registration } = this.#options;
+    const { member, shared, opinion, readers, serving, loss, disk, registration } = this.#options;
     const { question, answer } = opinion;
     const isPrimary = shared.trusted?.primary === member;
+    const { state, unfit } = this.#lastReport;
+    const lost = state === 'primary' ? loss() : undefined;
     registration.set({
       ...this.#lastReport,
+      ...(lost && { state: lost, primaryOf: 0 }),
+      unfit: unfit ?? (state === 'standby' ? disk.fault?.slice(0, MAX_DOING_LENGTH) : undefined),
+      disks: disk.published,
       asks: question,
       answers: isPrimary ? answer : 0,
       readers: readers.state,

@@ -6,6 +6,7 @@ import type { RouteReading } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
+import type { DiskCheck } from '../observe/disk-check.js';
 import type { HistoryWatch } from '../observe/history-watch.js';
 import type { Janitor } from '../api/janitor.js';
 import type { NodeAnswers } from '../api/node-answers.js';
@@ -21,6 +22,7 @@ export interface SuperviseMetricsSources {
   readonly janitor: Pick<Janitor, 'seen'>;
   readonly history: Pick<HistoryWatch, 'outcomes' | 'last'>;
   readonly replication: Pick<ReplicationManager, 'known' | 'manages' | 'held'>;
+  readonly disk?: Pick<DiskCheck, 'timings'> | undefined;
   readonly longestSilence?: (() => Milliseconds) | undefined;
   readonly coordination?: (() => Coordination | undefined) | undefined;
   /** The option `max-replica-lag`. */
@@ -31,7 +33,13 @@ export interface SuperviseMetricsSources {
 const MAX_VIEW_AGE: Milliseconds = 10_000;
 
 export function superviseMetrics(sources: SuperviseMetricsSources): readonly Metric[] {
-  return [...clusterMetrics(sources), ...ofNode(sources), ...ofEntitlement(sources), ...ofBackups(sources)];
+  return [
+    ...clusterMetrics(sources),
+    ...ofNode(sources),
+    ...ofDisks(sources),
+    ...ofEntitlement(sources),
+    ...ofBackups(sources),
+  ];
 }
 
 /** The metrics that do not need a PostgreSQL on this host. */
@@ -101,6 +109,23 @@ function ofNode({ answers, postgres, mostLag }: SuperviseMetricsSources): readon
       'pgcm_replica_lag_bytes',
       'WAL that the standby on this node has not replayed yet. Missing on a primary, and while the lag is not known.',
       () => replication()?.lag,
+    ),
+  ];
+}
+
+function ofDisks({ disk }: SuperviseMetricsSources): readonly Metric[] {
+  return [
+    gaugeBy(
+      'path',
+      'pgcm_disk_write_seconds',
+      'How long the latest synced write has taken on each file system of this member. It grows while the disk hangs. Missing unless pgcm runs PostgreSQL.',
+      () => (disk?.timings ?? []).map(({ path, latest }) => [path, latest / 1_000]),
+    ),
+    gaugeBy(
+      'path',
+      'pgcm_disk_faulty',
+      'Whether this file system hangs, or fails to write. Missing unless pgcm runs PostgreSQL.',
+      () => (disk?.timings ?? []).map(({ path, fault }) => [path, fault !== undefined]),
     ),
   ];
 }

@@ -121,7 +121,7 @@ export function alarmMetric({ checkups }: Source): Metric {
 export function votersMetric({ checkups }: Source): Metric {
   return gauge(
     'pgcm_etcd_members_down',
-    'Number of voting members of etcd that do not answer this node, or have lost the others. A witness is one of them.',
+    'Number of voting members of etcd that do not answer this node, have lost the others, or store no writes. A witness is one of them.',
     () => checkups.checked.voters?.filter(({ works }) => !works).length,
   );
 }

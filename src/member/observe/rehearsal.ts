@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { RehearsalStanding } from '../../domain/cluster/coordination.js';
 import type { Log } from '../../domain/log.js';
 import {
+  BAD_DISK,
   MOST_FAILURES,
   type Extent,
   type Failure,
@@ -23,6 +24,8 @@ export interface MemberRehearserOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'coordination' | 'trusted' | 'report'>;
   readonly trials: MemberTrials;
+  /** Names a disk that hangs or fails. */
+  readonly diskFault?: () => string | undefined;
   /** Called when `standing` has changed. */
   readonly onChange: (standing: RehearsalStanding | undefined) => void;
   readonly log: Log;
@@ -78,12 +81,18 @@ export class MemberRehearser implements Service {
   /** Returns the last result if it began within `maxAge`. Otherwise rehearses now, with all databases. */
   result(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal> {
     if (!this.#runs(this.#options.member)) return Promise.resolve(NOTHING);
-    if (monotonic() - this.#triedAt < maxAge) return Promise.resolve(this.#result);
+    if (monotonic() - this.#triedAt < maxAge && this.#options.diskFault?.() === undefined)
+      return Promise.resolve(this.#result);
     this.#extent = 'all';
     return this.#ask(signal);
   }
 
   #ask(signal: AbortSignal): Promise<MemberRehearsal> {
+    const { member, diskFault } = this.#options;
+    const why = diskFault?.();
+    // A round would wait for that disk, and occupy one of Node's few threads.
+    if (why !== undefined)
+      return Promise.resolve({ failures: [{ part: 'promotion', member, about: BAD_DISK, why }], untried: 0 });
     return runWithDeadline(this.name, ROUND_LIMIT, signal, (on) =>
       this.#questions.ask(this.name, on, (within) => this.#round(within)),
     );

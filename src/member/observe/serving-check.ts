@@ -1,3 +1,4 @@
+import { cripples, describeDisk, isClearlyBetter } from '../../domain/checks/disk-health.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { standbysOf } from '../../domain/replication/entitlement-plan.js';
 import {
@@ -19,6 +20,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
+import type { DiskTrouble } from './disk-check.js';
 
 export interface ServingCheckOptions {
   readonly member: string;
@@ -32,6 +34,9 @@ export interface ServingCheckOptions {
   readonly isPrimary: () => boolean;
   /** Whether pgcm on this standby has answered the last request. Its report outlives it by some seconds. */
   readonly answers: (member: string) => boolean;
+  readonly diskTrouble?: () => DiskTrouble | undefined;
+  /** Whether PostgreSQL has let a commit or a login wait for hang-timeout. */
+  readonly isUnresponsive?: () => boolean;
   /** The option hang-timeout. */
   readonly hang: Milliseconds;
   /** Called when `unserved`, `cannotServe` or `recheck` changes. */
@@ -57,6 +62,9 @@ const REST: Milliseconds = 30_000;
 /** Longer than the replication manager's longest pause between two attempts. */
 const UNWRITABLE_FOR: Milliseconds = 45_000;
 
+/** Slowness that follows the primary's role within this time is caused by the load, and would follow it again. */
+const FOLLOWS_WITHIN: Milliseconds = 300_000;
+
 /** The replication manager wants to remove the last entitled standby from the record with this counter. */
 interface Keeping {
   readonly counter: number;
@@ -66,6 +74,7 @@ interface Keeping {
 
 /** For as long as a trial lasts, everything has spoken for a move. */
 interface Trial {
+  readonly isOfDisk?: boolean;
   readonly since: Milliseconds;
   probesEndedAt?: Milliseconds;
   /** The commits that have been waiting since the trial began. */
@@ -95,6 +104,7 @@ export class ServingCheck implements Service, ServingWatch {
   #rest: { readonly why: string; readonly until: Milliseconds } | undefined;
   #unwritable: { readonly why: string; readonly at: Milliseconds } | undefined;
   #unserved: string | undefined;
+  #blamesLoadUntil: Milliseconds = -Infinity;
 
   constructor(options: ServingCheckOptions) {
     this.#options = options;
@@ -177,12 +187,54 @@ export class ServingCheck implements Service, ServingWatch {
   async #judge(signal: AbortSignal): Promise<Verdict> {
     const record = this.#ownRecord();
     if (record === undefined) {
+      this.#noteSlowPrimary();
       this.#rest = undefined;
       return {};
     }
+    const trouble = this.#options.diskTrouble?.();
     // A promotion may have begun. It disturbs the successor, so new evidence would mislead.
-    if (this.cannotServe && this.#whyNoMove(record) === undefined)
+    if (this.cannotServe && this.#whyNoMove(record, trouble) === undefined)
       return { unserved: this.#unserved, isPending: true };
+    const obstacle = trouble && (this.#whyNoMove(record, trouble) ?? this.#whyNoBetterDisk(record, trouble));
+    if (trouble !== undefined && obstacle === undefined) return this.#tryDisk(trouble);
+    if (this.#trial?.isOfDisk === true) this.#trial = undefined;
+    const verdict = await this.#judgeAccess(record, signal);
+    const ofDisk =
+      trouble && `${describeDisk(trouble.disk)}. It stays the primary, because ${obstacle ?? ''}`;
+    return { ...verdict, unserved: verdict.unserved ?? ofDisk };
+  }
+
+  #tryDisk({ disk, grace }: DiskTrouble): Verdict {
+    if (this.#trial?.isOfDisk !== true) this.#trial = { since: monotonic(), isOfDisk: true };
+    if (monotonic() - this.#trial.since >= grace) this.#trial.offeredAt ??= monotonic();
+    return { unserved: describeDisk(disk), isPending: true };
+  }
+
+  #whyNoBetterDisk(record: Entitlement, trouble: DiskTrouble): string | undefined {
+    const { member, shared } = this.#options;
+    const { disk, waited } = trouble;
+    // If all storage stalls, etcd does too, and the reports in it still show healthy disks.
+    const published = shared.report(member)?.disks ?? [];
+    if (!published.some(({ fault, usual }) => fault === disk.fault && usual === disk.usual))
+      return 'the disks of the other members have not been compared yet';
+    if (disk.fault === undefined && monotonic() < this.#blamesLoadUntil) {
+      this.#blamesLoadUntil = monotonic() + FOLLOWS_WITHIN;
+      return 'the last primary was slow too, so the load is the likely cause';
+    }
+    const isBetter = (name: string): boolean => isClearlyBetter(shared.report(name)?.disks, disk, waited);
+    return this.#successors(record, trouble).some(isBetter)
+      ? undefined
+      : 'no standby that could take over has clearly better disks';
+  }
+
+  #noteSlowPrimary(): void {
+    const { shared } = this.#options;
+    const { state, disks = [] } = shared.report(shared.trusted?.primary ?? '') ?? {};
+    if (state === 'giving-up' && disks.some((disk) => disk.fault === undefined && cripples(disk)))
+      this.#blamesLoadUntil = monotonic() + FOLLOWS_WITHIN;
+  }
+
+  async #judgeAccess(record: Entitlement, signal: AbortSignal): Promise<Verdict> {
     const keeping = this.#currentKeeping(record);
     const isKeeping = keeping?.isOver === false;
     const all = this.#witnesses(record);
@@ -202,9 +254,13 @@ export class ServingCheck implements Service, ServingWatch {
     return { unserved: this.cannotServe ? fault : (this.#unserved ?? fault), isPending: true };
   }
 
-  #whyNoMove(record: Entitlement): string | undefined {
-    if (this.#options.shared.maintenance) return 'maintenance mode is on';
-    if (this.#successors(record).length === 0) return 'no standby that has every commit could take over';
+  #whyNoMove(record: Entitlement, trouble?: DiskTrouble): string | undefined {
+    const { member, shared } = this.#options;
+    if (shared.maintenance) return 'maintenance mode is on';
+    if (this.#successors(record, trouble).length === 0)
+      return 'no standby that has every commit could take over';
+    if (this.#isHopeless(trouble)) return undefined;
+    if (memberIn(shared.coordination?.spec, member).maintenance) return 'this member is in maintenance';
     const offeredAt = this.#trial?.offeredAt;
     if (offeredAt !== undefined && monotonic() - offeredAt >= OFFER_LIMIT)
       return this.#beginRest('no standby has taken over');
@@ -261,6 +317,11 @@ export class ServingCheck implements Service, ServingWatch {
     return undefined;
   }
 
+  /** Such a primary serves nobody. So its offer does not end, and a standby that is slow to take over will do. */
+  #isHopeless(trouble: DiskTrouble | undefined): boolean {
+    return trouble?.disk.fault !== undefined && this.#options.isUnresponsive?.() === true;
+  }
+
   #beginRest(why: string): string {
     this.#rest = { why, until: monotonic() + REST };
     return why;
@@ -278,12 +339,12 @@ export class ServingCheck implements Service, ServingWatch {
   }
 
   /** The standbys that would promote themselves if this primary were lost. */
-  #successors(record: Entitlement): readonly string[] {
+  #successors(record: Entitlement, trouble?: DiskTrouble): readonly string[] {
     const { member, shared } = this.#options;
     return standbysOf(record, member).filter((name) => {
       const { state, unfit } = shared.report(name) ?? {};
       const isLeftAlone = shared.maintenance || memberIn(shared.coordination?.spec, name).maintenance;
-      return state === 'standby' && unfit === undefined && !isLeftAlone;
+      return state === 'standby' && (unfit === undefined || this.#isHopeless(trouble)) && !isLeftAlone;
     });
   }
 

@@ -74,7 +74,7 @@ function nativeDuties(
 function report(
   { options, member, shared, news }: Common,
   { readers, orders }: Acting,
-  { opinion, disk, logins, admission, serving }: Observing,
+  { opinion, disk, loss, admission, serving }: Observing,
 ): void {
   const reporter = new Reporter({
     member,
@@ -83,7 +83,8 @@ function report(
     readers,
     orders,
     registration: options.registration,
-    diskHangs: () => disk.hangs || logins.hangs,
+    disk,
+    loss,
     serving: () => ({
       admission: admission?.admission,
       recheck: serving?.recheck,

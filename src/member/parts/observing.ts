@@ -1,3 +1,5 @@
+import type { MemberReport } from '../../domain/cluster/coordination.js';
+import type { LocalRoles } from '../../domain/replication/local-role.js';
 import { events } from '../../domain/events.js';
 import { AdmissionCheck } from '../observe/admission-check.js';
 import { lacksStandby } from '../observe/cut-off.js';
@@ -12,12 +14,15 @@ import { SecondOpinion } from '../observe/second-opinion.js';
 import { ServingCheck } from '../observe/serving-check.js';
 import { SilentHosts } from '../observe/silent-hosts.js';
 import { SortOrderWatch } from '../observe/sort-order-watch.js';
+import type { ReporterOptions } from '../duties/reporter.js';
+import { SlowStandbys } from '../replication/slow-standbys.js';
 import type { Acting } from './acting.js';
 import type { Common } from './common.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
-import { mayBeDistant } from '../../domain/operations/spec.js';
+import { monotonic } from '../../util/time/clock.js';
+import { mayBeDistant, type SyncPolicy } from '../../domain/operations/spec.js';
 
 /** The parts that find out the state of this member and of the others. */
 export interface Observing {
@@ -29,6 +34,8 @@ export interface Observing {
   readonly standbyHosts: SilentHosts;
   readonly logins: LoginCheck;
   readonly disk: DiskCheck;
+  readonly loss: ReporterOptions['loss'];
+  readonly syncPolicy: () => SyncPolicy;
   readonly rehearsal: MemberRehearser;
   readonly sorting: SortOrderWatch | undefined;
   readonly admission: AdmissionCheck | undefined;
@@ -46,6 +53,11 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
   // The observer combines the checks below, and two of them run only on a primary.
   const isPrimary = (): boolean => observer.isPrimary;
   const logins = new LoginCheck({ probes: options.probes, hang, onChange, isPrimary });
+  const disk = diskCheck(common, local);
+  const isUnresponsive = (): boolean => disk.hangs || logins.hangs;
+  // If a disk explains why the primary hangs, the other members may be no better. So ServingCheck decides.
+  const waitsForDisk = (): boolean => isNative && disk.hasStalled && shared.trusted?.primary === member;
+  const slow = new SlowStandbys();
   const serving = isNative
     ? new ServingCheck({
         member,
@@ -53,6 +65,8 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
         log,
         hang,
         isPrimary,
+        isUnresponsive,
+        diskTrouble: () => disk.trouble(isUnresponsive()),
         probes: options.admission,
         clients: options.clients,
         answers: (name) => peers.answers(name) && name !== standbyHosts.justLost,
@@ -65,18 +79,12 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
   const sorting = isNative
     ? new SortOrderWatch({ ...options.sorting, member, shared, log, onChange: news.decisionDue.tell })
     : undefined;
-  const disk = new DiskCheck({
-    local,
-    hang,
-    onChange,
-    isPrimary: () => (shared.report(member)?.primaryOf ?? 0) !== 0,
-    isMoving: () => (shared.coordination?.moves ?? []).length > 0,
-  });
   const rehearsal = new MemberRehearser({
     member,
     shared,
     log,
     trials: options.trials,
+    diskFault: () => disk.fault,
     onChange: news.rehearsed.tell,
   });
   const promotion = new OwnPromotion();
@@ -87,11 +95,18 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     local,
     host,
     opinion,
-    logins,
+    logins: {
+      get isFrozen() {
+        return logins.isFrozen && !waitsForDisk();
+      },
+    },
     isolation,
     hang,
     dataDirectory,
-    lacksStandby: (signal) => lacksStandby(member, shared, local, signal),
+    // If every member of etcd answers but none works, all storage has stalled, and nobody can have been promoted.
+    lacksStandby: async (signal) =>
+      (await lacksStandby(member, shared, local, signal)) &&
+      !(waitsForDisk() && (await options.silentEtcdMembers(signal)).length === 0),
     isHandingOver: () => handover.due !== undefined,
     cannotServe: () => serving?.cannotServe === true,
     order: () => orders?.open?.kind,
@@ -114,12 +129,35 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     promotion,
     logins,
     disk,
+    loss: () =>
+      isUnresponsive() && !waitsForDisk()
+        ? 'hanging'
+        : serving?.cannotServe === true
+          ? 'giving-up'
+          : undefined,
+    syncPolicy: () => slow.applyTo(shared.syncPolicy, shared.coordination?.reports ?? [], monotonic()),
     rehearsal,
     sorting,
     admission,
     serving,
     services: [watching, peers, disk, logins, rehearsal, sorting, admission, serving],
   };
+}
+
+function diskCheck({ options, member, shared, news, log }: Common, local: LocalRoles): DiskCheck {
+  const primary = (): MemberReport | undefined => shared.report(shared.trusted?.primary ?? '');
+  return new DiskCheck({
+    local,
+    log,
+    probe: options.diskProbe,
+    hang: options.hang,
+    onChange: news.changed.tell,
+    isPrimary: () => (shared.report(member)?.primaryOf ?? 0) !== 0,
+    isMoving: () => (shared.coordination?.moves ?? []).length > 0,
+    isPromoting: () => shared.isClaimed || primary()?.drain !== undefined,
+    isCompared: () =>
+      primary()?.state === 'primary' && primary()?.disks?.some(({ fault }) => fault === 'hangs') === true,
+  });
 }
 
 function otherMembers({

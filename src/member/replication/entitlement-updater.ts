@@ -67,6 +67,8 @@ export interface EntitlementUpdaterOptions {
   readonly strict: boolean;
   /** Overrides `wanted` and `strict`. */
   readonly policy?: (() => SyncPolicy) | undefined;
+  /** How long a standby may need for a reply, if the disks are slow. */
+  readonly patience?: (() => Milliseconds) | undefined;
   readonly log: ReplicationLog;
   /** Called after pgcm has written the entitlement record to etcd. */
   readonly onWritten: (reading: EntitlementReading & { readonly kind: 'record' }) => void;
@@ -217,7 +219,7 @@ export class EntitlementUpdater {
       self,
       record,
       names: look.names,
-      there: standbys.there(entitled, look, now),
+      there: standbys.there(entitled, look, now, this.#options.patience),
       replaceable: this.#unfit.lasting(
         entitled.filter((name) => !couldTakeOver(name)),
         now,
@@ -279,7 +281,7 @@ export class EntitlementUpdater {
     let ended = false;
     const now = monotonic();
     const lost = this.#hosts?.update(look, now, signal);
-    const silent = new Map([...this.#silence.update(look, now), ...(lost ?? [])]);
+    const silent = new Map([...this.#silence.update(look, now, this.#options.patience), ...(lost ?? [])]);
     for (const [walsender, silence] of silent) {
       if (this.#options.addressOf(walsender.name) === undefined) continue;
       if (!(await this.#session.end(walsender, signal))) continue;

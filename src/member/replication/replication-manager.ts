@@ -44,6 +44,7 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly serving?: EntitlementUpdaterOptions['serving'];
   readonly policy?: EntitlementUpdaterOptions['policy'];
+  readonly patience?: EntitlementUpdaterOptions['patience'];
   readonly log: Log;
   readonly onTurn?: () => void;
   /** Called when the entitlement record first confirms this node as the primary of a timeline. */

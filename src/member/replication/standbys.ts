@@ -9,8 +9,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { backoffDelay } from '../../util/time/retry.js';
 
-/** A connected standby counts as gone if it has not caught up and started streaming within this time. */
-const CATCHES_UP_WITHIN: Milliseconds = 1_000;
+/** A connected standby that does not stream yet counts as gone if it has not advanced within this time. */
+const ADVANCES_WITHIN: Milliseconds = 1_000;
 
 /**
  * The maximum lag, in bytes, at which pgcm makes a standby synchronous and eligible for promotion. The lag must be
@@ -32,7 +32,7 @@ export class Standbys {
   readonly #self: string;
   readonly #addressOf: (member: string) => Address | undefined;
   readonly #onRefused: (name: string, why: string) => void;
-  readonly #notStreamingSince = new Map<string, Milliseconds>();
+  readonly #catchingUp = new Map<string, { readonly flushed: bigint; readonly at: Milliseconds }>();
   readonly #failures = new Map<string, Failures>();
   readonly #refused = new LogOnce();
 
@@ -51,26 +51,39 @@ export class Standbys {
   }
 
   /**
-   * The standbys among `names` that are streaming. A connected standby that is still catching up also counts, for up to
-   * `CATCHES_UP_WITHIN`.
+   * The standbys among `names` that are streaming. A connected standby that is still catching up also counts, while it
+   * advances. But commits wait for it meanwhile, so progress counts only within `MAX_LAG`.
+   * @param patience how long a flush may take
    */
-  there(names: readonly string[], look: ReplicationSnapshot, now: Milliseconds): ReadonlySet<string> {
-    const there = names.filter((name) => this.#isThere(name, look, now));
-    for (const name of this.#notStreamingSince.keys())
-      if (!names.includes(name)) this.#notStreamingSince.delete(name);
+  there(
+    names: readonly string[],
+    look: ReplicationSnapshot,
+    now: Milliseconds,
+    patience: () => Milliseconds = () => 0,
+  ): ReadonlySet<string> {
+    const there = names.filter((name) => this.#isThere(name, look, now, patience));
+    for (const name of this.#catchingUp.keys()) if (!names.includes(name)) this.#catchingUp.delete(name);
     return new Set(there);
   }
 
-  #isThere(name: string, { walsenders }: ReplicationSnapshot, now: Milliseconds): boolean {
-    const own = walsenders.filter((one) => one.name === name && this.isMember(one) && !hasDiverged(one));
+  #isThere(
+    name: string,
+    look: ReplicationSnapshot,
+    now: Milliseconds,
+    patience: () => Milliseconds,
+  ): boolean {
+    const own = look.walsenders.filter((one) => one.name === name && this.isMember(one) && !hasDiverged(one));
     if (own.length === 0) return false;
     if (own.some(({ state }) => state === 'streaming')) {
-      this.#notStreamingSince.delete(name);
+      this.#catchingUp.delete(name);
       return true;
     }
-    const since = this.#notStreamingSince.get(name) ?? now;
-    this.#notStreamingSince.set(name, since);
-    return now - since < CATCHES_UP_WITHIN;
+    const flushed = own[0]?.flushed ?? 0n;
+    let last = this.#catchingUp.get(name);
+    if (last === undefined || (flushed > last.flushed && look.flushed - flushed <= MAX_LAG))
+      last = { flushed, at: now };
+    this.#catchingUp.set(name, last);
+    return now - last.at < Math.max(ADVANCES_WITHIN, patience());
   }
 
   /**

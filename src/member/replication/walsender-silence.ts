@@ -19,6 +19,9 @@ const MIN_UNACKNOWLEDGED_TIME: Milliseconds = 1_500;
  */
 const MAX_UPDATE_GAP: Milliseconds = 500;
 
+/** From this delay on, `patience` is asked. It needs some time to measure the primary's own disk. */
+const DOUBT_AFTER: Milliseconds = 500;
+
 interface Seen {
   readonly reply: string;
   /**
@@ -42,8 +45,15 @@ export class WalsenderSilence {
   #seen = new Map<string, Seen>();
   #lookedAt: Milliseconds = -Infinity;
 
-  /** @returns the walsenders that have just been found silent, and for how long they have been silent */
-  update(look: ReplicationSnapshot, now: Milliseconds): ReadonlyMap<Walsender, Milliseconds> {
+  /**
+   * @param patience how long a flush may take. A standby cannot reply while it flushes.
+   * @returns the walsenders that have just been found silent, and for how long they have been silent
+   */
+  update(
+    look: ReplicationSnapshot,
+    now: Milliseconds,
+    patience: () => Milliseconds = () => 0,
+  ): ReadonlyMap<Walsender, Milliseconds> {
     const before = now - this.#lookedAt > MAX_UPDATE_GAP ? new Map<string, Seen>() : this.#seen;
     this.#lookedAt = now;
     this.#seen = new Map();
@@ -52,7 +62,7 @@ export class WalsenderSilence {
       if (walsender.state !== 'streaming' && walsender.state !== 'catchup') continue;
       const key = `${walsender.pid} ${walsender.started}`;
       const seen = seenNow(walsender, look, before.get(key), now);
-      const isNew = !seen.isReported && isSilent(seen, look, now);
+      const isNew = !seen.isReported && isSilent(seen, look, now, patience);
       this.#seen.set(key, isNew ? { ...seen, isReported: true } : seen);
       if (isNew) silent.set(walsender, now - seen.repliedAt);
     }
@@ -81,8 +91,15 @@ function seenNow(
  * Whether the standby has stopped replying. A standby with no WAL to acknowledge gets more time, because it replies
  * only once per wal_receiver_status_interval.
  */
-function isSilent({ repliedAt, lackingSince }: Seen, look: ReplicationSnapshot, now: Milliseconds): boolean {
+function isSilent(
+  { repliedAt, lackingSince }: Seen,
+  look: ReplicationSnapshot,
+  now: Milliseconds,
+  patience: () => Milliseconds,
+): boolean {
   const silence = now - repliedAt;
+  const owedFor = Math.min(silence, now - (lackingSince ?? now));
+  if (owedFor >= DOUBT_AFTER && owedFor < patience()) return false;
   const lacks = lackingSince !== undefined && now - lackingSince >= MIN_UNACKNOWLEDGED_TIME;
   if (lacks && silence >= SILENCE_TIMEOUT) return true;
   return look.statusInterval > 0 && silence >= SILENCE_TIMEOUT + 2 * look.statusInterval;

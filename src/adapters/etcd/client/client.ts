@@ -9,7 +9,16 @@ import { setBy } from '../../../util/time/limits.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
-import { answers, moveLeader, requireLeader, standingOf, type Standing, type LeaderWish } from './leader.js';
+import {
+  answers,
+  moveLeader,
+  requireLeader,
+  standingOf,
+  testWrite,
+  untilCurrent,
+  type Standing,
+  type LeaderWish,
+} from './leader.js';
 import { EtcdConnection, type Limits } from './member.js';
 import { hostOf, EtcdConnections } from './members.js';
 import { ReadTogether } from './read-together.js';
@@ -292,7 +301,10 @@ export class Etcd {
     const limits = { signal, timeout: this.timeout };
     return moveLeader(current, limits, wish, {
       allAnswer: async () => (await this.silentMembers(this.timeout, signal)).length === 0,
-      standings: (urls) => this.#members.askAll(urls, (member) => standingOf(member, limits)),
+      standings: (urls) =>
+        this.#members.askAll(urls, (member) =>
+          untilCurrent(member, limits).then(() => standingOf(member, limits)),
+        ),
     });
   }
 
@@ -306,6 +318,11 @@ export class Etcd {
       ...(await standingOf(member, { signal, timeout })),
       url: member.url,
     }));
+  }
+
+  /** Makes the same members write to their disks. Calls `onStored` for each one that has done so. */
+  async testWrites(urls: readonly string[], onStored: (url: string) => void, limits: Limits): Promise<void> {
+    await this.#members.askAll(urls, (member) => testWrite(member, limits).then(() => onStored(member.url)));
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */

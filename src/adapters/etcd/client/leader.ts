@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { ClusterClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
+import { ClusterClient, KVClient, MaintenanceClient } from 'etcd3/lib/rpc.js';
 import { isDenied, MemberFailure } from './failure.js';
 import type { Limits, EtcdConnection } from './member.js';
 
@@ -26,6 +26,26 @@ export async function requireLeader(member: EtcdConnection, limits: Limits): Pro
 export async function standingOf(member: EtcdConnection, limits: Limits): Promise<Standing> {
   const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
   return { id: header.member_id, leader };
+}
+
+/**
+ * Waits until this member has stored what the leader has committed. A member whose disk hangs still answers
+ * `standingOf`, but no linearizable read. A refusal is as good as an answer, because etcd checks the rights afterwards.
+ */
+export async function untilCurrent(member: EtcdConnection, limits: Limits): Promise<void> {
+  await new KVClient(member.within(limits))
+    .range({ key: Buffer.from('/'), count_only: true })
+    .catch(unlessRefused);
+}
+
+/** Makes this member write to its disk, and changes nothing: etcd puts even the question for its alarms into its log. */
+export async function testWrite(member: EtcdConnection, limits: Limits): Promise<void> {
+  await new MaintenanceClient(member.within(limits)).alarm({}).catch(unlessRefused);
+  await untilCurrent(member, limits);
+}
+
+function unlessRefused(error: unknown): void {
+  if (!(error instanceof MemberFailure && error.kind === 'refused')) throw error;
 }
 
 export interface Standing {

@@ -3,6 +3,7 @@ import { parseAddress } from '../../../../domain/address.js';
 import type { ListedMember, MemberReport } from '../../../../domain/cluster/coordination.js';
 import type { MoveRequest } from '../../../../domain/cluster/move-request.js';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
+import { diskFaults, diskUses, MOST_DISKS } from '../../../../domain/checks/disk-health.js';
 import { layoutUses, MOST_LIMITS } from '../../../../domain/checks/layout.js';
 import { readerStates } from '../../../../domain/routing/readers.js';
 import { MOST_REFUSAL_LENGTH } from '../../../../domain/checks/serving.js';
@@ -33,6 +34,8 @@ export const listedMember = new StoredRecord<ListedMember>(
 
 /** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
 const MAX_REPORT_BYTES = 4_096;
+
+const MOST_PATH_LENGTH = 100;
 
 export const memberReport = new StoredRecord<MemberReport>(
   'report',
@@ -156,6 +159,22 @@ export const memberReport = new StoredRecord<MemberReport>(
         MOST_LIMITS,
         "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",
       ).optional(),
+      disks: list(
+        sparse(
+          object({
+            path: text(MOST_PATH_LENGTH, 'A folder on the file system.'),
+            holds: list(openChoice(diskUses, ''), 10, 'What the member keeps there.'),
+            usual: count(
+              'Roughly what every recent synced write has taken, in milliseconds. 0 if that is little, or with a `fault`.',
+            ),
+            peak: count('The same for the slowest recent write.'),
+            fault: openChoice(diskFaults, 'Omitted if the disk works.').optional(),
+          }),
+          'fault',
+        ),
+        MOST_DISKS,
+        'The file systems that are slow, hang or fail, the worst first. Omitted until they are measured, and by earlier builds.',
+      ).optional(),
       rehearsal: object({
         failures: count(
           'How many failures concern this standby as the primary, whichever host has found them.',
@@ -173,6 +192,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'job',
     'rehearsal',
     'limits',
+    'disks',
     'knowsFormat',
     'isOldProgram',
     'exposure',
@@ -204,6 +224,10 @@ export function serialiseReport(report: MemberReport): string {
       unserved: unserved && shorten(unserved, max),
       admission: admission && { ...admission, refusal: shorten(admission.refusal, max) },
       limits: report.limits?.map((limit) => ({ ...limit, text: shorten(limit.text, max) })),
+      disks: report.disks?.map((disk) => ({
+        ...disk,
+        path: shorten(disk.path, Math.min(MOST_PATH_LENGTH, Math.floor(max / 4))),
+      })),
       answer: answer && {
         ...answer,
         problem: shorten(answer.problem, max),

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { setMaxListeners } from 'node:events';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { serialiseReport } from '../../src/adapters/etcd/stores/cluster/member-records.js';
@@ -6,7 +7,7 @@ import { diskFindings } from '../../src/checks/findings/disks.js';
 import type { DiskProbe } from '../../src/domain/checks/disk-health.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import { rankOf, type Spec } from '../../src/domain/operations/spec.js';
+import { memberIn, rankOf, type Spec } from '../../src/domain/operations/spec.js';
 import { Reporter } from '../../src/member/duties/reporter.js';
 import type { Acting } from '../../src/member/parts/acting.js';
 import { News, type Common } from '../../src/member/parts/common.js';
@@ -35,7 +36,7 @@ const only =
 describe('members with bad disks', () => {
   const fresh = () => ({
     ...{ disks: healthy, primary: 'pg01', isFrozen: false, isEtcdStalled: false, isClaimed: false },
-    ...{ reports: new Map<string, MemberReport>(), changes: 0, writes: 0, specs: {} },
+    ...{ reports: new Map<string, MemberReport>(), changes: 0, writes: 0, specs: [] as Spec['members'] },
     ...{
       members: new Map<string, { parts: Observing; news: News; look: () => void }>(),
       end: new AbortController(),
@@ -126,6 +127,7 @@ describe('members with bad disks', () => {
 
   beforeEach(async () => {
     [world, running] = [fresh(), []];
+    setMaxListeners(0, world.end.signal);
     for (const name of NAMES) {
       start(name);
       await setTimeout(1_700);
@@ -224,7 +226,7 @@ describe('members with bad disks', () => {
   });
 
   it('a much slower standby loses its priority, until it has long kept up', async () => {
-    world.specs = { pg02: { zone: '', priority: 100 }, pg03: { zone: '', priority: 1 } };
+    world.specs = [{ ...memberIn(undefined, 'pg02'), priority: 100 }];
     world.disks = only('pg02', '/wal', 300);
     assert.equal(await within(30_000, isExchanged), true);
     world.disks = healthy;
@@ -233,9 +235,7 @@ describe('members with bad disks', () => {
   });
 
   it('a slow standby is not exchanged for one in the zone of the primary', async () => {
-    world.specs = Object.fromEntries(
-      NAMES.map((name) => [name, { zone: name === 'pg02' ? 'b' : 'a', priority: 100 }]),
-    );
+    world.specs = NAMES.map((name) => ({ ...memberIn(undefined, name), zone: name === 'pg02' ? 'b' : 'a' }));
     world.disks = only('pg02', '/wal', 300);
     assert.equal(await within(60_000, isExchanged), false);
     assert.match(findings('pg02'), /is slow/);

@@ -242,6 +242,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     couldTakeOver: member && ((name) => member.couldTakeOver(name)),
     policy: member?.observing.syncPolicy,
     patience: member && (() => member.observing.disk.patience()),
+    isClaimRenewed: member && (() => member.shared.isClaimRenewed),
     standbyHosts: native?.observing.standbyHosts,
     serving: native?.observing.serving,
     onConfirmed: () => publisher.hurry(),

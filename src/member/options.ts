@@ -52,6 +52,8 @@ export interface MemberOptions {
   readonly moveLeader: EtcdLeaderOptions['moveLeader'];
   /** Returns the URLs of unresponsive etcd members. This call works even if etcd has no quorum. */
   readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
+  /** Whether most members of etcd are within reach, even if their disks hang. */
+  readonly reachesEtcd?: (signal: AbortSignal) => Promise<boolean>;
   readonly ask: PeersOptions['ask'];
   /** The value of postgres-data-dir. Used only in messages. */
   readonly dataDirectory: string;

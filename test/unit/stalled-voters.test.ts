@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
-import { askVoters } from '../../src/adapters/etcd/voters.js';
+import { askVoters, reachesMostVoters } from '../../src/adapters/etcd/voters.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -18,6 +18,7 @@ async function votes(...times: readonly number[]): Promise<readonly boolean[] | 
   };
   const etcd = {
     testWrites,
+    rollCall: () => Promise.resolve(all),
     call: () => Promise.resolve({ members }),
     standings: () => Promise.resolve(all),
   };
@@ -27,4 +28,14 @@ async function votes(...times: readonly number[]): Promise<readonly boolean[] | 
 it('a member of etcd that answers but stores no write is no vote, unless all are slow', async () => {
   assert.deepEqual(await votes(5, 60_000, 900), [true, false, true]);
   assert.deepEqual(await votes(1_000, 2_000, 1_200), [true, true, true]);
+});
+
+it('a host is cut off unless most voters answer it', async () => {
+  const reaches = (...ids: readonly string[]): Promise<boolean> => {
+    const rollCall = () => Promise.resolve(ids.map((id) => ({ id, voters: ['1', '2', '3'] })));
+    return reachesMostVoters({ rollCall }, new AbortController().signal);
+  };
+  assert.equal(await reaches('1', '3'), true);
+  assert.equal(await reaches('1', '1', 'learner'), false);
+  assert.equal(await reaches(), false);
 });

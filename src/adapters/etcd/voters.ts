@@ -44,16 +44,18 @@ async function timeWrites(
 export async function askVoters(etcd: Etcd, signal: AbortSignal): Promise<readonly Voter[] | undefined> {
   const voters = await listVoters(etcd, signal);
   const urls = voters.flatMap(({ clientUrls }) => clientUrls);
-  const [answers, times] = await Promise.all([
+  const [answers, times, present] = await Promise.all([
     etcd.standings(urls, ANSWER_LIMIT, signal),
     timeWrites(etcd, urls, signal),
+    etcd.rollCall(urls, { signal, timeout: ANSWER_LIMIT }),
   ]);
   // If all disks are slow, a missing answer proves nothing.
   const isQuick = CLEARLY * Math.min(...times.values()) <= ANSWER_LIMIT;
   const found = voters.map(({ id, name, peerUrls, clientUrls }): Voter => {
     // A member that is cut off from the others still answers, but knows no leader.
     const own = answers.filter((answer) => answer.id === id && answer.leader !== '0');
-    const isStalled = isQuick && own.length > 0 && !own.some(({ url }) => times.has(url));
+    const isBlocked = present.some((one) => one.id === id) && !answers.some((one) => one.id === id);
+    const isStalled = isBlocked || (isQuick && own.length > 0 && !own.some(({ url }) => times.has(url)));
     return {
       name: name || (peerUrls[0] ?? id),
       hosts: [...new Set([...peerUrls, ...clientUrls].map(hostIn))],
@@ -64,6 +66,15 @@ export async function askVoters(etcd: Etcd, signal: AbortSignal): Promise<readon
   return found.every(({ works }) => works) || answers.some(({ url }) => urls.includes(url))
     ? found
     : undefined;
+}
+
+/** Whether most voters answer this host. If none of them can serve it, etcd serves no other host either. */
+export async function reachesMostVoters(etcd: Pick<Etcd, 'rollCall'>, signal: AbortSignal): Promise<boolean> {
+  const present = await etcd.rollCall([], { signal, timeout: ANSWER_LIMIT });
+  const answers = (voter: string): boolean => present.some(({ id }) => id === voter);
+  return (
+    present.length > 0 && present.every(({ voters }) => 2 * voters.filter(answers).length > voters.length)
+  );
 }
 
 /** Fails if this host reaches no member of etcd but the one on the host of the primary. */

@@ -5,6 +5,7 @@ import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.j
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { reachesMostVoters } from '../../adapters/etcd/voters.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { listen } from '../../adapters/grpc/listen.js';
 import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
@@ -166,6 +167,7 @@ export async function nativeOptions(
     clearance: recovery?.clearance,
     heardAt: () => etcd.heardAt,
     chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
+    reachesEtcd: (signal) => reachesMostVoters(etcd, signal),
     silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
     // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
     // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so

@@ -126,7 +126,7 @@ export interface Voter {
   readonly hosts: readonly string[];
   /** Whether it answers, knows a leader, and stores writes. */
   readonly works: boolean;
-  /** Set if it answers and knows a leader, but has not stored a write that others have stored quickly. */
+  /** Set if it answers, but only what it can answer without its disk. */
   readonly isStalled?: boolean;
 }
 

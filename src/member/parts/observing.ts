@@ -103,10 +103,10 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     isolation,
     hang,
     dataDirectory,
-    // If every member of etcd answers but none works, all storage has stalled, and nobody can have been promoted.
+    // If etcd is within reach but does not work, all storage has stalled, and nobody can have been promoted.
     lacksStandby: async (signal) =>
       (await lacksStandby(member, shared, local, signal)) &&
-      !(waitsForDisk() && (await options.silentEtcdMembers(signal)).length === 0),
+      !(waitsForDisk() && (await options.reachesEtcd?.(signal)) === true),
     isHandingOver: () => handover.due !== undefined,
     cannotServe: () => serving?.cannotServe === true,
     order: () => orders?.open?.kind,

@@ -13,9 +13,11 @@ import {
   answers,
   moveLeader,
   requireLeader,
+  rollOf,
   standingOf,
   testWrite,
   untilCurrent,
+  type Roll,
   type Standing,
   type LeaderWish,
 } from './leader.js';
@@ -318,6 +320,11 @@ export class Etcd {
       ...(await standingOf(member, { signal, timeout })),
       url: member.url,
     }));
+  }
+
+  /** Like `standings`, but members whose disks hang answer too. */
+  rollCall(urls: readonly string[], limits: Limits): Promise<readonly Roll[]> {
+    return this.#members.askAll(urls, (member) => rollOf(member, limits));
   }
 
   /** Makes the same members write to their disks. Calls `onStored` for each one that has done so. */

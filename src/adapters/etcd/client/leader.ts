@@ -29,7 +29,7 @@ export async function standingOf(member: EtcdConnection, limits: Limits): Promis
 }
 
 /**
- * Waits until this member has stored what the leader has committed. A member whose disk hangs still answers
+ * Waits until this member has stored what the leader has committed. A member whose disk hangs may still answer
  * `standingOf`, but no linearizable read. A refusal is as good as an answer, because etcd checks the rights afterwards.
  */
 export async function untilCurrent(member: EtcdConnection, limits: Limits): Promise<void> {
@@ -42,6 +42,18 @@ export async function untilCurrent(member: EtcdConnection, limits: Limits): Prom
 export async function testWrite(member: EtcdConnection, limits: Limits): Promise<void> {
   await new MaintenanceClient(member.within(limits)).alarm({}).catch(unlessRefused);
   await untilCurrent(member, limits);
+}
+
+export interface Roll {
+  /** The member that has answered. */
+  readonly id: string;
+  readonly voters: readonly string[];
+}
+
+/** A member answers this from memory. Even `standingOf` can wait for a hanging disk. */
+export async function rollOf(member: EtcdConnection, limits: Limits): Promise<Roll> {
+  const { header, members } = await new ClusterClient(member.within(limits)).memberList({});
+  return { id: header.member_id, voters: members.flatMap(({ ID, isLearner }) => (isLearner ? [] : ID)) };
 }
 
 function unlessRefused(error: unknown): void {

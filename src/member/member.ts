@@ -10,6 +10,7 @@ import { News } from './parts/common.js';
 import { decidingParts, type Deciding } from './parts/deciding.js';
 import { dutyParts, type Duties } from './parts/duties.js';
 import { observingParts, type Observing } from './parts/observing.js';
+import { followSilenceRules } from './parts/silence.js';
 import { SharedState } from './shared.js';
 import { Latest } from '../util/tasks/latest.js';
 import { LogOnce } from '../util/tasks/log-once.js';
@@ -54,6 +55,7 @@ export class Member implements Service {
     const common = { options, member, news, log, shared: this.shared, isNative: director === undefined };
     this.acting = actingParts(common);
     this.observing = observingParts(common, this.acting);
+    followSilenceRules(common, this.observing);
     this.#deciding = decidingParts(common, this.acting, this.observing);
     this.#duties = dutyParts(common, this.acting, this.observing);
   }

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { runUnlessHung } from '../../src/util/time/cpu-wait.js';
-import { untilAborted } from '../../src/util/time/deadline.js';
-import { useVirtualTime } from '../support/virtual-time.js';
+import { sleep, untilAborted } from '../../src/util/time/deadline.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
 
@@ -22,3 +22,12 @@ for (const [share, seconds] of [
     assert.equal(Math.round((performance.now() - began) / 100), 10 * seconds);
   });
 }
+
+it('a pause of the whole machine does not count', async () => {
+  const work = async (on: AbortSignal): Promise<string> => {
+    await sleep(10, on);
+    blockFor(5_000);
+    return sleep(300, on);
+  };
+  assert.equal(await runUnlessHung('a login', 1_000, new AbortController().signal, work, () => 0), 'elapsed');
+});

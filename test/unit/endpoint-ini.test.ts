@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { ownPlaces, settingsOf, withSettings } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { outlastingSilence } from '../../src/adapters/pgbouncer/endpoints/silence-limits.js';
 import { sessionIni } from '../../src/adapters/pgbouncer/endpoints/session-ini.js';
 import { WriteBudget } from '../../src/proxy/write-budget.js';
 import { sampleView } from '../../src/adapters/templates/template-names.js';
@@ -54,5 +55,14 @@ describe('the budget for writes to etcd', () => {
     const budget = new WriteBudget(2, 10);
     const allowed = [0, 1, 2, 9, 10, 11, 20, 100, 100, 100].filter((now) => budget.take(now));
     assert.deepEqual(allowed, [0, 1, 10, 20, 100, 100]);
+  });
+});
+
+it("PgBouncer's limits are raised only as far as silence-timeout needs it", () => {
+  const short = '[pgbouncer]\ntcp_keepintvl = 2\ntcp_keepcnt = 3\nserver_connect_timeout = 30\ntcp_user_timeout = 0\n';
+  assert.equal(outlastingSilence(short, 500), short);
+  assert.deepEqual(settingsOf(outlastingSilence(short, 10_000)), { ...settingsOf(short), tcp_keepcnt: '7' });
+  assert.deepEqual(settingsOf(outlastingSilence(short, 600_000)), {
+    ...{ tcp_keepintvl: '5', tcp_keepcnt: '122', server_connect_timeout: '1202', tcp_user_timeout: '0' },
   });
 });

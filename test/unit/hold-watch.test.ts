@@ -136,6 +136,20 @@ describe('a proxy that watches for the loss of the primary', () => {
     await eventually(() => asked.length >= before + times);
   };
 
+  it('does not probe the old primary if the route changes during PAUSE', async (t) => {
+    await restart(60_000, 60_000);
+    const hold = pauses.hold.bind(pauses);
+    t.mock.method(pauses, 'hold', (...given: Parameters<typeof hold>) => {
+      routed(next, 2n);
+      return hold(...given);
+    });
+    findings.set(old, 'hangs');
+    asked = [];
+    watch.onHangUp(old);
+    await eventually(() => asked.length > 0);
+    assert.deepEqual([asked[0], isHeld()], [next, false]);
+  });
+
   it('holds no clients while the primary accepts writes or logins', async () => {
     await asksAgain();
     findings.set(old, { kind: 'accepts' });

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { HostWatch } from '../../src/member/observe/host-watch.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
@@ -61,5 +62,52 @@ describe('watching the host of the primary', () => {
     await eventually(() => frozen.length > 0);
     assert.equal(watch.state, 'unknown');
     assert.ok((frozen[0] ?? 0) >= 60_000);
+  });
+});
+
+describe('a silent primary, and the own network', () => {
+  /** @returns how long after the start of a fault the primary counts as silent, in steps of 100 ms */
+  async function verdictAfter(
+    reaches: (host: string, time: number) => boolean,
+    silence = 500,
+  ): Promise<number | undefined> {
+    const began = performance.now() + 1_010;
+    const time = (): number => performance.now() - began;
+    mock.method(Socket.prototype, 'connect', function (this: Socket, { host }: { host: string }) {
+      if (time() < 0 || reaches(host, time())) setTimeout(() => this.emit('connect'), 1);
+      return this;
+    });
+    let verdict: number | undefined;
+    const onChange = (): void => {
+      if (watch.state === 'silent') verdict ??= Math.round(time() / 100) * 100;
+    };
+    const watch: HostWatch = new HostWatch(silence, onChange, () => undefined);
+    watch.network = {
+      others: () => ['primary', 'witness'].map((host) => ({ host, port: 1 })),
+      etcdHeardAt: () => (reaches('etcd', time()) ? performance.now() : began),
+    };
+    watch.watch({ host: 'primary', port: 1 });
+    const stop = new AbortController();
+    await Promise.all([watch.run(stop.signal), sleep(10_000, stop.signal).then(() => stop.abort())]);
+    return verdict;
+  }
+  afterEach(() => mock.restoreAll());
+
+  it('a power loss takes silence-timeout, even while etcd has no leader', async () => {
+    assert.equal(await verdictAfter((host) => host === 'witness'), 500);
+  });
+
+  it('a firewall in front of the other hosts does not delay the verdict', async () => {
+    assert.equal(await verdictAfter((host) => host === 'etcd'), 500);
+  });
+
+  it('an outage of the switch is no evidence, even if the primary is the last to return', async () => {
+    assert.equal(await verdictAfter((host, time) => time > (host === 'primary' ? 4_000 : 3_000)), undefined);
+  });
+
+  it('a primary that does not return with the switch is lost', async () => {
+    const reaches = (host: string, time: number): boolean => host !== 'primary' && time > 3_000;
+    assert.equal(await verdictAfter(reaches), 4_500);
+    assert.equal(await verdictAfter(reaches, 5_000), 7_600);
   });
 });

@@ -14,7 +14,7 @@ import type { HostState } from '../../src/member/observe/host-watch.js';
 import type { LocalRole } from '../../src/domain/replication/local-role.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { eventually } from '../support/eventually.js';
-import { useVirtualTime } from '../support/virtual-time.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 import type { SortVerdict } from '../../src/domain/checks/sort-order.js';
 
 useVirtualTime();
@@ -49,6 +49,8 @@ class Host {
   host: HostState = 'answers';
   isAnswered = false;
   hang = 10_000;
+  presentFor = Infinity;
+  silence = 500;
   comparison: Comparison = { kind: 'fits' };
   recovery: Recovery = 'replays';
   wal = 0x100n;
@@ -95,6 +97,12 @@ class Host {
       local: { read: () => Promise.resolve(this.role) },
       host: {
         watch: () => undefined,
+        get presentFor(): number {
+          return host().presentFor;
+        },
+        get silence(): number {
+          return host().silence;
+        },
         get state(): HostState {
           return host().host;
         },
@@ -241,6 +249,11 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'unconfirmed');
     });
 
+    it('a primary that was away for no longer than silence-timeout is not stopped', async () => {
+      [host.etcdHeard, host.silence] = [false, 3_600_000];
+      assert.equal(await host.decides(), 'no-etcd');
+    });
+
     it('a primary that cannot reach etcd keeps running as long as it streams WAL to all promotable standbys', async () => {
       assert.equal(await host.decides(), 'primary');
       assert.equal(host.observer.isSure, true);
@@ -296,6 +309,15 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'lost');
       host.hang = 10_000;
       await new Promise((resolve) => host.postgres.close(resolve));
+      assert.equal(await host.decides(), 'lost');
+    });
+
+    it('a primary whose report expired during a pause gets hang-timeout from its return', async () => {
+      host.tells({ reports: [] });
+      [host.role, host.presentFor] = [{ ...standby, receives: false }, 200];
+      blockFor(12_000);
+      assert.equal(await host.decides(), 'standby');
+      host.presentFor = 10_000;
       assert.equal(await host.decides(), 'lost');
     });
 

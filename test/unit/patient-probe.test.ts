@@ -21,7 +21,7 @@ beforeEach(() => {
 });
 
 /** The probe of a PostgreSQL that needs `ms` for its answer. */
-function probeOf(ms: number): PatientProbe {
+function probeOf(ms: number, silence = 500): PatientProbe {
   return new PatientProbe({
     postgres: {
       async find(_, signal) {
@@ -34,10 +34,15 @@ function probeOf(ms: number): PatientProbe {
     },
     async host({ ports }, within, signal) {
       connections += 1;
-      const answer = ports.map((port) => answers.get(port)).find((one) => one !== undefined);
-      return answer ?? ((await sleep(within, signal)) === 'elapsed' ? 'silent' : 'unknown');
+      for (let left = within; left > 0; left -= 100) {
+        const answer = ports.map((port) => answers.get(port)).find((one) => one !== undefined);
+        if (answer !== undefined) return answer;
+        if ((await sleep(100, signal)) === 'aborted') return 'unknown';
+      }
+      return 'silent';
     },
     port: 5432,
+    silence: () => silence,
     otherPorts: [2379],
   });
 }
@@ -87,4 +92,12 @@ it('an interrupted probe has no result', async () => {
   const stop = new AbortController();
   setTimeout(() => stop.abort(), 500);
   await assert.rejects(probeOf(8_000).find(address, stop.signal), (error) => hasCode(error, 'aborted'));
+});
+
+it('a host may be paused for silence-timeout, and no longer', async () => {
+  answers.clear();
+  setTimeout(() => answers.set(5432, 'answers'), 7_950);
+  assert.deepEqual(await timed(probeOf(2_000, 10_000)), ['writes', 10_000]);
+  answers.clear();
+  assert.deepEqual(await timed(probeOf(2_000, 10_000)), ['silent', 10_300]);
 });

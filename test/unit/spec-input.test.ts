@@ -19,6 +19,13 @@ describe('what an administrator types about the spec', () => {
     assert.deepEqual(describeChanges(spec, specFrom(parse(specText(spec, ['pg01'])), spec)), []);
   });
 
+  it('can set silence-timeout for the cluster, and unset it', () => {
+    const spec = withSetting(EMPTY_SPEC, '', 'silence-timeout', '90s');
+    assert.equal(specFrom(parse(specText(spec, [])), EMPTY_SPEC).silenceTimeout, 90_000);
+    assert.match(describeChanges(EMPTY_SPEC, spec).join(), /silence-timeout.*1m30s/);
+    assert.deepEqual(describeChanges(EMPTY_SPEC, withSetting(spec, '', 'silence-timeout', undefined)), []);
+  });
+
   it('keeps the blanks at the ends of a value that is more than a word', () => {
     for (const [word, value] of [
       ['log_line_prefix=%m [%p] ', '%m [%p] '],
@@ -53,7 +60,9 @@ describe('what an administrator types about the spec', () => {
     ] as const) {
       assert.match(mistakesIn(withSetting(EMPTY_SPEC, member, name, value), ['a', 'b', 'c']).join(), why);
     }
-    assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence-timeout', '5s'), /option of each host/);
+    assert.throws(() => withSetting(EMPTY_SPEC, '', 'hang-timeout', '5s'), /option of each host/);
+    assert.throws(() => withSetting(EMPTY_SPEC, 'a', 'silence-timeout', '5s'), /same on all members/);
+    assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence-timeout', '10ms'), /would count as lost/);
     assert.throws(() => withAttribute(EMPTY_SPEC, 'a', 'priority', '101'), /priority/);
   });
 });

@@ -12,6 +12,7 @@ import { setBy } from '../../util/time/limits.js';
 import type { BouncerAbilities } from './abilities.js';
 import type { Dialect } from './dialect.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
+import { outlastingSilence } from './endpoints/silence-limits.js';
 import { leadsTo, withoutHost } from './ini.js';
 import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
@@ -65,7 +66,8 @@ export class PgBouncerIni implements BouncerConfig {
 
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
-    return withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
+    const text = withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
+    return outlastingSilence(text, view.silenceTimeout);
   }
 
   isCurrent(view: RouteView): boolean {

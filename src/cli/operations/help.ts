@@ -16,7 +16,7 @@ export const operationTexts = {
     summary: "change PostgreSQL's settings and pg_hba rules on all members",
     about: [
       'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; history; rollback [REVISION]. ' +
-        "NAME is a setting of PostgreSQL, sync-mode or sync-standbys. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
+        "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
       'PostgreSQL validates a change on every member, and the standbys try it before the primary. No connection is closed.',
       NATIVE,

@@ -2,11 +2,15 @@ import { boolean, choice, integer, text, type Kind } from '../../config/kinds.js
 import { declaration, isOptionName, options } from '../../config/options.js';
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
+import { SHORTEST_SILENCE } from '../../domain/cluster/host-probe.js';
 import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/operations/spec.js';
 import { describeVersions, type SortOrder } from '../../domain/checks/sort-order.js';
 
 /** The changes that `pgcm config` and `pgcm member set` make to a spec. Each throws PgcmError `usage`. */
+
+/** pgcm's own options that the spec can set for all hosts. */
+export const CLUSTER_OPTIONS: readonly string[] = ['sync-mode', 'sync-standbys', 'silence-timeout'];
 
 const wrong = (why: string): PgcmError => new PgcmError('usage', why);
 
@@ -36,7 +40,7 @@ export function assignment(word: string): readonly [name: string, value: string 
  */
 export function withSetting(spec: Spec, member: string, given: string, value: string | undefined): Spec {
   const name = given.toLowerCase();
-  if (member !== '' && ['hba', 'sync-mode', 'sync-standbys'].includes(name)) {
+  if (member !== '' && ['hba', ...CLUSTER_OPTIONS].includes(name)) {
     throw wrong(`${name} is always the same on all members`);
   }
   if (name === 'sync-mode') {
@@ -44,6 +48,12 @@ export function withSetting(spec: Spec, member: string, given: string, value: st
   }
   if (name === 'sync-standbys') {
     return { ...spec, syncStandbys: value === undefined ? value : read(name, options[name].kind, value) };
+  }
+  if (name === 'silence-timeout') {
+    const silenceTimeout = value === undefined ? value : read(name, options[name].kind, value);
+    if (silenceTimeout !== undefined && silenceTimeout < SHORTEST_SILENCE)
+      throw wrong(`${name}: below ${SHORTEST_SILENCE}ms, healthy hosts would count as lost`);
+    return { ...spec, silenceTimeout };
   }
   if (name === 'hba') {
     if (value === undefined) throw wrong("name the rule: pgcm config unset hba='RULE'");

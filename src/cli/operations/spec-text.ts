@@ -1,7 +1,8 @@
 import { tomlString } from '../../config/kinds.js';
 import { PgcmError } from '../../domain/errors.js';
 import { EMPTY_SPEC, memberIn, withMember, type Spec, type Values } from '../../domain/operations/spec.js';
-import { withAttribute, withSetting } from './spec-edits.js';
+import { formatDuration } from '../../domain/spans.js';
+import { CLUSTER_OPTIONS, withAttribute, withSetting } from './spec-edits.js';
 
 /** The spec as TOML, as `pgcm config list` prints it and `pgcm config edit` reads it. */
 export function specText(spec: Spec, members: readonly string[]): string {
@@ -13,6 +14,9 @@ export function specText(spec: Spec, members: readonly string[]): string {
     spec.syncStandbys === undefined
       ? `# sync-standbys = 1  ${unset}`
       : `sync-standbys = ${spec.syncStandbys}`,
+    spec.silenceTimeout === undefined
+      ? `# silence-timeout = "10s"  ${unset}`
+      : `silence-timeout = "${formatDuration(spec.silenceTimeout)}"`,
     '',
     '# These rules come first in pg_hba.conf.',
     spec.hba.length === 0
@@ -66,7 +70,7 @@ export function specFrom({ hba = [], settings = {}, members = {}, ...policy }: T
     if (mayDifferFrom !== undefined) spec = withMember(spec, name, { mayDifferFrom });
   }
   for (const [name, value] of Object.entries(policy)) {
-    if (!name.startsWith('sync-')) throw wrong(`${name} must stand below the line [settings]`);
+    if (!CLUSTER_OPTIONS.includes(name)) throw wrong(`${name} must stand below the line [settings]`);
     spec = withSetting(spec, '', name, textOf(name, value));
   }
   for (const [name, value] of flattened('settings', settings)) spec = withSetting(spec, '', name, value);

@@ -1,3 +1,4 @@
+import { USUAL_SILENCE } from '../../domain/cluster/host-probe.js';
 import { managerNames } from '../../managers/registry.js';
 import { choice, duration, list, path, text } from '../kinds.js';
 import { patroniUrl } from '../network-kinds.js';
@@ -66,13 +67,14 @@ export const managerOptions = {
   }),
   'silence-timeout': option({
     kind: duration(),
-    default: 500,
+    default: USUAL_SILENCE,
     commands: ['supervise'],
     explain:
       'Only with cluster-manager = "native": how long pgcm waits for the host of the primary to answer a ' +
       'TCP connection attempt. After this time, the host counts as lost, and pgcm promotes a standby. ' +
       'The primary waits equally long for the host of a synchronous standby. A false alarm loses no commit, ' +
-      'but makes clients wait for a moment.',
+      'but makes clients wait for a moment. Proxies use the value of the primary. To override this option on all ' +
+      'hosts, run: pgcm config set silence-timeout=DURATION.',
   }),
   'hang-timeout': option({
     kind: duration(),
@@ -91,7 +93,7 @@ export const managerOptions = {
       'Only with cluster-manager = "native": how long a primary keeps running when etcd does not answer. ' +
       'Without etcd, pgcm cannot tell whether a standby has been promoted. If one has, clients of the old ' +
       'primary read stale data. So after this time, pgcm stops the primary, unless every promotable ' +
-      'standby still streams from it.',
+      'standby still streams from it. If silence-timeout is raised, this time grows by as much.',
   }),
   'drain-timeout': option({
     kind: duration(),

@@ -76,7 +76,8 @@ export const proxyOptions = {
       'as a new primary is published, or the old primary accepts writes again. After hold-timeout, the ' +
       'waiting clients get the error query_wait_timeout from PgBouncer. With 0, clients never wait. With "auto", the timeout is the time that ' +
       'the cluster manager needs to replace a lost primary. With Patroni, this time is 15s longer than the ' +
-      'ttl setting of Patroni. If pgcm does not know how long the cluster manager needs, "auto" means 30s.',
+      'ttl setting of Patroni. If pgcm does not know how long the cluster manager needs, "auto" means 30s. ' +
+      'If silence-timeout is raised, "auto" grows by as much.',
   }),
   'destroy-sockets': option({
     kind: boolean(),

@@ -2,6 +2,7 @@ import type { Address } from '../../domain/address.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { BouncerConfig } from '../../domain/routing/bouncer-config.js';
 import type { ServerConnections } from '../../domain/routing/endpoints.js';
+import { extraSilence } from '../../domain/cluster/host-probe.js';
 import type { Log } from '../../domain/log.js';
 import type { Output } from '../../domain/routing/output.js';
 import type { PrimaryProbe, RouteProbe } from '../../domain/routing/route-probe.js';
@@ -197,7 +198,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const holdTimeout = (): Milliseconds => {
     const { timeout: chosen } = parts.hold;
-    return chosen === 'auto' ? (topologies.latest.value?.replacedWithin ?? HOLD_TIMEOUT) : chosen;
+    const { replacedWithin, silenceTimeout } = topologies.latest.value ?? {};
+    return chosen === 'auto' ? (replacedWithin ?? HOLD_TIMEOUT + extraSilence(silenceTimeout)) : chosen;
   };
   const hold = new HoldWatch({
     ...parts.hold,

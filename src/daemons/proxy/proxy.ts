@@ -70,9 +70,11 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const endpoints = endpointsOf(config, bouncerConfig, abilities);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
+  const silence = (): Milliseconds => daemon.topology.value?.silenceTimeout ?? 0;
   const patient = new PatientProbe({
     postgres: probe ?? handshakeProbe(config),
     host: probeHost,
+    silence,
     port: config['probe-port'],
     // Database hosts usually run etcd, so their firewalls admit the proxies on its port.
     otherPorts: config['etcd-endpoints'].flatMap(
@@ -102,7 +104,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     clients: clientList(config, toPostgres),
     probe: routeProbe(config, toPostgres, PAUSED_PROBE_TIMEOUT),
     probeStandby: (standby, on) =>
-      probeHost({ host: standby, ports: [config['probe-port']] }, STANDBY_SILENCE, on),
+      probeHost({ host: standby, ports: [config['probe-port']] }, Math.max(STANDBY_SILENCE, silence()), on),
     hold: {
       probe: patient,
       isHostSilent: (address, on) => patient.isHostSilent(address, on),
@@ -234,7 +236,7 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
   };
 }
 
-/** A standby whose host has not answered for this long loses its readers. */
+/** A standby whose host has not answered for this long loses its readers, unless silence-timeout is longer. */
 const STANDBY_SILENCE: Milliseconds = 2_000;
 
 /**

@@ -32,3 +32,14 @@ export interface StandbyHostCheck {
   /** Whether the host of this member answers no probe within this time. Never throws. */
   readonly isSilent: (member: string, within: Milliseconds, signal: AbortSignal) => Promise<boolean>;
 }
+
+/** The default of `silence-timeout`. */
+export const USUAL_SILENCE: Milliseconds = 500;
+
+/** Standbys probe the primary's host ten times a second, and must be able to miss one answer. */
+export const SHORTEST_SILENCE: Milliseconds = 300;
+
+/** By how much `silence-timeout` was raised. The limits that must outlast a paused host grow by as much. */
+export function extraSilence(silence: Milliseconds = USUAL_SILENCE): Milliseconds {
+  return Math.max(0, silence - USUAL_SILENCE);
+}

@@ -11,6 +11,8 @@ export interface PublishedTopology {
   readonly primary: { readonly state: 'up' | 'lost'; readonly name: string; readonly since: string };
   /** The longest time that the cluster manager needs to replace a lost primary, if known. */
   readonly replacedWithin?: Milliseconds | undefined;
+  /** The `silence-timeout` that is in force. Only the native cluster manager has one. */
+  readonly silenceTimeout?: Milliseconds | undefined;
 }
 
 export interface PublishedMember {

@@ -62,6 +62,8 @@ export interface Topology {
   readonly handsOver?: boolean | undefined;
   /** The cluster manager is expected to replace a lost primary within this time. */
   readonly replacedWithin?: Milliseconds | undefined;
+  /** The `silence-timeout` that is in force. Only the native cluster manager has one. */
+  readonly silenceTimeout?: Milliseconds | undefined;
 }
 
 /** A member and its address. */

@@ -1,4 +1,5 @@
 import { describePolicy } from '../backup/backup.js';
+import { formatDuration } from '../spans.js';
 import { memberIn, type Configuration, type Spec, type Values } from './spec.js';
 
 /** A spec as a flat list of names and values, without its rules. */
@@ -6,6 +7,7 @@ function valuesOf(spec: Spec, members: readonly string[]): ReadonlyMap<string, s
   const values = new Map(Object.entries(spec.settings));
   if (spec.syncMode !== undefined) values.set('sync-mode', spec.syncMode);
   if (spec.syncStandbys !== undefined) values.set('sync-standbys', String(spec.syncStandbys));
+  if (spec.silenceTimeout !== undefined) values.set('silence-timeout', formatDuration(spec.silenceTimeout));
   if (spec.backup !== undefined) values.set('backups', describePolicy(spec.backup));
   if (spec.restored !== undefined)
     values.set('data kept from before a restore', `on ${spec.restored.keeper}, since ${spec.restored.at}`);

@@ -1,4 +1,5 @@
 import { withArchiveSettings, type BackupPolicy, type Restored } from '../backup/backup.js';
+import type { Milliseconds } from '../time.js';
 import type { Upgraded } from './upgrade-state.js';
 
 /** Settings of PostgreSQL, by their names in lower case. */
@@ -30,9 +31,10 @@ export interface Spec extends SettingsPart {
   readonly revision: number;
   /** Rules that come before those in each member's own pg_hba.conf. */
   readonly hba: readonly string[];
-  /** These two override the options with the same names. */
+  /** These three override the options with the same names. */
   readonly syncMode: 'async' | 'strict' | undefined;
   readonly syncStandbys: number | undefined;
+  readonly silenceTimeout?: Milliseconds | undefined;
   readonly members: readonly MemberSpec[];
   /** The last settings with which no member needed a restart. */
   readonly working: SettingsPart | undefined;

@@ -2,6 +2,7 @@ import { parseAddress, quote, type Address } from '../address.js';
 import { PgcmError } from '../errors.js';
 import type { ReplicaHealth } from '../replication/replica-health.js';
 import type { PublishedMember, PublishedTopology } from '../cluster/published-topology.js';
+import type { Milliseconds } from '../time.js';
 
 /**
  * A cluster member, as shown to configuration templates. Its name and address can be written to any configuration file
@@ -22,6 +23,8 @@ export interface ViewedMember {
 export interface RouteView {
   /** Whether PgBouncer pools prepared statements. Set only for PgBouncer's own template. */
   readonly preparedStatements?: boolean;
+  /** The cluster's silence-timeout. It is no variable of the templates. */
+  readonly silenceTimeout?: Milliseconds;
   /**
    * The address of the primary, from the route key in etcd. etcd also has a list of the members and their roles. If
    * that list shows a different primary, templates still get the address from the route key.
@@ -103,6 +106,7 @@ export function routeView(
       timeline: topology.timeline,
       state: topology.primary.state,
     },
+    ...(topology?.silenceTimeout !== undefined && { silenceTimeout: topology.silenceTimeout }),
     refused,
   };
 }

@@ -9,12 +9,19 @@ export interface WatchedHost {
   readonly port: number;
 }
 
+/** What tells a member that its own network works. */
+export interface OwnNetwork {
+  /** The cluster's hosts, except this one. */
+  others(): readonly WatchedHost[];
+  etcdHeardAt(): Milliseconds | undefined;
+}
+
 /**
  * The state of the watched host.
  * - `answers`: a program accepts connections on the watched port.
  * - `refuses`: the host is up, but nothing listens on the port.
  * - `silent`: the host has not answered within the time set by the option `silence-timeout`.
- * - `unknown`: pgcm has not watched the host long enough to tell.
+ * - `unknown`: pgcm has not watched the host long enough to tell, or this host is cut off itself.
  */
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 
@@ -36,13 +43,31 @@ const QUIET_FRACTION = 0.4;
 /** pgcm logs a warning if this process was frozen for longer than this. */
 const FROZEN_AFTER: Milliseconds = 5_000;
 
+/** This host is cut off if no other has answered for this long. That is just less than the default `silence-timeout`. */
+const CUT_OFF_AFTER: Milliseconds = 450;
+
+/** Hosts do not become reachable at the same moment: the kernel repeats its ARP request only once a second. */
+const RETURN_TIME: Milliseconds = 1_500;
+
+/** A working etcd answers this member at shorter intervals. */
+const ETCD_INTERVAL: Milliseconds = 5_000;
+
+/** A longer gap between two answers is more than a few lost packets. */
+const ABSENT_AFTER: Milliseconds = 1_000;
+
+const ATTEMPT_TIMEOUT: Milliseconds = 2_000;
+
 /**
  * Monitors another host by repeatedly connecting to one of its TCP ports. The kernel of that host answers, even if its
  * programs are busy. So silence means that the host or the network is down. Connection attempts overlap, so that one
  * lost packet does not make the host look dead.
+ *
+ * Silence counts only while this host reaches some other host. Otherwise the fault may be its own, or the switch's.
  */
 export class HostWatch {
-  readonly #silence: Milliseconds;
+  /** The `silence-timeout` that is in force. */
+  silence: Milliseconds;
+  network: OwnNetwork | undefined;
   readonly #onChange: () => void;
   readonly #onFrozen: (span: Milliseconds) => void;
   readonly #open = new Set<Socket>();
@@ -52,6 +77,12 @@ export class HostWatch {
   /** The start time of the latest connection attempt that got an answer. */
   #heardAt: Milliseconds = 0;
   #longestSilence: Milliseconds = 0;
+  #presentSince: Milliseconds = 0;
+  /** The last answer of any host. */
+  #contactAt: Milliseconds = 0;
+  /** How much of the present silence this host has spent cut off. */
+  #cutOffFor: Milliseconds = 0;
+  #noVerdictBefore: Milliseconds = 0;
 
   /**
    * @param silence - The value of the option `silence-timeout`.
@@ -59,7 +90,7 @@ export class HostWatch {
    * @param onFrozen - Called when this process resumes after being frozen for several seconds.
    */
   constructor(silence: Milliseconds, onChange: () => void, onFrozen: (span: Milliseconds) => void) {
-    this.#silence = silence;
+    this.silence = silence;
     this.#onChange = onChange;
     this.#onFrozen = onFrozen;
   }
@@ -75,6 +106,11 @@ export class HostWatch {
 
   get heardAt(): Milliseconds {
     return this.#heardAt;
+  }
+
+  /** For how long the host has been answering without a break. */
+  get presentFor(): Milliseconds {
+    return monotonic() - this.#heardAt < ABSENT_AFTER ? this.#heardAt - this.#presentSince : 0;
   }
 
   /** The longest time between two answers of a watched host. A host that never came back does not count. */
@@ -93,38 +129,63 @@ export class HostWatch {
     let last = monotonic();
     while ((await sleep(INTERVAL, signal)) === 'elapsed') {
       const now = monotonic();
-      // If pgcm woke up late from the sleep, an answer from the host may still be unread. In that case, do not mark the
-      // host as quiet.
-      const isOnTime = now - last < 2 * INTERVAL;
       if (now - last > MAX_OWN_STALL) this.#forgetAll();
       if (now - last > FROZEN_AFTER) this.#onFrozen(now - last);
+      if (this.#target !== undefined) this.#look(this.#target, now, now - last);
       last = now;
-      if (this.#target === undefined) continue;
-      const silence = now - this.#heardAt;
-      if (silence >= this.#silence) this.#change('silent');
-      else if (isOnTime && silence >= Math.max(2 * INTERVAL, QUIET_FRACTION * this.#silence)) {
-        this.#change(this.#state, true);
-      }
-      this.#connect(this.#target, now);
     }
     this.#forgetAll();
+  }
+
+  #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
+    const unheard = now - this.#heardAt;
+    const isInDoubt = unheard > 1.5 * INTERVAL && this.#state !== 'silent';
+    const others = isInDoubt ? (this.network?.others() ?? []).filter(({ host }) => host !== target.host) : [];
+    if (others.length > 0 && this.#isCutOff(now)) {
+      this.#cutOffFor += elapsed;
+      this.#noVerdictBefore = now + Math.min(RETURN_TIME, now - this.#contactAt);
+      this.#change('unknown', true);
+    } else if (unheard - this.#cutOffFor >= this.silence && now >= this.#noVerdictBefore) {
+      this.#change('silent');
+    } else if (elapsed < 2 * INTERVAL && unheard >= Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence)) {
+      // After a late wake-up, an answer from the host may still be unread.
+      this.#change(this.#state, true);
+    }
+    this.#connect(target, (state) => this.#onAnswer(state, now));
+    for (const other of others) this.#connect(other);
+  }
+
+  /** A firewall may drop the probes of the other hosts. An answer of etcd since then proves that, so it counts too. */
+  #isCutOff(now: Milliseconds): boolean {
+    const since = this.#contactAt + CUT_OFF_AFTER;
+    const etcd = this.network?.etcdHeardAt() ?? -Infinity;
+    return now > since && !(etcd > this.#contactAt + 2 * INTERVAL && now - etcd < ETCD_INTERVAL);
+  }
+
+  #onAnswer(state: HostState, began: Milliseconds): void {
+    const gap = monotonic() - this.#heardAt;
+    this.#longestSilence = Math.max(this.#longestSilence, gap);
+    this.#heardAt = Math.max(this.#heardAt, began);
+    if (gap >= ABSENT_AFTER) this.#presentSince = this.#heardAt;
+    this.#cutOffFor = 0;
+    this.#change(state);
   }
 
   #forgetAll(): void {
     for (const socket of this.#open) socket.destroy();
     this.#open.clear();
-    this.#heardAt = monotonic();
+    this.#heardAt = this.#contactAt = this.#presentSince = monotonic();
+    this.#cutOffFor = 0;
     this.#change('unknown');
   }
 
-  #connect(target: WatchedHost, began: Milliseconds): void {
+  #connect(target: WatchedHost, onAnswer?: (state: HostState) => void): void {
     const socket = new Socket();
     this.#open.add(socket);
     const heard = (state: HostState): void => {
       if (!this.#open.has(socket)) return;
-      this.#longestSilence = Math.max(this.#longestSilence, monotonic() - this.#heardAt);
-      this.#heardAt = Math.max(this.#heardAt, began);
-      this.#change(state);
+      this.#contactAt = monotonic();
+      onAnswer?.(state);
     };
     socket.once('connect', () => {
       heard('answers');
@@ -136,7 +197,7 @@ export class HostWatch {
       if (error.code === 'ECONNREFUSED' || error.code === 'ECONNRESET') heard('refuses');
     });
     socket.once('close', () => this.#open.delete(socket));
-    socket.setTimeout(4 * this.#silence, () => socket.destroy());
+    socket.setTimeout(ATTEMPT_TIMEOUT, () => socket.destroy());
     socket.connect(target);
   }
 

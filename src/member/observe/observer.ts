@@ -1,5 +1,6 @@
 import type { Address } from '../../domain/address.js';
 import type { SortVerdict } from '../../domain/checks/sort-order.js';
+import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalRole, LocalRoles } from '../../domain/replication/local-role.js';
@@ -24,7 +25,7 @@ export interface ObserverOptions {
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
   readonly local: Pick<LocalRoles, 'read'>;
-  readonly host: Pick<HostWatch, 'watch' | 'state'> & { readonly heardAt?: Milliseconds };
+  readonly host: Pick<HostWatch, 'watch' | 'state'> & Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence'>>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   readonly logins: Pick<LoginCheck, 'isFrozen'>;
   /** Whether at least one promotable standby is not streaming from this member. */
@@ -123,7 +124,9 @@ export class Observer {
   }
 
   async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {
-    const { shared, member, isolation } = this.#options;
+    const { shared, member, host } = this.#options;
+    // A primary that wakes up within silence-timeout has not been replaced, and needs time to reach etcd again.
+    const isolation = this.#options.isolation + extraSilence(host.silence);
     // In an upgrade, the data directory has a server of pg_upgrade, or lacks its control file.
     this.#foreign = undefined;
     const before = this.#options.upgrade?.();
@@ -358,8 +361,9 @@ export class Observer {
     if (await this.#isClosed(listed, record, signal)) return 'lost';
     // PostgreSQL's port is not closed, but that only proves that the kernel is alive. The primary counts as
     // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
-    // hang-timeout.
-    const isFrozen = report === undefined && monotonic() - this.#streamedAt >= this.#options.hang;
+    // hang-timeout. A pause or a network fault has the same effects, so only the time since the host's return counts.
+    const unserved = Math.min(monotonic() - this.#streamedAt, host.presentFor ?? Infinity);
+    const isFrozen = report === undefined && unserved >= this.#options.hang;
     return isFrozen ? 'lost' : 'unknown';
   }
 

@@ -8,7 +8,7 @@ const REMEMBER_FOR: Milliseconds = 3_000;
 
 /** Probes the hosts of standbys for the primary, and remembers which host has just been silent. */
 export class SilentHosts implements StandbyHostCheck {
-  readonly silence: Milliseconds;
+  silence: Milliseconds;
   readonly #listed: (member: string) => ListedMember | undefined;
   readonly #probe: HostProbe;
   #last: { readonly member: string; readonly at: Milliseconds } | undefined;

@@ -22,6 +22,8 @@ export function viewOf(parts: ViewParts): PublishedTopology {
   const state = primary === undefined ? 'lost' : 'up';
   const name = primary ?? previous?.primary.name ?? '';
   const same = previous?.primary.state === state && previous.primary.name === name;
+  // Each host may have its own value. The primary's stays in force while the primary is silent.
+  const silenceTimeout = (primary === undefined ? previous?.silenceTimeout : undefined) ?? topology.silenceTimeout;
   return {
     systemIdentifier,
     timeline,
@@ -29,6 +31,7 @@ export function viewOf(parts: ViewParts): PublishedTopology {
     members: topology.members.map((member) => viewOfMember(member, parts)),
     primary: { state, name, since: same ? previous.primary.since : now },
     ...(topology.replacedWithin === undefined ? {} : { replacedWithin: topology.replacedWithin }),
+    ...(silenceTimeout === undefined ? {} : { silenceTimeout }),
   };
 }
 

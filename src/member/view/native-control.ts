@@ -87,6 +87,7 @@ export class NativeControl implements ClusterControl {
       coordination,
       hasQuorum,
       promoted,
+      silenceTimeout: this.#member.observing.host.silence,
     });
   }
 

@@ -2,6 +2,7 @@ import type { ClusterView } from '../../domain/cluster/cluster.js';
 import type { Coordination, ListedMember, MemberReport } from '../../domain/cluster/coordination.js';
 import type { TopologyMember, PrimaryFinding, Role, SyncState } from '../../domain/cluster/topology.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
+import type { Milliseconds } from '../../domain/time.js';
 
 export interface NativeState {
   /**
@@ -16,6 +17,7 @@ export interface NativeState {
   readonly hasQuorum: boolean;
   /** The primary of the record, if it was promoted in this process and its report does not say so yet. */
   readonly promoted?: string | undefined;
+  readonly silenceTimeout?: Milliseconds;
 }
 
 /** Builds the cluster topology from the entitlement record and the status that each member reports in etcd. */
@@ -30,6 +32,7 @@ export function viewOf(known: NativeState): ClusterView {
       quorum: hasQuorum,
       provenRoutes: true,
       handsOver: true,
+      ...(known.silenceTimeout !== undefined && { silenceTimeout: known.silenceTimeout }),
       primary: findPrimary(known),
       members: members.map((member) =>
         memberOf(

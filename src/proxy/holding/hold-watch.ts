@@ -183,11 +183,13 @@ export class HoldWatch implements Service {
    * hold, or shutdown
    */
   async #probe(
-    { address }: Route,
+    { address, revision }: Route,
     delay: Milliseconds,
     signal: AbortSignal,
   ): Promise<ProbeFinding | undefined> {
     const { verified, pause, probe } = this.#options;
+    // The route or the pause may have changed while PgBouncer was being paused or resumed.
+    if (verified.value?.route.revision !== revision || this.#isPausedByOthers()) return undefined;
     const changed = new AbortController();
     const unsubscribe = [verified, pause, this.#hasHungUp].map((latest) =>
       latest.onNext(() => changed.abort()),

@@ -12,7 +12,7 @@ export const SLOWEST_ANSWER: Milliseconds = 10_000;
 /** A healthy PostgreSQL answers sooner, so it gets no extra connections. */
 const USUAL_ANSWER: Milliseconds = 300;
 
-/** How long the kernel of the primary's host may take to answer. */
+/** How long the kernel of the primary's host may take to answer, unless silence-timeout is longer. */
 const SILENCE: Milliseconds = 700;
 
 /** Each connection costs the busy PostgreSQL a process, and a place in its queue. */
@@ -28,6 +28,8 @@ export interface PatientProbeOptions {
   readonly port: number;
   /** Other ports that this host may reach on a database host. Nothing needs to listen there. */
   readonly otherPorts: readonly number[];
+  /** The cluster's silence-timeout, if it has one. */
+  readonly silence?: () => Milliseconds | undefined;
 }
 
 /**
@@ -42,7 +44,25 @@ export class PatientProbe implements PrimaryProbe {
     this.#options = options;
   }
 
-  find(address: Address, signal: AbortSignal): Promise<ProbeFinding> {
+  async find(address: Address, signal: AbortSignal): Promise<ProbeFinding> {
+    const { host: probe, port, silence } = this.#options;
+    const what = this.#what(address);
+    for (;;) {
+      const finding = await this.#ask(address, signal);
+      if (finding !== 'port-silent') return finding;
+      // The host may only be paused. If it returns, PostgreSQL gets a new question, with its full time to answer.
+      const limit = Math.max(SILENCE, silence?.() ?? 0);
+      if (limit === SILENCE || (await probe({ host: address, ports: [port] }, limit - SILENCE, signal)) === 'silent')
+        return { kind: 'silent', why: `${what}: no answer within ${formatDuration(limit)}` };
+      if (signal.aborted) throw abortError(signal, what);
+    }
+  }
+
+  #what(host: Address): string {
+    return `connecting to PostgreSQL at ${host}, port ${this.#options.port}`;
+  }
+
+  #ask(address: Address, signal: AbortSignal): Promise<ProbeFinding | 'port-silent'> {
     const decided = new AbortController();
     return withEither(signal, decided.signal, (on) =>
       Promise.race([this.#options.postgres.find(address, on), this.#untilPortFails(address, on)]).finally(
@@ -57,14 +77,14 @@ export class PatientProbe implements PrimaryProbe {
     return (await probe({ host, ports: [...new Set([port, ...otherPorts])] }, SILENCE, signal)) === 'silent';
   }
 
-  async #untilPortFails(host: Address, signal: AbortSignal): Promise<ProbeFinding> {
+  async #untilPortFails(host: Address, signal: AbortSignal): Promise<ProbeFinding | 'port-silent'> {
     const { host: probe, port } = this.#options;
-    const what = `connecting to PostgreSQL at ${host}, port ${port}`;
+    const what = this.#what(host);
     for (let pause = USUAL_ANSWER; (await sleep(pause, signal)) === 'elapsed'; pause = RECHECK_INTERVAL) {
       const answer = await probe({ host, ports: [port] }, SILENCE, signal);
       if (answer === 'refuses') return { kind: 'gone', why: `${what}: the connection was refused` };
       if (answer === 'silent')
-        return { kind: 'silent', why: `${what}: no answer within ${formatDuration(SILENCE)}` };
+        return 'port-silent';
     }
     throw abortError(signal, what);
   }

@@ -6,6 +6,9 @@ import { patientTimer } from '../time/patience.js';
 /** Attempts overlap, so that a lost packet does not make the host look dead. */
 const INTERVAL: Milliseconds = 50;
 
+/** Each attempt keeps a file open, so a long wait spreads them out. */
+const MOST_ATTEMPTS = 100;
+
 const NO_ROUTE: readonly (string | undefined)[] = ['EHOSTUNREACH', 'EHOSTDOWN', 'ENETUNREACH', 'ETIMEDOUT'];
 
 /** Finds out with TCP whether a host is up. Its kernel answers even if its programs are busy or frozen. */
@@ -36,7 +39,7 @@ export function probeHost(
       sockets.push(socket);
     };
     const dropTimer = patientTimer(within, () => end('silent'));
-    const attempts = setInterval(attempt, INTERVAL);
+    const attempts = setInterval(attempt, Math.max(INTERVAL, within / MOST_ATTEMPTS));
     signal.addEventListener('abort', onAbort, { once: true });
     attempt();
   });

@@ -6,6 +6,9 @@ import { DeadlinePassed, runWithDeadline, withEither } from './deadline.js';
 /** However busy the host is, work that has taken this many times its limit hangs. */
 const MOST_LIMITS = 8;
 
+/** The limit is counted in this many steps. However long the machine is paused, that uses up only one of them. */
+const STEPS = 10;
+
 /** How long this process has waited for a processor since its start. 0 if the kernel does not say. */
 export function cpuWait(): Milliseconds {
   try {
@@ -18,6 +21,7 @@ export function cpuWait(): Milliseconds {
 /**
  * Like runWithDeadline(), for work on this host whose timeout has grave consequences. The time in which this process
  * waits for a processor does not count. The host is saturated then, so the other side is slow, and does not hang.
+ * Neither does the time count in which the whole machine is paused.
  * @param work gets the longest time that it may be given
  */
 export async function runUnlessHung<T>(
@@ -27,17 +31,14 @@ export async function runUnlessHung<T>(
   work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
   waited: () => Milliseconds = cpuWait,
 ): Promise<T> {
-  const [began, hung, longest] = [
-    monotonic() - waited(),
-    new AbortController(),
-    timerSpan(MOST_LIMITS * limit),
-  ];
-  const check = (): void => {
-    const left = began + limit + waited() - monotonic();
-    if (left >= 1) timer = setTimeout(check, timerSpan(left));
-    else hung.abort(new DeadlinePassed(what, limit));
+  const [hung, longest] = [new AbortController(), timerSpan(MOST_LIMITS * limit)];
+  let timer: NodeJS.Timeout | undefined;
+  const count = (left: Milliseconds): void => {
+    if (left < 1) return hung.abort(new DeadlinePassed(what, limit));
+    const [began, step] = [monotonic() - waited(), timerSpan(Math.min(left, limit / STEPS))];
+    timer = setTimeout(() => count(left - Math.min(step, monotonic() - waited() - began)), step);
   };
-  let timer = setTimeout(check, timerSpan(limit));
+  count(Math.max(1, limit));
   try {
     return await withEither(signal, hung.signal, (either) =>
       runWithDeadline(what, longest, either, (on) => work(on, longest)),

@@ -37,7 +37,7 @@ export function settingsOf(ini: string): Readonly<Record<string, string>> {
  * A second heading would not do: PgBouncer resets all settings when it reads the heading.
  * @throws PgcmError `bad-template`
  */
-export function withSettings(ini: string, settings: BouncerSettings): string {
+export function withSettings(ini: string, settings: BouncerSettings, title = 'Settings of this endpoint.'): string {
   const lines = linesOf(ini).filter(
     ({ section, entry }) => section !== 'pgbouncer' || entry === undefined || !(entry.key in settings),
   );
@@ -50,7 +50,7 @@ export function withSettings(ini: string, settings: BouncerSettings): string {
   const added = Object.entries(settings).map(([key, value]) => `${key} = ${value}`);
   return lines
     .map(({ text }) => text)
-    .toSpliced(end, 0, '; Settings of this endpoint.', ...added, '')
+    .toSpliced(end, 0, `; ${title}`, ...added, '')
     .join('\n');
 }
 

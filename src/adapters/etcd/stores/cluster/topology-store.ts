@@ -78,8 +78,12 @@ export const topology = new StoredRecord(
       replaced_within_ms: duration(
         'The maximum time that the cluster manager needs to replace a lost primary. Omitted if unknown.',
       ).optional(),
+      silence_timeout_ms: duration(
+        'The `silence-timeout` that proxies obey. Omitted unless the cluster manager is native.',
+      ).optional(),
     }),
     'replacedWithin',
+    'silenceTimeout',
     'generation',
   ),
 );

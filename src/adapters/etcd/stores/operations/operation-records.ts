@@ -54,6 +54,7 @@ export const clusterSpec = new StoredRecord<Spec>(
         'Overrides the option sync-mode. Omitted if not set.',
       ).optional(),
       sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
+      silence_timeout_ms: duration('Overrides the option silence-timeout. Omitted if not set.').min(1).optional(),
       members: list(
         sparse(
           object({
@@ -91,6 +92,7 @@ export const clusterSpec = new StoredRecord<Spec>(
         .optional()
         .meta({ description: 'The last major upgrade. Omitted once it is finished.' }),
     }),
+    'silenceTimeout',
     'backup',
     'restored',
     'upgraded',

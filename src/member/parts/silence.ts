@@ -1,0 +1,29 @@
+import type { WatchedHost } from '../observe/host-watch.js';
+import type { Common } from './common.js';
+import type { Observing } from './observing.js';
+
+/** Keeps the parts that judge a silent host in line with the spec, and with the list of members. */
+export function followSilenceRules({ options, shared, news }: Common & { readonly options: { readonly etcdEndpoints?: readonly string[] } }, { host, standbyHosts }: Observing): void {
+  news.changed.add(() => {
+    host.silence = standbyHosts.silence = shared.coordination?.spec?.silenceTimeout ?? options.silence;
+  });
+  const own: readonly string[] = [options.self.address, options.self.name, 'localhost', '127.0.0.1', '::1'];
+  host.network = {
+    etcdHeardAt: options.heardAt,
+    others(): readonly WatchedHost[] {
+      const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>
+        placeOf(api).map(({ port }) => ({ host: address, port })),
+      );
+      // etcd logs each bare connection, so its port is used only on hosts that run nothing else.
+      const witnesses = (options.etcdEndpoints ?? [])
+        .flatMap(placeOf)
+        .filter((one) => !members.some((member) => member.host === one.host));
+      return [...members, ...witnesses].filter((one) => !own.includes(one.host));
+    },
+  };
+}
+
+function placeOf(endpoint: string): readonly WatchedHost[] {
+  const [, host, port] = /^(?:\w+:\/\/)?\[?(.*?)\]?:(\d+)\/?$/.exec(endpoint) ?? [];
+  return host === undefined || Number(port) > 65_535 ? [] : [{ host, port: Number(port) }];
+}

@@ -59,7 +59,8 @@ describe('the budget for writes to etcd', () => {
 });
 
 it("PgBouncer's limits are raised only as far as silence-timeout needs it", () => {
-  const short = '[pgbouncer]\ntcp_keepintvl = 2\ntcp_keepcnt = 3\nserver_connect_timeout = 30\ntcp_user_timeout = 0\n';
+  const short =
+    '[pgbouncer]\ntcp_keepintvl = 2\ntcp_keepcnt = 3\nserver_connect_timeout = 30\ntcp_user_timeout = 0\n';
   assert.equal(outlastingSilence(short, 500), short);
   assert.deepEqual(settingsOf(outlastingSilence(short, 10_000)), { ...settingsOf(short), tcp_keepcnt: '7' });
   assert.deepEqual(settingsOf(outlastingSilence(short, 600_000)), {

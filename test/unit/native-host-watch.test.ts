@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { createServer, Socket, type AddressInfo, type Server } from 'node:net';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { HostWatch } from '../../src/member/observe/host-watch.js';
+import { answerTime } from '../../src/member/observe/second-opinion.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
@@ -70,6 +71,7 @@ describe('a silent primary, and the own network', () => {
   async function verdictAfter(
     reaches: (host: string, time: number) => boolean,
     silence = 500,
+    flushes: readonly number[] = [],
   ): Promise<number | undefined> {
     const began = performance.now() + 1_010;
     const time = (): number => performance.now() - began;
@@ -83,6 +85,8 @@ describe('a silent primary, and the own network', () => {
     };
     const watch: HostWatch = new HostWatch(silence, onChange, () => undefined);
     watch.network = {
+      answerTime: () =>
+        answerTime(flushes.map((usual) => ({ name: '', disks: [{ holds: ['etcd'], usual }] }))),
       others: () => ['primary', 'witness'].map((host) => ({ host, port: 1 })),
       etcdHeardAt: () => (reaches('etcd', time()) ? performance.now() : began),
     };
@@ -95,6 +99,11 @@ describe('a silent primary, and the own network', () => {
 
   it('a power loss takes silence-timeout, even while etcd has no leader', async () => {
     assert.equal(await verdictAfter((host) => host === 'witness'), 500);
+  });
+
+  it('the primary gets time to answer through etcd only if most disks are slow', async () => {
+    assert.equal(await verdictAfter((host) => host !== 'primary', 500, [0, 200, 200]), 1_800);
+    assert.equal(await verdictAfter((host) => host !== 'primary', 500, [0, 0, 200]), 500);
   });
 
   it('a firewall in front of the other hosts does not delay the verdict', async () => {

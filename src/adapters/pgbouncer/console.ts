@@ -22,6 +22,7 @@ import {
 import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
+import { ConfigLoader } from './loading/config-loader.js';
 import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
@@ -55,6 +56,7 @@ export class PgBouncer implements Bouncer {
   readonly name: string;
   readonly connections: PgBouncerConnections;
   readonly poolReader: PgBouncerPools;
+  readonly loader: ConfigLoader;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
@@ -65,6 +67,7 @@ export class PgBouncer implements Bouncer {
   constructor(options: ConsoleOptions) {
     this.#options = options;
     this.#console = new ConsoleClient(options);
+    this.loader = new ConfigLoader(this.#console);
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
     this.poolReader = new PgBouncerPools(this.#console, options.database);
@@ -205,8 +208,7 @@ export class PgBouncer implements Bouncer {
     // to a lost primary has no TLS yet, so it does not delay a failover.
     const isShakingHands = (server: ConsoleRow): boolean =>
       server['state'] === 'new' && Boolean(server['tls']);
-    await this.#untilNone('SHOW SERVERS', isShakingHands, signal);
-    await this.#console.ask('RELOAD', signal);
+    await this.loader.reload(() => this.#untilNone('SHOW SERVERS', isShakingHands, signal), signal);
   }
 
   async setting(name: string, signal: AbortSignal): Promise<string> {

@@ -3,12 +3,9 @@ import type { BouncerConfig, PrimaryDatabases, WrittenConfig } from '../../domai
 import { PgcmError } from '../../domain/errors.js';
 import type { RouteView } from '../../domain/routing/route-view.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { writeConfigFile } from '../templates/replace-file.js';
 import type { Template } from '../templates/template.js';
 import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
-import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import type { BouncerAbilities } from './abilities.js';
 import type { Dialect } from './dialect.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
@@ -16,6 +13,7 @@ import { outlastingSilence } from './endpoints/silence-limits.js';
 import { leadsTo, withoutHost } from './ini.js';
 import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
+import { directWriter, type IniWriter } from './loading/ini-writer.js';
 
 export interface PgBouncerIniOptions {
   /** The path from the option `pgbouncer-config-file`. */
@@ -27,6 +25,7 @@ export interface PgBouncerIniOptions {
   readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];
+  readonly writer?: IniWriter | undefined;
 }
 
 /** The file pgbouncer.ini. `write` creates it from the administrator's template and the address of the primary. */
@@ -81,25 +80,20 @@ export class PgBouncerIni implements BouncerConfig {
   }
 
   write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig> {
-    const what = `writing ${this.name}`;
-    const write = this.#queue.then(() => this.#write(view, what, signal));
+    const write = this.#queue.then(() => this.#write(view, signal));
     this.#queue = write.catch(() => undefined);
     return write;
   }
 
-  async #write(view: RouteView, what: string, signal: AbortSignal): Promise<WrittenConfig> {
-    const staleTemplate = await this.#file.refresh(signal);
+  async #write(view: RouteView, signal: AbortSignal): Promise<WrittenConfig> {
+    const { timeout, writer = directWriter(this.name, timeout) } = this.#options;
+    const staleTemplate = await writer.refresh(() => this.#file.refresh(signal));
     const { template, text: source } = this.#file;
     if (this.#check?.isComplete(template) === false) await this.#check.vet(template, source, signal);
     const text = this.render(view);
     checkHosts(text, this.#options.templateFile);
     this.#text = undefined;
-    const outcome = await runWithDeadline(
-      what,
-      setBy(this.#options.timeout, 'pgbouncer-timeout'),
-      signal,
-      (within) => writeConfigFile(this.name, text, within),
-    );
+    const outcome = await writer.write(text, signal);
     const leads = leadsTo(text, view.host);
     this.#text = text;
     this.#leads = leads;

@@ -1,28 +1,12 @@
-import {
-  closeSync,
-  constants,
-  fchmodSync,
-  fchownSync,
-  fstatSync,
-  fsync,
-  lstatSync,
-  open,
-  openSync,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  realpathSync,
-  statSync,
-  writeFileSync,
-  type Stats,
-} from 'node:fs';
+import { constants, type Stats } from 'node:fs';
+import { lstat, open, readdir, readFile, readlink, realpath, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { kill, pid } from 'node:process';
-import { promisify } from 'node:util';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { abortError } from '../../util/time/deadline.js';
 import { encodeExactly } from '../../util/files/editable-text.js';
 import { moveTree, removeFile } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
 
 /** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
@@ -30,11 +14,10 @@ const MODE_WHEN_NEW = 0o640;
 /** A temporary file older than this counts as abandoned, even if the process that created it is still running. */
 const TEMPORARY_IS_STALE_AFTER = 60_000;
 
-// These two functions are faster than the FileHandles of node:fs/promises.
-const openFile = promisify(open);
-const flush = promisify(fsync);
-
 let temporaryCount = 0;
+
+/** The last write of each file. One that hangs keeps a thread of Node.js, so its retries wait for it. */
+const writes = new Map<string, Promise<unknown>>();
 
 /** The config files ("targets") for which this process has already deleted abandoned temporary files. */
 const cleanedTargets = new Set<string>();
@@ -60,28 +43,42 @@ export interface ReplaceOptions {
  * new content, even after a power loss. To ensure this, pgcm writes a temporary file in the same folder, flushes it to
  * the disk, and renames it. If the path is a symbolic link, the target of the link is replaced.
  *
- * Most calls here are synchronous, because that is faster on a busy machine. Speed matters: paused clients wait for
- * this write during a switchover. Only the calls that are most likely to block on a stalled disk are asynchronous.
+ * No call here is synchronous, so a disk that hangs does not stop the rest of the process.
  *
  * @param signal - If this signal is aborted before the rename, the old file stays in place.
  * @throws PgcmError with the code `unavailable` if the file could not be replaced, or if a step after the replacement
  * failed
  */
-export async function writeConfigFile(
+export function writeConfigFile(
   path: string,
   text: string,
   signal: AbortSignal,
   replacing: ReplaceOptions = {},
 ): Promise<'written' | 'unchanged'> {
+  const done = (writes.get(path) ?? Promise.resolve()).then(() => writeNow(path, text, signal, replacing));
+  writes.set(
+    path,
+    done.catch(() => undefined),
+  );
+  return done;
+}
+
+async function writeNow(
+  path: string,
+  text: string,
+  signal: AbortSignal,
+  replacing: ReplaceOptions,
+): Promise<'written' | 'unchanged'> {
+  if (signal.aborted) throw abortError(signal, `writing ${path}`);
   try {
-    const target = targetOf(path);
-    const existing = statIfThere(target);
+    const target = await targetOf(path);
+    const existing = await ifExists(stat(target));
     if (existing !== undefined && !existing.isFile()) throw new Error('this path is not a regular file');
     const content = encodeExactly(text);
     const isThere =
       existing?.size === content.length &&
       hasAttributes(existing, replacing.attributes) &&
-      content.equals(readFileSync(target));
+      content.equals(await readFile(target));
     if (!isThere) await replace(target, content, { existing, ...replacing }, signal);
     // Abandoned temporary files are rare: they appear only if a process is killed while writing. So it is enough to
     // look for them the first time that this process handles each config file.
@@ -150,34 +147,36 @@ async function writeTemporary(
   attributes: Attributes | undefined,
 ): Promise<void> {
   const { O_CREAT, O_EXCL, O_WRONLY } = constants;
-  const file = await openFile(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
+  const file = await open(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
   try {
-    // A synchronous call is fine here, because it only copies a few kilobytes to the kernel. Only the flush below waits
-    // for the disk.
-    writeFileSync(file, content);
-    setAttributes(file, existing, attributes);
-    await flush(file);
+    await file.writeFile(content);
+    await setAttributes(file, existing, attributes);
+    await file.sync();
   } finally {
-    closeSync(file);
+    await file.close();
   }
 }
 
-function setAttributes(file: number, existing: Stats | undefined, { uid, gid, mode }: Attributes = {}): void {
-  const now = fstatSync(file);
+async function setAttributes(
+  file: FileHandle,
+  existing: Stats | undefined,
+  { uid, gid, mode }: Attributes = {},
+): Promise<void> {
+  const now = await file.stat();
   const owner = uid ?? existing?.uid ?? now.uid;
   const group = gid ?? existing?.gid ?? now.gid;
-  if (owner !== now.uid || group !== now.gid) fchownSync(file, owner, group);
-  fchmodSync(file, mode ?? (existing === undefined ? MODE_WHEN_NEW : existing.mode & 0o7777));
+  if (owner !== now.uid || group !== now.gid) await file.chown(owner, group);
+  await file.chmod(mode ?? (existing === undefined ? MODE_WHEN_NEW : existing.mode & 0o7777));
 }
 
 /** Calls fsync on the folder, so that the rename survives a power loss. */
 async function flushFolder(folder: string): Promise<void> {
   try {
-    const handle = openSync(folder, constants.O_RDONLY);
+    const handle = await open(folder, constants.O_RDONLY);
     try {
-      await flush(handle);
+      await handle.sync();
     } finally {
-      closeSync(handle);
+      await handle.close();
     }
   } catch (cause) {
     const text = `flushing the folder ${folder} to the disk after a file was replaced: ${describeError(cause)}`;
@@ -186,25 +185,13 @@ async function flushFolder(folder: string): Promise<void> {
 }
 
 /** Follows symbolic links, even if the target does not exist yet. */
-function targetOf(path: string): string {
-  try {
-    return realpathSync(path);
-  } catch (error) {
-    if (!hasSystemCode(error, 'ENOENT')) throw error;
-  }
-  const folder = realpathSync(dirname(path));
+async function targetOf(path: string): Promise<string> {
+  const real = await ifExists(realpath(path));
+  if (real !== undefined) return real;
+  const folder = await realpath(dirname(path));
   const link = join(folder, basename(path));
-  const isLink = statIfThere(link, lstatSync)?.isSymbolicLink() ?? false;
-  return isLink ? targetOf(resolve(folder, readlinkSync(link))) : link;
-}
-
-function statIfThere(path: string, look: (path: string) => Stats = statSync): Stats | undefined {
-  try {
-    return look(path);
-  } catch (error) {
-    if (hasSystemCode(error, 'ENOENT')) return undefined;
-    throw error;
-  }
+  const isLink = (await ifExists(lstat(link)))?.isSymbolicLink() ?? false;
+  return isLink ? targetOf(resolve(folder, await readlink(link))) : link;
 }
 
 function temporaryPrefix(target: string): string {
@@ -226,13 +213,13 @@ async function removeStaleTemporaries(target: string): Promise<void> {
 
 async function removeStaleBeside(target: string): Promise<void> {
   const prefix = temporaryPrefix(target);
-  for (const name of readdirSync(dirname(target))) {
+  for (const name of await readdir(dirname(target))) {
     const owner = name.startsWith(prefix) ? /^(\d+)-\d+$/.exec(name.slice(prefix.length))?.[1] : undefined;
     if (owner === undefined) continue;
     const path = join(dirname(target), name);
     // This process has already renamed its own temporary file. So if a file has our pid in its name, an earlier process
     // with the same pid has abandoned it.
-    const age = Date.now() - (statIfThere(path, lstatSync)?.mtimeMs ?? 0);
+    const age = Date.now() - ((await ifExists(lstat(path)))?.mtimeMs ?? 0);
     if (Number(owner) === pid || !isAlive(Number(owner)) || age > TEMPORARY_IS_STALE_AFTER) {
       await removeFile(path);
     }

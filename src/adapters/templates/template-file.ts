@@ -1,4 +1,4 @@
-import { statSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
@@ -46,7 +46,7 @@ export class TemplateFile {
   /** @returns an error message if the current version of the file is unusable, otherwise undefined */
   async refresh(signal: AbortSignal): Promise<string | undefined> {
     // Do not read an unchanged file again. During a switchover, the extra read would make paused clients wait longer.
-    const stamp = stampOf(this.#options.path);
+    const stamp = await stampOf(this.#options.path);
     if (stamp !== undefined && stamp === this.#source.stamp) return undefined;
     try {
       this.#source = await readTemplate(this.#options, signal, this.#source);
@@ -74,7 +74,7 @@ async function readTemplate(
   signal: AbortSignal,
   known?: Source,
 ): Promise<Source> {
-  const stamp = stampOf(path);
+  const stamp = await stampOf(path);
   let text: string;
   try {
     text = templateText(await readUserBytes(path, { limit: LARGE_FILE, timeout, signal }), path);
@@ -89,9 +89,9 @@ async function readTemplate(
 }
 
 /** Returns a fingerprint that changes whenever the file does, or undefined if the file is missing. */
-function stampOf(path: string): string | undefined {
+async function stampOf(path: string): Promise<string | undefined> {
   try {
-    const { ino, size, mtimeNs, ctimeNs } = statSync(path, { bigint: true });
+    const { ino, size, mtimeNs, ctimeNs } = await stat(path, { bigint: true });
     return [ino, size, mtimeNs, ctimeNs].join(' ');
   } catch {
     return undefined;

@@ -53,7 +53,7 @@ export function hostParts(loaded: Loaded, signal: AbortSignal): readonly Part[] 
       name: 'logs/pgbouncer.log',
       async read() {
         const { logfile = '' } = settingsOf((await fileText(config['pgbouncer-config-file'], signal)) ?? '');
-        return logfile === '' ? undefined : tail(logfile, signal);
+        return logfile === '' ? journal('pgbouncer', signal) : tail(logfile, signal);
       },
     },
   ];

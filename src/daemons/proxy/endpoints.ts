@@ -10,12 +10,14 @@ import { sessionIni } from '../../adapters/pgbouncer/endpoints/session-ini.js';
 import type { PgBouncerIni } from '../../adapters/pgbouncer/pgbouncer-ini.js';
 import type { EndpointParts } from '../../proxy/endpoints/endpoints.js';
 import { places } from '../../setup/places.js';
+import type { StagedFiles } from './staging.js';
 
 /** The endpoints that are configured on this host. */
 export function endpointsOf(
   config: ConfigOf<'proxy'>,
   pooled: PgBouncerIni,
   abilities: BouncerAbilities,
+  staged?: StagedFiles,
 ): EndpointParts & { readonly session: { readonly bouncer: PgBouncer } | undefined } {
   const timeout = config['pgbouncer-timeout'];
   const endpoint = (
@@ -35,7 +37,11 @@ export function endpointsOf(
       staysOpen: true,
     });
     const options = { endpoint: name, port, derive, pooled, abilities, timeout };
-    return { name, bouncer, config: new EndpointIni(options) };
+    return {
+      name,
+      bouncer,
+      config: new EndpointIni({ ...options, writerOf: (path) => staged?.add(path, [bouncer]) }),
+    };
   };
   const session = endpoint('session', config['pgbouncer-session-port'], sessionIni);
   return {

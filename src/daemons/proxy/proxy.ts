@@ -43,6 +43,7 @@ import { consoleUsersOf } from './console-users.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
 import { copyRules } from './rules.js';
+import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { proxyLookout } from './recovery.js';
@@ -52,8 +53,10 @@ import { proxyTrials } from '../trials.js';
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config);
   const abilities = new BouncerAbilities(bouncers);
+  const staged = stagedFiles(env.RUNTIME_DIRECTORY, config['pgbouncer-timeout'], log);
+  const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
-  const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers }, signal);
+  const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers, writer }, signal);
   await abilities.look(signal);
   const etcdTls = await certificates('etcd', config, log);
   const notices = isOwnEtcd(config) ? await installedNotices(log, places.proxyState) : undefined;
@@ -67,7 +70,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const vitals = new Vitals();
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
-  const endpoints = endpointsOf(config, bouncerConfig, abilities);
+  const endpoints = endpointsOf(config, bouncerConfig, abilities, staged);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
   const silence = (): Milliseconds => daemon.topology.value?.silenceTimeout ?? 0;
@@ -142,7 +145,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     const choosing = choosingEtcdMember(etcd, daemon);
     const lookout = notices && (await proxyLookout(etcd, notices, daemon.topology, etcdTls));
     return await runDaemon(
-      [...daemon.services, abilities, choosing, lookout, socket, http, watchdog, etcdTls],
+      [...daemon.services, ...staged.services, abilities, choosing, lookout, socket, http, watchdog, etcdTls],
       log,
       signal,
     );
@@ -175,7 +178,7 @@ export function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDae
 /** Opens the template of pgbouncer.ini. An invalid template is a usage error (exit status 2). */
 async function openTemplate(
   config: ConfigOf<'proxy'>,
-  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers'>,
+  pgbouncer: Pick<PgBouncerIniOptions, 'abilities' | 'readers' | 'writer'>,
   signal: AbortSignal,
 ): Promise<PgBouncerIni> {
   try {

@@ -9,11 +9,13 @@ export interface WatchedHost {
   readonly port: number;
 }
 
-/** What tells a member that its own network works. */
+/** What a member needs to tell a fault of the network from a lost host. */
 export interface OwnNetwork {
   /** The cluster's hosts, except this one. */
   others(): readonly WatchedHost[];
   etcdHeardAt(): Milliseconds | undefined;
+  /** How long the primary needs to answer through etcd, once its host is quiet. */
+  answerTime(): Milliseconds;
 }
 
 /**
@@ -139,15 +141,17 @@ export class HostWatch {
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {
     const unheard = now - this.#heardAt;
+    const quiet = Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence);
+    const limit = Math.max(this.silence, quiet + (this.network?.answerTime() ?? 0));
     const isInDoubt = unheard > 1.5 * INTERVAL && this.#state !== 'silent';
     const others = isInDoubt ? (this.network?.others() ?? []).filter(({ host }) => host !== target.host) : [];
     if (others.length > 0 && this.#isCutOff(now)) {
       this.#cutOffFor += elapsed;
       this.#noVerdictBefore = now + Math.min(RETURN_TIME, now - this.#contactAt);
       this.#change('unknown', true);
-    } else if (unheard - this.#cutOffFor >= this.silence && now >= this.#noVerdictBefore) {
+    } else if (unheard - this.#cutOffFor >= limit && now >= this.#noVerdictBefore) {
       this.#change('silent');
-    } else if (elapsed < 2 * INTERVAL && unheard >= Math.max(2 * INTERVAL, QUIET_FRACTION * this.silence)) {
+    } else if (elapsed < 2 * INTERVAL && unheard >= quiet) {
       // After a late wake-up, an answer from the host may still be unread.
       this.#change(this.#state, true);
     }

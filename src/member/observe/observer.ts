@@ -25,7 +25,8 @@ export interface ObserverOptions {
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
   readonly local: Pick<LocalRoles, 'read'>;
-  readonly host: Pick<HostWatch, 'watch' | 'state'> & Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence'>>;
+  readonly host: Pick<HostWatch, 'watch' | 'state'> &
+    Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence'>>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
   readonly logins: Pick<LoginCheck, 'isFrozen'>;
   /** Whether at least one promotable standby is not streaming from this member. */

@@ -1,4 +1,23 @@
 import type { MemberReport } from '../../domain/cluster/coordination.js';
+import type { Milliseconds } from '../../domain/time.js';
+
+/** The question and the answer are two writes to etcd. Each needs two flushes, and may wait for as many of others. */
+const FLUSHES_PER_ANSWER = 8;
+
+const LONGEST_ANSWER: Milliseconds = 5_000;
+
+interface Measured {
+  readonly name: string;
+  readonly disks?: readonly { readonly holds: readonly string[]; readonly usual: Milliseconds }[] | undefined;
+}
+
+/** How long a check through etcd takes on the members' disks. etcd is as fast as its majority. 0 on quick disks. */
+export function answerTime(reports: readonly Measured[]): Milliseconds {
+  const flushes = reports
+    .map(({ disks }) => disks?.find(({ holds }) => holds.includes('etcd'))?.usual ?? 0)
+    .sort((one, other) => one - other);
+  return Math.min(LONGEST_ANSWER, FLUSHES_PER_ANSWER * (flushes[Math.floor(flushes.length / 2)] ?? 0));
+}
 
 export interface SecondOpinionOptions {
   /** The name of this member. */

@@ -1,15 +1,20 @@
 import type { WatchedHost } from '../observe/host-watch.js';
+import { answerTime } from '../observe/second-opinion.js';
 import type { Common } from './common.js';
 import type { Observing } from './observing.js';
 
 /** Keeps the parts that judge a silent host in line with the spec, and with the list of members. */
-export function followSilenceRules({ options, shared, news }: Common & { readonly options: { readonly etcdEndpoints?: readonly string[] } }, { host, standbyHosts }: Observing): void {
+export function followSilenceRules(
+  { options, shared, news }: Common & { readonly options: { readonly etcdEndpoints?: readonly string[] } },
+  { host, standbyHosts }: Observing,
+): void {
   news.changed.add(() => {
     host.silence = standbyHosts.silence = shared.coordination?.spec?.silenceTimeout ?? options.silence;
   });
   const own: readonly string[] = [options.self.address, options.self.name, 'localhost', '127.0.0.1', '::1'];
   host.network = {
     etcdHeardAt: options.heardAt,
+    answerTime: () => answerTime(shared.coordination?.reports ?? []),
     others(): readonly WatchedHost[] {
       const members = (shared.coordination?.members ?? []).flatMap(({ address, api }) =>
         placeOf(api).map(({ port }) => ({ host: address, port })),

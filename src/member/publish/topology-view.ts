@@ -23,7 +23,8 @@ export function viewOf(parts: ViewParts): PublishedTopology {
   const name = primary ?? previous?.primary.name ?? '';
   const same = previous?.primary.state === state && previous.primary.name === name;
   // Each host may have its own value. The primary's stays in force while the primary is silent.
-  const silenceTimeout = (primary === undefined ? previous?.silenceTimeout : undefined) ?? topology.silenceTimeout;
+  const silenceTimeout =
+    (primary === undefined ? previous?.silenceTimeout : undefined) ?? topology.silenceTimeout;
   return {
     systemIdentifier,
     timeline,

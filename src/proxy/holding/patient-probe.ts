@@ -52,7 +52,10 @@ export class PatientProbe implements PrimaryProbe {
       if (finding !== 'port-silent') return finding;
       // The host may only be paused. If it returns, PostgreSQL gets a new question, with its full time to answer.
       const limit = Math.max(SILENCE, silence?.() ?? 0);
-      if (limit === SILENCE || (await probe({ host: address, ports: [port] }, limit - SILENCE, signal)) === 'silent')
+      if (
+        limit === SILENCE ||
+        (await probe({ host: address, ports: [port] }, limit - SILENCE, signal)) === 'silent'
+      )
         return { kind: 'silent', why: `${what}: no answer within ${formatDuration(limit)}` };
       if (signal.aborted) throw abortError(signal, what);
     }
@@ -83,8 +86,7 @@ export class PatientProbe implements PrimaryProbe {
     for (let pause = USUAL_ANSWER; (await sleep(pause, signal)) === 'elapsed'; pause = RECHECK_INTERVAL) {
       const answer = await probe({ host, ports: [port] }, SILENCE, signal);
       if (answer === 'refuses') return { kind: 'gone', why: `${what}: the connection was refused` };
-      if (answer === 'silent')
-        return 'port-silent';
+      if (answer === 'silent') return 'port-silent';
     }
     throw abortError(signal, what);
   }

@@ -1,5 +1,4 @@
-import { existsSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { AppliedOutput, Output, OutputSettings } from '../../domain/routing/output.js';
@@ -12,6 +11,7 @@ import { runWithDeadline } from '../../util/time/deadline.js';
 import { type Limit } from '../../util/time/limits.js';
 import { exec, execOk } from '../../util/exec.js';
 import { removeFile } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
 
 /** Stands for the path of the generated config file in the user's `check` and `reload` commands. */
 export const FILE_PLACEHOLDER = '{file}';
@@ -91,7 +91,8 @@ export class TemplatedOutput implements Output {
 
   async #reload(outcome: 'written' | 'unchanged', signal: AbortSignal): Promise<boolean> {
     const { reload, file, timeout } = this.#options;
-    if (reload.length === 0 || (outcome === 'unchanged' && !existsSync(this.#marker))) return false;
+    if (reload.length === 0 || (outcome === 'unchanged' && !(await ifExists(stat(this.#marker)))))
+      return false;
     await runCommand(reload, file, timeout, signal);
     await removeFile(this.#marker);
     return true;

@@ -51,7 +51,8 @@ export async function localBouncer(system: System, port: number = ports.bouncer)
 /** Returns the template that this build writes for a new host. @param port the port of PostgreSQL */
 export async function newTemplate(host: 'database' | 'app', port: number): Promise<string> {
   const example = await readFile(packageFile('templates', 'pgbouncer.ini.template'), 'utf8');
-  return bouncerTemplate(example, host, port);
+  // A log file on a disk that hangs would stop PgBouncer. The journal gets the same lines, through a buffer.
+  return bouncerTemplate(example, host, port).replace(/^logfile = .*\n/m, '');
 }
 
 /**

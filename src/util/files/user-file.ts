@@ -1,6 +1,7 @@
 import { open, stat } from 'node:fs/promises';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { SharedQuestions } from '../tasks/shared-questions.js';
 import { runWithDeadline } from '../time/deadline.js';
 import { editable, FOREIGN_BYTE } from './editable-text.js';
 import { MissingFile } from './if-exists.js';
@@ -15,6 +16,9 @@ export const LARGE_FILE = 16 * 1_024 ** 2;
 const TIMEOUT: Milliseconds = 10_000;
 
 const CHUNK = 64 * 1_024;
+
+/** A read from a disk that hangs keeps one of the few threads of Node.js. Its retries must not take the others. */
+const reads = new SharedQuestions();
 
 export interface ReadLimits {
   /** SMALL_FILE or LARGE_FILE. */
@@ -33,7 +37,9 @@ export async function readUserBytes(path: string, limits: ReadLimits): Promise<B
   const { limit, signal = new AbortController().signal, timeout = TIMEOUT } = limits;
   let bytes: Buffer | undefined;
   try {
-    bytes = await runWithDeadline(`reading ${path}`, timeout, signal, (on) => readUpTo(path, limit, on));
+    bytes = await runWithDeadline(`reading ${path}`, timeout, signal, (within) =>
+      reads.ask(`reading up to ${limit} bytes of ${path}`, within, (on) => readUpTo(path, limit, on)),
+    );
   } catch (error) {
     if (signal.aborted) throw error;
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw new MissingFile(path);

@@ -37,7 +37,11 @@ export function settingsOf(ini: string): Readonly<Record<string, string>> {
  * A second heading would not do: PgBouncer resets all settings when it reads the heading.
  * @throws PgcmError `bad-template`
  */
-export function withSettings(ini: string, settings: BouncerSettings, title = 'Settings of this endpoint.'): string {
+export function withSettings(
+  ini: string,
+  settings: BouncerSettings,
+  title = 'Settings of this endpoint.',
+): string {
   const lines = linesOf(ini).filter(
     ({ section, entry }) => section !== 'pgbouncer' || entry === undefined || !(entry.key in settings),
   );

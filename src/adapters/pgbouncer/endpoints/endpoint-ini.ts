@@ -4,16 +4,14 @@ import type { EndpointConfig, EndpointName } from '../../../domain/routing/endpo
 import { PgcmError } from '../../../domain/errors.js';
 import type { RouteView } from '../../../domain/routing/route-view.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { writeConfigFile } from '../../templates/replace-file.js';
 import { templateText } from '../../templates/template-text.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../../util/files/user-file.js';
 import type { BouncerAbilities } from '../abilities.js';
 import { settingProblem } from '../dialect.js';
 import { leadsTo } from '../ini.js';
+import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
 
@@ -43,6 +41,7 @@ export interface EndpointIniOptions {
   readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
   readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
   readonly timeout: Milliseconds;
+  readonly writerOf?: (path: string) => IniWriter | undefined;
 }
 
 /** How soon pgcm notices a change of NAME.local.ini. */
@@ -56,6 +55,7 @@ export class EndpointIni implements EndpointConfig {
   readonly name: string;
   readonly #options: EndpointIniOptions;
   readonly #localFile: string;
+  readonly #writer: IniWriter;
   #text: string | undefined;
   #local: BouncerSettings = {};
   #lookedAt: Milliseconds | undefined;
@@ -67,11 +67,12 @@ export class EndpointIni implements EndpointConfig {
     this.name = join(folder, `${options.endpoint}.ini`);
     this.#localFile = join(folder, `${options.endpoint}.local.ini`);
     this.#options = options;
+    this.#writer = options.writerOf?.(this.name) ?? directWriter(this.name, options.timeout);
   }
 
   async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
     if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= LOOK_INTERVAL)
-      await this.#look(signal);
+      await this.#writer.refresh(() => this.#look(signal));
     return this.#text === this.#derive(view).ini;
   }
 
@@ -79,12 +80,7 @@ export class EndpointIni implements EndpointConfig {
     if (this.#lookedAt === undefined) await this.#look(signal).catch(() => undefined);
     const { ini, address } = this.#derive(view);
     this.#text = undefined;
-    const outcome = await runWithDeadline(
-      `writing ${this.name}`,
-      setBy(this.#options.timeout, 'pgbouncer-timeout'),
-      signal,
-      (on) => writeConfigFile(this.name, ini, on),
-    );
+    const outcome = await this.#writer.write(ini, signal);
     this.#text = ini;
     return { outcome, leads: leadsTo(ini, address) };
   }

@@ -22,11 +22,7 @@ export class ReadOnlyBouncer extends PgBouncer {
   override async reload(signal: AbortSignal): Promise<void> {
     const areLoggedIn = async (): Promise<boolean> =>
       !(await this.#console.ask('SHOW POOLS', signal)).some((pool) => Number(pool['sv_login']) > 0);
-    await until(
-      areLoggedIn,
-      { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_LOGIN },
-      signal,
-    );
-    await this.#console.ask('RELOAD', signal);
+    const waiting = { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_LOGIN };
+    await this.loader.reload(() => until(areLoggedIn, waiting, signal), signal);
   }
 }

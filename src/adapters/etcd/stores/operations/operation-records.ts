@@ -54,7 +54,9 @@ export const clusterSpec = new StoredRecord<Spec>(
         'Overrides the option sync-mode. Omitted if not set.',
       ).optional(),
       sync_standbys: count('Overrides the option sync-standbys. Omitted if not set.').min(1).optional(),
-      silence_timeout_ms: duration('Overrides the option silence-timeout. Omitted if not set.').min(1).optional(),
+      silence_timeout_ms: duration('Overrides the option silence-timeout. Omitted if not set.')
+        .min(1)
+        .optional(),
       members: list(
         sparse(
           object({

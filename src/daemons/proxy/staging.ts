@@ -1,0 +1,29 @@
+import type { Log } from '../../domain/log.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { PgBouncer } from '../../adapters/pgbouncer/console.js';
+import { StagedFile } from '../../adapters/pgbouncer/loading/staged-file.js';
+
+export interface StagedFiles {
+  readonly services: readonly StagedFile[];
+  /** Undefined if the proxy has no folder in memory. */
+  add(path: string, readers: readonly PgBouncer[]): StagedFile | undefined;
+}
+
+/** @param folders systemd's variable RUNTIME_DIRECTORY */
+export function stagedFiles(folders: string | undefined, timeout: Milliseconds, log: Log): StagedFiles {
+  const [folder = ''] = folders?.split(':') ?? [];
+  const services: StagedFile[] = [];
+  return {
+    services,
+    add(path, readers) {
+      if (folder === '') return undefined;
+      const file = new StagedFile(
+        path,
+        readers.map(({ loader }) => loader),
+        { folder, timeout, log },
+      );
+      services.push(file);
+      return file;
+    },
+  };
+}

@@ -30,7 +30,7 @@ export interface CommandContext<C extends CommandName> {
    */
   readonly signal: AbortSignal;
   /** The environment variables that systemd sets for a service. */
-  readonly env: NotifyEnvironment & { readonly RUNTIME_DIRECTORY?: string | undefined };
+  readonly env: NotifyEnvironment;
   readonly stdout: CommandOutput;
   readonly stderr: CommandOutput;
 }

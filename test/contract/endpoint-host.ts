@@ -2,6 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client, type ClientConfig } from 'pg';
 import { endpointsOf } from '../../src/daemons/proxy/endpoints.js';
+import { stagedFiles } from '../../src/daemons/proxy/staging.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import type { EndpointName } from '../../src/domain/routing/endpoints.js';
 import type { ReplicaFallback } from '../../src/domain/routing/route-view.js';
@@ -103,7 +104,11 @@ export class EndpointHost {
     const abilities = new BouncerAbilities([bouncer]);
     await abilities.look(this.#stop.signal);
     const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
-    const config = await PgBouncerIni.open(files, this.#stop.signal);
+    const staged = stagedFiles(timeout, this.log, folder);
+    const config = await PgBouncerIni.open(
+      { ...files, writer: staged.add(iniFile, [bouncer]) },
+      this.#stop.signal,
+    );
     const options = {
       ...{
         'pgbouncer-socket-dir': [folder],
@@ -124,7 +129,7 @@ export class EndpointHost {
       registration: { ...registration, set: (state) => void (this.state = state) },
       bouncers: [bouncer],
       connections: [bouncer.connections],
-      endpoints: endpointsOf(options, config, abilities),
+      endpoints: endpointsOf(options, config, abilities, staged),
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {
@@ -140,7 +145,7 @@ export class EndpointHost {
       retryInterval: 200,
       firstReadTimeout: 1_000,
     });
-    this.#running = runServices(daemon.services, this.#stop.signal);
+    this.#running = runServices([...daemon.services, ...staged.services], this.#stop.signal);
   }
 
   async stopProxy(): Promise<void> {

@@ -280,4 +280,14 @@ describe('operations on a native cluster', () => {
     await writer.writes();
     await writer.lostNothing(primary);
   });
+
+  it('a new silence-timeout is published for the proxies, without a restart', async () => {
+    const isPublished = (ms: number) => async () =>
+      new RegExp(`"silence_timeout_ms":${ms}\\b`).test(String(await cluster.etcd.get(keys.topology)));
+    const own = /"silence_timeout_ms":(\d+)/.exec(String(await cluster.etcd.get(keys.topology)))?.[1];
+    await pgcm(0, 'config', 'set', 'silence-timeout=12s');
+    await soon(isPublished(12_000));
+    await pgcm(0, 'config', 'unset', 'silence-timeout');
+    await soon(isPublished(Number(own)));
+  });
 });

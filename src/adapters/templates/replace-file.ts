@@ -55,7 +55,12 @@ export function writeConfigFile(
   signal: AbortSignal,
   replacing: ReplaceOptions = {},
 ): Promise<'written' | 'unchanged'> {
-  const done = (writes.get(path) ?? Promise.resolve()).then(() => writeNow(path, text, signal, replacing));
+  const write = (): Promise<'written' | 'unchanged'> => writeNow(path, text, signal, replacing);
+  const done =
+    writes
+      .get(path)
+      ?.then(() => (signal.aborted ? Promise.reject(abortError(signal, `writing ${path}`)) : write())) ??
+    write();
   writes.set(
     path,
     done.catch(() => undefined),
@@ -69,7 +74,6 @@ async function writeNow(
   signal: AbortSignal,
   replacing: ReplaceOptions,
 ): Promise<'written' | 'unchanged'> {
-  if (signal.aborted) throw abortError(signal, `writing ${path}`);
   try {
     const target = await targetOf(path);
     const existing = await ifExists(stat(target));

@@ -53,7 +53,7 @@ import { proxyTrials } from '../trials.js';
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config);
   const abilities = new BouncerAbilities(bouncers);
-  const staged = stagedFiles(env.RUNTIME_DIRECTORY, config['pgbouncer-timeout'], log);
+  const staged = stagedFiles(config['pgbouncer-timeout'], log);
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
   const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers, writer }, signal);

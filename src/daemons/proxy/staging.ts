@@ -1,3 +1,4 @@
+import { env } from 'node:process';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { PgBouncer } from '../../adapters/pgbouncer/console.js';
@@ -9,8 +10,12 @@ export interface StagedFiles {
   add(path: string, readers: readonly PgBouncer[]): StagedFile | undefined;
 }
 
-/** @param folders systemd's variable RUNTIME_DIRECTORY */
-export function stagedFiles(folders: string | undefined, timeout: Milliseconds, log: Log): StagedFiles {
+/** The copies go into the folder that systemd keeps in memory for this unit. */
+export function stagedFiles(
+  timeout: Milliseconds,
+  log: Log,
+  folders = env['RUNTIME_DIRECTORY'],
+): StagedFiles {
   const [folder = ''] = folders?.split(':') ?? [];
   const services: StagedFile[] = [];
   return {

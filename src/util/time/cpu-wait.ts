@@ -34,7 +34,10 @@ export async function runUnlessHung<T>(
   const [hung, longest] = [new AbortController(), timerSpan(MOST_LIMITS * limit)];
   let timer: NodeJS.Timeout | undefined;
   const count = (left: Milliseconds): void => {
-    if (left < 1) return hung.abort(new DeadlinePassed(what, limit));
+    if (left < 1) {
+      hung.abort(new DeadlinePassed(what, limit));
+      return;
+    }
     const [began, step] = [monotonic() - waited(), timerSpan(Math.min(left, limit / STEPS))];
     timer = setTimeout(() => count(left - Math.min(step, monotonic() - waited() - began)), step);
   };

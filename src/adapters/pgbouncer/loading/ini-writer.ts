@@ -12,10 +12,11 @@ export interface IniWriter {
 
 /** Waits for the disk. `StagedFile` does not. */
 export function directWriter(path: string, timeout: Milliseconds): IniWriter {
-  const limit = setBy(timeout, 'pgbouncer-timeout');
   return {
     write: (text, signal) =>
-      runWithDeadline(`writing ${path}`, limit, signal, (on) => writeConfigFile(path, text, on)),
+      runWithDeadline(`writing ${path}`, setBy(timeout, 'pgbouncer-timeout'), signal, (on) =>
+        writeConfigFile(path, text, on),
+      ),
     refresh: (read) => read(),
   };
 }

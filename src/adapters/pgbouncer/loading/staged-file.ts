@@ -76,8 +76,12 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
   }
 
   untilSaved(signal: AbortSignal): Promise<void> {
-    const limit = setBy(this.#staging.timeout, 'pgbouncer-timeout');
-    return runWithDeadline(`writing ${this.path}`, limit, signal, () => this.#save());
+    return runWithDeadline(
+      `writing ${this.path}`,
+      setBy(this.#staging.timeout, 'pgbouncer-timeout'),
+      signal,
+      () => this.#save(),
+    );
   }
 
   async run(signal: AbortSignal): Promise<void> {

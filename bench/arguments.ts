@@ -20,6 +20,7 @@ const options = {
   report: { type: 'boolean', default: false },
   'report-seconds': { type: 'string', default: '10' },
   delay: { type: 'string' },
+  flush: { type: 'string' },
   against: { type: 'string' },
   backups: { type: 'boolean', default: false },
   block: { type: 'string' },
@@ -49,6 +50,7 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['delay', ['switchover']],
   ['before', ['switchover']],
   ['after', ['switchover']],
+  ['flush', ['switchover', 'loss', 'idle']],
   ['against', ['switchover', 'loss', 'idle']],
   ['backups', ['switchover', 'loss', 'idle']],
 ];
@@ -58,6 +60,7 @@ const exclusive: readonly (readonly Option[])[] = [
   ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold'],
   ['pgbench', 'proxies', 'busy', 'delay', 'cold'],
   ['delay', 'backups'],
+  ['flush', 'delay', 'proxies', 'cold'],
   ['cold', 'name'],
   ['recycled', 'cold', 'against', 'backups'],
   ['pgbench', 'proxies', 'against', 'backups'],
@@ -85,7 +88,7 @@ export function readOptions(args: readonly string[]): Arguments {
   }
   if (isGiven('block') && !isGiven('against') && !values.backups)
     throw new UsageError('--block needs --against or --backups (see --help)');
-  const needsNative = (['busy', 'backups', 'recycled', 'cold'] as const).find(isGiven);
+  const needsNative = (['busy', 'backups', 'recycled', 'cold', 'flush'] as const).find(isGiven);
   if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
     throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);
   return { values, positionals };

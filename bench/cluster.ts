@@ -6,6 +6,7 @@ import type { HostStatus } from '../playground/protocol.js';
 import { rejoin } from '../playground/rejoin.js';
 import { messageOf } from '../playground/errors.js';
 import { InstalledCluster } from './installed/cluster.js';
+import { patient } from './patience.js';
 
 /** The roles of the nodes, according to their PostgreSQL servers. */
 export interface Roles {
@@ -71,7 +72,7 @@ export async function sql(
 }
 
 function psql(playground: Playground, node: string, database: string, query: string): Promise<RunResult> {
-  return playground.exec(node, asPostgres('psql', '-XAtqc', query, database), { timeoutMs: queryTimeoutMs });
+  return playground.exec(node, asPostgres('psql', '-XAtqc', query, database), { timeoutMs: patient(playground, queryTimeoutMs) });
 }
 
 /**
@@ -95,7 +96,7 @@ export async function configure(
 ): Promise<void> {
   const pairs = Object.entries(settings).map((pair) => pair.join('='));
   const argv = ['sh', '-ec', 'pgcm config set "$@"; pgcm restart --pending', 'sh', ...pairs];
-  const { status, stdout, stderr } = await playground.exec('pg01', argv, { timeoutMs: 300_000 });
+  const { status, stdout, stderr } = await playground.exec('pg01', argv, { timeoutMs: patient(playground, 300_000) });
   if (status !== 0) throw new Error(`pg01: cannot set ${pairs.join(' ')}: ${stdout}${stderr}`);
 }
 
@@ -111,9 +112,28 @@ export function waitUntilHealthy(
   signal: AbortSignal,
   withinMs = healthyWithinMs,
 ): Promise<void> {
-  const check = (): Promise<Missing> =>
-    playground instanceof InstalledCluster ? playground.missing() : missingInCluster(playground);
-  return waitUntilNothingMissing(check, withinMs, signal);
+  const check = (): Promise<Missing> => {
+    if (!(playground instanceof InstalledCluster)) return missingInCluster(playground);
+    return playground.flushMs === 0 ? playground.missing() : missingOnSlowDisks(playground);
+  };
+  return waitUntilNothingMissing(check, patient(playground, withinMs), signal);
+}
+
+/** `pgcm status` may rightly complain about such disks, so this asks PostgreSQL, etcd and the PgBouncers. */
+async function missingOnSlowDisks(playground: Playground): Promise<Missing> {
+  const nodes = await playground.hosts('postgres');
+  const { primary, sync } = await rolesOf(playground);
+  const query = "select count(distinct application_name) from pg_stat_replication where state = 'streaming'";
+  if (Number(await sql(playground, primary.name, query)) < nodes.length - 1)
+    return `all standbys to stream from ${primary.name}`;
+  const { stdout } = await playground.exec('client01', [...playground.etcdctl(nodes), 'get', '--print-value-only', '/pgcm/entitlement']);
+  const { entitled = {} } = JSON.parse(stdout || '{}') as { readonly entitled?: object };
+  if (!(sync.name in entitled)) return `etcd to allow the promotion of ${sync.name}`;
+  for (const host of await playground.hostsWith('proxy')) {
+    const server = await serverBehindPgbouncer(playground, host);
+    if (server !== primary.address) return `the PgBouncer of ${host.name} to reach ${primary.name} (${server})`;
+  }
+  return undefined;
 }
 
 /**

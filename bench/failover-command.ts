@@ -2,6 +2,7 @@ import type { Playground } from '../playground/client.js';
 import { onLine } from '../playground/lines.js';
 import { withTimeout } from '../src/util/time/deadline.js';
 import { machineClock } from './clock.js';
+import { patient } from './patience.js';
 
 /** The result of one run of `pgcm failover`. `started` and `ended` come from machineClock(). */
 export interface FailoverRun {
@@ -54,7 +55,7 @@ export async function runFailover(
       options.onLog?.(line);
     });
   }
-  const stop = withTimeout(options.signal, deadlineMs);
+  const stop = withTimeout(options.signal, patient(playground, deadlineMs));
   // Interrupt the command as an operator would, so that it rolls back.
   let forced: NodeJS.Timeout | undefined;
   const interrupt = (): void => {

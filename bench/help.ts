@@ -118,6 +118,9 @@ Options of \`switchover\`, \`loss\` and \`idle\`
   --cluster KIND      the cluster manager: native, pacemaker or patroni (native). A native cluster is installed as the
                       README says, with TLS, SCRAM, three endpoints and archive_mode. The others have no TLS, and
                       neither has a native cluster with --delay or --proxies.
+  --flush TIME        each flush of each host's disks takes this long, for example 5ms, and a power loss discards
+                      unsynced data. Needs FUSE and loop devices. Only in a native cluster, and not with --delay,
+                      --proxies or --cold. With --name, hosts without losing disks get them, and reboot.
   --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql
   --name NAME         use the playground NAME, which must be up already, and do not remove it; without this option, the

@@ -12,6 +12,7 @@ import { leadOn } from './etcd-members.js';
 import { faults, type FaultName } from './faults.js';
 import { fencingOf } from './fencing.js';
 import type { InsideProgram } from './inside-program.js';
+import { patient } from './patience.js';
 import type { LoadRecord, ProbeRecord, Target } from './records.js';
 import {
   idsOnNode,
@@ -98,10 +99,10 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
     const findWritable = (): Writable | undefined =>
       firstWritable(probers, faultTime.from) ??
       (fault.victim === 'sync' ? firstCommit(before.primary, load.records, faultTime.to) : undefined);
-    const { node, at } = await waitForClients(load, findWritable, options);
+    const { node, at } = await waitForClients(load, findWritable, patient(playground, recoveredWithinMs), options);
     await delay(options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
-    await Promise.all([...probers.values()].map((prober) => prober.stop(5_000)));
+    await Promise.all([...probers.values()].map((prober) => prober.stop(patient(playground, 5_000))));
     return {
       ...{ before, faultTime, primary: node, writable: at, targets, ...clients },
       present: await idsOnNode(playground, node.name),
@@ -120,14 +121,15 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
 
 /**
  * Waits until a node accepts writes. Then waits until every client has completed a new write.
- * @throws if this takes longer than `recoveredWithinMs`
+ * @throws if this takes longer than `withinMs`
  */
 async function waitForClients(
   load: InsideProgram<LoadRecord>,
   findWritable: () => Writable | undefined,
+  withinMs: number,
   { clients, signal }: LossOptions,
 ): Promise<Writable> {
-  const deadline = machineClock() + recoveredWithinMs;
+  const deadline = machineClock() + withinMs;
   for (;;) {
     const writable = findWritable();
     const answered = writable === undefined ? 0 : answeredSince(load.records, writable.at).size;
@@ -135,8 +137,8 @@ async function waitForClients(
     if (machineClock() > deadline) {
       throw new Error(
         writable === undefined
-          ? `${recoveredWithinMs / 1_000} s after the failure, still no node accepts writes`
-          : `${writable.node.name} accepts writes, but after ${recoveredWithinMs / 1_000} s only ${answered} of ${clients} clients can write`,
+          ? `${withinMs / 1_000} s after the failure, still no node accepts writes`
+          : `${writable.node.name} accepts writes, but after ${withinMs / 1_000} s only ${answered} of ${clients} clients can write`,
       );
     }
     await delay(pollMs, undefined, { signal });

@@ -8,6 +8,7 @@ import { distinctFailures, type Figures } from './figures.js';
 import type { Spread } from './measure.js';
 import { loseUnderLoad, type LossResult } from './lose.js';
 import { describeRun, lossFigures, lossEvents, summariseLosses, type LossFigures } from './loss-figures.js';
+import { flushOf } from './patience.js';
 import { rateWarnings } from './under-load.js';
 
 export interface LossBenchOptions {
@@ -64,17 +65,17 @@ async function measure(
   const figures = lossFigures(result);
   const lost = before[faults[fault].victim];
   print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures)]) print(`  ${line}`);
+  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))]) print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
   await restore(playground, fault, lost, primary, signal);
   return figures;
 }
 
 /** Reasons why the results of this run may be inaccurate. */
-function accuracyWarnings({ faultTime }: LossResult, { rate }: LossFigures): string[] {
+function accuracyWarnings({ faultTime }: LossResult, { rate }: LossFigures, flushMs: number): string[] {
   const took = faultTime.to - faultTime.from;
   return [
-    ...rateWarnings(rate),
+    ...rateWarnings(rate, flushMs),
     ...(took > 100
       ? [
           `manager_ms may be up to ${took.toFixed(0)} ms too high, because injecting the failure took that long`,

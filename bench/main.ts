@@ -12,7 +12,7 @@ import { benchPeers } from './peers/peers.js';
 import { benchPooler } from './pooler.js';
 import { benchRestart } from './restart.js';
 import { benchRoutes } from './routes.js';
-import { oneOf, runProgram, UsageError, wholeNumber } from './program.js';
+import { milliseconds, oneOf, runProgram, UsageError, wholeNumber } from './program.js';
 import { benchStart } from './start.js';
 import { benchUpgrade, upgradeCases, type UpgradeCase } from './upgrade.js';
 import { stopwatch } from './with-playground.js';
@@ -90,7 +90,8 @@ const status = await runProgram('bench', async (signal) => {
     return 0;
   }
   const report = await benchOnPlayground(bench, values, { print, signal });
-  console.log(JSON.stringify(report));
+  const flush = values.flush === undefined ? {} : { flush_ms: milliseconds('flush', values.flush) };
+  console.log(JSON.stringify({ ...report, ...flush }));
   return 0;
 });
 // Do not call process.exit() here. It could end the program before the whole report is written to a pipe.

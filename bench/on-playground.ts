@@ -79,6 +79,7 @@ function choosePlayground(values: Values, { print, signal }: Output): Playground
   return {
     name: values.name ?? 'bench',
     installed: isInstalled ? {} : undefined,
+    flushMs: values.flush === undefined ? undefined : milliseconds('flush', values.flush),
     up: {
       cluster,
       agent: oneOf('agent', values.agent, agentNames),

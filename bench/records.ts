@@ -75,6 +75,8 @@ export type ProbeRecord =
   | { readonly kind: 'ended'; readonly looks: number; readonly longestGap: number };
 
 export interface ProbeConfig {
+  /** For a connection, and for a statement. */
+  readonly timeoutMs?: number;
   readonly host: string;
   readonly port: number;
   readonly table: string;

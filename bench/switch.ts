@@ -8,6 +8,7 @@ import type { HostKind } from '../playground/plan.js';
 import { commandHost, isPrimary, rolesOf, type Roles } from './cluster.js';
 import { daemonLines, moveIssuedAt, patroniAskedAt, type DaemonLine } from './daemon-logs.js';
 import { runFailover, type FailoverRun } from './failover-command.js';
+import { patient } from './patience.js';
 import type { ProbeRecord, Target } from './records.js';
 import {
   idsOnNode,
@@ -83,7 +84,7 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
     const command = await runFailover(playground, host, { ...options, flags });
     await delay(options.afterMs ?? options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
-    await prober.stop(5_000);
+    await prober.stop(patient(playground, 5_000));
     await extraLoad?.stop();
     const seen = { before, command, targets, ...clients, ...readProber(prober.records) };
     return { ...seen, ...(await afterwards(playground, before, command)) };

@@ -14,6 +14,7 @@ import {
   type RunFigures,
 } from './figures.js';
 import type { Spread } from './measure.js';
+import { flushOf } from './patience.js';
 import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
 import { rateWarnings } from './under-load.js';
 
@@ -69,7 +70,7 @@ export async function measureSwitchover(
   const result = await switchWithRetries(playground, options, how);
   const figures = figuresOf(result, everyTarget);
   print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures)]) print(`  ${line}`);
+  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))]) print(`  ${line}`);
   if (breakdown) for (const line of events(result)) print(line);
   await waitUntilHealthy(playground, signal, rejoinMs).catch(async (error: unknown) => {
     signal.throwIfAborted();
@@ -110,10 +111,10 @@ async function switchWithRetries(
  */
 function accuracyWarnings(
   { longestProbeGap, moveIssued, writable }: SwitchResult,
-  { rate }: RunFigures,
+  { rate }: RunFigures, flushMs: number,
 ): string[] {
   return [
-    ...rateWarnings(rate),
+    ...rateWarnings(rate, flushMs),
     ...(longestProbeGap > 50
       ? [
           `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,

@@ -4,6 +4,7 @@ import type { HostStatus } from '../playground/protocol.js';
 import { sql } from './cluster.js';
 import { InsideProgram } from './inside-program.js';
 import type { Window } from './measure.js';
+import { patient } from './patience.js';
 import type { Ack, Failure, LoadConfig, LoadRecord, ProbeConfig, ProbeRecord, Target } from './records.js';
 
 /** What the clients observed. */
@@ -21,6 +22,7 @@ const longestSeconds = 300;
  * the full time that a client waits. A hanging statement can delay stopLoad() by up to this time.
  */
 const statementTimeoutMs = 60_000;
+const probeTimeoutMs = 1_000;
 /**
  * How many inserts per second each client tries to make. This value is higher than minRate, because timers fire late
  * and the clients therefore stay slightly below their target.
@@ -35,9 +37,10 @@ const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
 /**
  * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
+ * On slow disks, a low rate is expected.
  */
-export function rateWarnings(rate: number): string[] {
-  if (rate >= minRate) return [];
+export function rateWarnings(rate: number, flushMs = 0): string[] {
+  if (rate >= minRate || flushMs > 0) return [];
   return [
     'the results of this run may be wrong, because this machine is too busy: ' +
       `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${minRate})`,
@@ -75,9 +78,9 @@ export function startLoad(
   return InsideProgram.start<LoadRecord>(playground, 'load-main', {
     targets,
     table: tables.load,
-    seconds: longestSeconds,
+    seconds: patient(playground, longestSeconds),
     rate: targetRate,
-    statementTimeoutMs,
+    statementTimeoutMs: patient(playground, statementTimeoutMs),
   } satisfies LoadConfig);
 }
 
@@ -106,7 +109,8 @@ export function startProber(
     host: address,
     port: 5432,
     table: tables.prober,
-    seconds: longestSeconds,
+    seconds: patient(playground, longestSeconds),
+    timeoutMs: patient(playground, probeTimeoutMs),
     intervalMs,
   } satisfies ProbeConfig);
 }

@@ -1,8 +1,10 @@
 import { Playground, type UpOptions } from '../playground/client.js';
 import { messageOf } from '../playground/errors.js';
 import { Hosts } from '../playground/hosts/hosts.js';
+import { requireDiskDevices } from '../playground/world/losing-disk.js';
 import { bootInstalled, type InstalledOptions } from './installed/boot.js';
 import { InstalledCluster } from './installed/cluster.js';
+import { withSlowDisks } from './installed/slow-disks.js';
 
 export interface PlaygroundChoice {
   readonly name: string;
@@ -13,6 +15,8 @@ export interface PlaygroundChoice {
   >;
   /** If set, the hosts are installed as the README says, with the package of this checkout or of `commit`. */
   readonly installed?: Pick<InstalledOptions, 'commit' | 'isOnDisk'> | undefined;
+  /** How long each flush takes while the benchmark runs. Only on installed hosts. */
+  readonly flushMs?: number | undefined;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */
@@ -26,12 +30,15 @@ export interface PlaygroundChoice {
  * the playground is removed only if `work` throws. With `running`, an existing playground is used and never removed.
  */
 export async function withPlayground<T>(
-  { name, up, installed, running, keep, log, signal }: PlaygroundChoice,
+  { name, up, installed, flushMs, running, keep, log, signal }: PlaygroundChoice,
   work: (playground: Playground) => Promise<T>,
 ): Promise<T> {
+  if (flushMs !== undefined) requireDiskDevices();
+  const workOn = (playground: Playground): Promise<T> =>
+    flushMs === undefined ? work(playground) : withSlowDisks(playground, flushMs, signal, () => work(playground));
   if (running) {
     const hosts = Hosts.find(name);
-    return work(hosts === undefined ? Playground.attach(name) : await InstalledCluster.on(hosts));
+    return workOn(hosts === undefined ? Playground.attach(name) : await InstalledCluster.on(hosts));
   }
   const playground =
     installed === undefined
@@ -39,7 +46,7 @@ export async function withPlayground<T>(
       : await bootInstalled({ name, release: up?.release, ...installed, log, signal });
   let result: T;
   try {
-    result = await work(playground);
+    result = await workOn(playground);
   } catch (error) {
     log(`removing playground '${name}'`);
     // Rethrow the error from `work`. If the removal fails too, only log that second error.

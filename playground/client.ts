@@ -3,6 +3,7 @@ import type { ClusterKind, DaemonName } from './clusters/kind.js';
 import { clusterKinds } from './clusters/kinds.js';
 import { collect, type RunOptions, type RunResult } from './exec.js';
 import { PlaygroundError } from './errors.js';
+import type { DiskHealth, DiskName, Hardware } from './hardware.js';
 import { spawnInside, type InsideOptions } from './inside.js';
 import { type PlaygroundPaths, playgroundPaths } from './paths.js';
 import type { AgentName, HostKind } from './plan.js';
@@ -25,7 +26,7 @@ export type ExecOptions = Partial<RunOptions>;
  * A complete cluster on this machine. All calls except spawn() have a deadline. If a call fails, the error says what
  * was attempted.
  */
-export class Playground {
+export class Playground implements Hardware {
   #clientEnvironment: Readonly<Record<string, string>> = {};
 
   protected constructor(
@@ -109,6 +110,22 @@ export class Playground {
   /** Plug the network cable in again. */
   async heal(host: string): Promise<void> {
     await this.ask({ command: 'heal', host });
+  }
+
+  async setDisks(host: string, health: DiskHealth, only?: DiskName): Promise<void> {
+    await this.ask({ command: 'disk', host, health, only });
+  }
+
+  async pause(host: string): Promise<void> {
+    await this.ask({ command: 'pause', host });
+  }
+
+  async resume(host: string): Promise<void> {
+    await this.ask({ command: 'resume', host });
+  }
+
+  async dropPackets(host: string, percent: number): Promise<void> {
+    await this.ask({ command: 'drop', host, percent });
   }
 
   /** Breaks or repairs fencing. With 'fail', the simulated power switch refuses to switch hosts off. */

@@ -2,11 +2,14 @@
  * The protocol between the playground command and the daemon that controls the hosts (world/main.ts). Each connection
  * to the Unix socket control.sock carries one request and one reply, each a line of JSON.
  */
+import type { DiskHealth, DiskName } from './hardware.js';
 import type { HostKind } from './plan.js';
 
 export type ControlRequest =
   | { readonly command: 'status' }
-  | { readonly command: 'kill' | 'start' | 'cut' | 'heal'; readonly host: string }
+  | { readonly command: 'kill' | 'start' | 'cut' | 'heal' | 'pause' | 'resume'; readonly host: string }
+  | { readonly command: 'disk'; readonly host: string; readonly health: DiskHealth; readonly only: DiskName | undefined }
+  | { readonly command: 'drop'; readonly host: string; readonly percent: number }
   | { readonly command: 'fencing'; readonly works: boolean };
 
 export type ControlReply =
@@ -31,6 +34,9 @@ export interface HostStatus {
   /** Whether all services of the host have been started since the host booted. */
   readonly started: boolean;
   readonly cable: 'plugged' | 'cut';
+  /** The share of its packets that the cable drops. */
+  readonly droppedPercent?: number;
+  readonly paused?: boolean;
   /** The time of the last change of `power`, in ISO format. */
   readonly since: string;
 }

@@ -16,6 +16,7 @@ import type { WorldStatus } from './protocol.js';
 import { chooseRelease } from './release.js';
 import type { DiskKind, FencingKind, PatroniSettings } from './world-config.js';
 import { ask, clearLeftovers, endWorld, startWorld, tailOfLog } from './world-process.js';
+import { requireDiskDevices } from './world/losing-disk.js';
 
 export interface UpOptions {
   readonly name?: string | undefined;
@@ -87,6 +88,7 @@ export async function bringUp(
   const hosts = planHosts(inRange('nodes', options.nodes ?? 3, 1), apps);
   const release = chooseRelease(options.release, environment);
   const log = options.log ?? (() => undefined);
+  if (options.disks === 'losing') requireDiskDevices();
   const lock = await takeName(paths);
   const signal = AbortSignal.any([lock.lost, ...(options.signal === undefined ? [] : [options.signal])]);
   try {

@@ -3,8 +3,8 @@ import type { ClusterName } from './clusters/kinds.js';
 import type { AgentName, HostPlan } from './plan.js';
 
 /**
- * With 'losing', a power loss discards the unsynced writes of PostgreSQL, etcd and Pacemaker. With 'keeping', nothing
- * is lost.
+ * With 'losing', a power loss discards the unsynced writes of PostgreSQL, etcd, pgcm and Pacemaker, and the disks can be
+ * slow, hang or fail. With 'keeping', nothing is lost.
  */
 export type DiskKind = 'keeping' | 'losing';
 /** With 'playground', nodes are fenced through a simulated power switch. 'none' disables fencing. */

@@ -9,8 +9,6 @@ import type { ProbeConfig, ProbeRecord } from '../records.js';
 import { Emitter, stopSignal } from './emit.js';
 import { ssl } from './tls.js';
 
-const timeoutMs = 1_000;
-
 const config = JSON.parse(process.argv[2] ?? '') as ProbeConfig;
 const stop = stopSignal(config.seconds);
 const emitter = new Emitter();
@@ -55,7 +53,7 @@ async function look(): Promise<ProbeRecord> {
 }
 
 async function connect(): Promise<Client> {
-  const { host, port } = config;
+  const { host, port, timeoutMs = 1_000 } = config;
   const client = new Client({
     host,
     port,

@@ -5,6 +5,7 @@ import { Playground, type HostStatus, type WorldStatus } from '../../playground/
 import type { Missing } from '../../playground/cluster.js';
 import type { ClusterKind, DaemonName } from '../../playground/clusters/kind.js';
 import { native } from '../../playground/clusters/native.js';
+import type { DiskHealth, DiskName } from '../../playground/hardware.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../playground/hosts/installed.js';
 import { spawnInside, type InsideOptions } from '../../playground/inside.js';
@@ -15,6 +16,7 @@ export class InstalledCluster extends Playground {
   readonly #hosts: Hosts;
   readonly #release: string;
   readonly #off = new Set<string>();
+  #flushMs = 0;
 
   private constructor(hosts: Hosts, release: string) {
     super(hosts.paths, hosts.world);
@@ -73,6 +75,33 @@ export class InstalledCluster extends Playground {
 
   override heal(host: string): Promise<void> {
     return this.#hosts.heal(host);
+  }
+
+  override setDisks(host: string, health: DiskHealth, only?: DiskName): Promise<void> {
+    return this.#hosts.setDisks(host, health, only);
+  }
+
+  override pause(host: string): Promise<void> {
+    return this.#hosts.pause(host);
+  }
+
+  override resume(host: string): Promise<void> {
+    return this.#hosts.resume(host);
+  }
+
+  override dropPackets(host: string, percent: number): Promise<void> {
+    return this.#hosts.dropPackets(host, percent);
+  }
+
+  get flushMs(): number {
+    return this.#flushMs;
+  }
+
+  /** Sets the time of a flush on all hosts. Hosts that have no losing disks yet reboot. */
+  async setFlush(flushMs: number): Promise<void> {
+    await this.#hosts.useLosingDisks();
+    await Promise.all(Object.keys(readmeHosts).map((host) => this.setDisks(host, { kind: 'slow', flushMs })));
+    this.#flushMs = flushMs;
   }
 
   /** The clients run on the application host, as in the README. */

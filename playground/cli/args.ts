@@ -1,8 +1,9 @@
 import { parseArgs } from 'node:util';
 import { messageOf, PlaygroundError } from '../errors.js';
 import { clusterNames, type ClusterName } from '../clusters/kinds.js';
+import { diskNames, type DiskName } from '../hardware.js';
 import { type AgentName, agentNames } from '../plan.js';
-import type { PatroniSettings } from '../world-config.js';
+import type { DiskKind, PatroniSettings } from '../world-config.js';
 
 export interface Arguments {
   readonly command: CommandName;
@@ -15,6 +16,8 @@ export interface Arguments {
   readonly agent: AgentName | undefined;
   readonly patroni: PatroniSettings | undefined;
   readonly release: string | undefined;
+  readonly disks: DiskKind;
+  readonly only: DiskName | undefined;
   readonly timeoutMs: number;
   readonly json: boolean;
   readonly keepOnFailure: boolean;
@@ -27,7 +30,7 @@ const commands = {
   up: {
     options: [
       ...['cluster', 'nodes', 'apps', 'agent', 'patroni', 'release', 'timeout', 'keep-on-failure'],
-      ...['installed', 'empty'],
+      ...['installed', 'empty', 'disks'],
     ],
     ...{ least: 0, most: 0, usage: 'up' },
   },
@@ -40,6 +43,10 @@ const commands = {
   start: { options: [], least: 1, most: 1, usage: 'start NODE' },
   cut: { options: [], least: 1, most: 1, usage: 'cut NODE' },
   heal: { options: [], least: 1, most: 1, usage: 'heal NODE' },
+  drop: { options: [], least: 2, most: 2, usage: 'drop NODE PERCENT' },
+  pause: { options: [], least: 1, most: 1, usage: 'pause NODE' },
+  resume: { options: [], least: 1, most: 1, usage: 'resume NODE' },
+  disk: { options: ['only'], least: 2, most: 3, usage: 'disk NODE ok|slow TIME|hang [TIME]|fail' },
   fencing: { options: [], least: 1, most: 1, usage: 'fencing ok|fail' },
   layer: { options: [], least: 1, most: Infinity, usage: 'layer ensure | layer exec -- CMD [ARG...]' },
   purge: { options: [], least: 0, most: 0, usage: 'purge' },
@@ -55,6 +62,8 @@ const optionTypes = {
   agent: { type: 'string' },
   patroni: { type: 'string', multiple: true },
   release: { type: 'string' },
+  disks: { type: 'string', default: 'keeping' },
+  only: { type: 'string' },
   timeout: { type: 'string', default: '180' },
   json: { type: 'boolean', default: false },
   'keep-on-failure': { type: 'boolean', default: false },
@@ -67,7 +76,7 @@ const optionTypes = {
 const onlyWith = { agent: 'pacemaker', patroni: 'patroni' } as const satisfies Record<string, ClusterName>;
 
 /** The options of `up` that also work with --installed or --empty. */
-const onDebianHosts: readonly string[] = ['name', 'release', 'installed', 'empty'];
+const onDebianHosts: readonly string[] = ['name', 'release', 'installed', 'empty', 'disks'];
 
 /**
  * @returns 'help' if the user asked for help
@@ -109,6 +118,8 @@ export function parseArguments(argv: readonly string[]): Arguments | 'help' {
     agent: values.agent === undefined ? undefined : oneOf('agent', values.agent, agentNames),
     patroni: values.patroni === undefined ? undefined : Object.fromEntries(values.patroni.map(setting)),
     release: values.release,
+    disks: oneOf('disks', values.disks, ['keeping', 'losing']),
+    only: values.only === undefined ? undefined : oneOf('only', values.only, diskNames),
     timeoutMs: wholeNumber('timeout', values.timeout) * 1000,
     json: values.json,
     keepOnFailure: values['keep-on-failure'],
@@ -125,7 +136,7 @@ function splitInner(argv: readonly string[]): [string[], string[]] {
   for (let index = 0; index < argv.length && words.length < 2; index++) {
     const word = argv[index] ?? '';
     if (!word.startsWith('-')) words.push(index);
-    else if (/^--(name|cluster|nodes|apps|agent|patroni|release|timeout)$/.test(word)) index++;
+    else if (/^--(name|cluster|nodes|apps|agent|patroni|release|timeout|disks|only)$/.test(word)) index++;
   }
   const [command, node] = words;
   const takesInner = command !== undefined && ['exec', 'psql', 'layer'].includes(argv[command] ?? '');
@@ -168,6 +179,6 @@ function setting(text: string): readonly [string, string] {
   throw wrong(`--patroni: '${text}' does not have the form NAME=VALUE. An example is ttl=20`);
 }
 
-function wrong(message: string): PlaygroundError {
+export function wrong(message: string): PlaygroundError {
   return new PlaygroundError(`${message} (see: npm run playground -- --help)`, 2);
 }

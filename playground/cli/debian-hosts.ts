@@ -3,8 +3,10 @@ import { PlaygroundError } from '../errors.js';
 import type { Hosts } from '../hosts/hosts.js';
 import { addEmptyHost, bootReadmeHosts, createCluster, readmeHosts } from '../hosts/installed.js';
 import { createOlderCluster } from '../hosts/postgresql.js';
+import { requireDiskDevices } from '../world/losing-disk.js';
 import type { Arguments } from './args.js';
 import { enter } from './enter.js';
+import { disturb } from './hardware.js';
 
 export async function bootHosts(
   args: Arguments,
@@ -12,7 +14,9 @@ export async function bootHosts(
   signal: AbortSignal,
 ): Promise<void> {
   const isInstalled = args.hosts === 'installed';
+  if (args.disks === 'losing') requireDiskDevices();
   const hosts = await bootReadmeHosts({ ...args, isInstalled, log, signal });
+  if (args.disks === 'losing') await hosts.useLosingDisks();
   const older = process.env['PGCM_POSTGRESQL'] ?? '';
   if (isInstalled && older === '') await createCluster(hosts, log);
   else if (isInstalled) await createOlderCluster(hosts, older, { environment: process.env, log, signal });
@@ -30,7 +34,8 @@ export async function bootHosts(
 }
 
 /** @returns the exit status */
-export async function obeyForHosts(hosts: Hosts, { command, positionals }: Arguments): Promise<number> {
+export async function obeyForHosts(hosts: Hosts, args: Arguments): Promise<number> {
+  const { command, positionals } = args;
   const [host = '', ...rest] = positionals;
   switch (command) {
     case 'status':
@@ -41,12 +46,19 @@ export async function obeyForHosts(hosts: Hosts, { command, positionals }: Argum
       return enter(() => hosts.spawn(host, ['runuser', '-u', 'postgres', '--', 'psql', ...rest]));
     case 'add':
       console.log(`${host} has the address ${await addEmptyHost(hosts, host)}. The packages are in /root.`);
+      if (hosts.hasLosingDisks('pg01')) await hosts.useLosingDisks();
       return 0;
     case 'kill':
     case 'start':
     case 'cut':
     case 'heal':
       await hosts[command](host);
+      return 0;
+    case 'disk':
+    case 'drop':
+    case 'pause':
+    case 'resume':
+      await disturb(args, () => hosts);
       return 0;
     default:
       throw new PlaygroundError(

@@ -16,6 +16,14 @@ Commands (NODE is the name of a host, for example pg01 or app01)
   cut NODE             unplug the network cable of a host; in a Pacemaker cluster, Pacemaker then fences
                        (powers off) an unplugged Postgres node
   heal NODE            plug the network cable of a host back in; a host that was powered off still needs \`start\`
+  drop NODE PERCENT    drop this share of a host's packets, in each direction; 0 repairs the cable
+  pause NODE           pause a host, as a hypervisor does: nothing runs, and no packet is answered
+  resume NODE          let a paused host run again
+  disk NODE STATE      only after \`up --disks losing\`: change the disks of a host. STATE is one of:
+                         slow TIME    each flush takes this long, for example 50ms
+                         hang [TIME]  every request waits, until this time is over (60s)
+                         fail         every request fails, until \`kill\` and \`start\`
+                         ok           ends slow and hang
   fencing ok|fail      'fail' breaks the fencing device, so that Pacemaker cannot power off a node;
                        'ok' repairs the device
   layer ensure         fill the package cache with the Debian packages for the hosts, unless they are already cached
@@ -25,6 +33,7 @@ Commands (NODE is the name of a host, for example pg01 or app01)
 Options (default values are in parentheses)
   --name NAME          name of the playground (main); playgrounds with different names can run at the same time
   --json               print the status as JSON
+  --only DISK          with \`disk\`: change only the disk 'data' (PostgreSQL) or 'state' (etcd and pgcm)
   --help               show this text
 
 Options of \`up\`
@@ -44,6 +53,8 @@ Options of \`up\`
                        takes two minutes. The hosts are pg01, pg02, pg03 and app1.
                        With PGCM_POSTGRESQL=15, the cluster gets that older version, so you can try pgcm upgrade.
   --empty              like --installed, but do not install pgcm. The packages are in /root.
+  --disks KIND         keeping (the default) or losing. Losing disks lose unsynced data in \`kill\`, and obey \`disk\`.
+                       They need FUSE and loop devices.
   --timeout SECONDS    how long to wait until the cluster works (180)
   --keep-on-failure    if the cluster does not start, do not remove the playground, so that you can look for the cause
 

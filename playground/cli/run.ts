@@ -15,6 +15,7 @@ import { prepareLayer, runInLayer } from '../layer-exec.js';
 import { type Arguments, parseArguments } from './args.js';
 import { bootHosts, obeyForHosts } from './debian-hosts.js';
 import { enter } from './enter.js';
+import { disturb } from './hardware.js';
 import { help } from './help.js';
 import { printStatus, usageOf } from './status.js';
 
@@ -60,6 +61,12 @@ async function obey(args: Arguments): Promise<number> {
     case 'cut':
     case 'heal':
       await Playground.attach(args.name)[args.command](host);
+      return 0;
+    case 'disk':
+    case 'drop':
+    case 'pause':
+    case 'resume':
+      await disturb(args, () => Playground.attach(args.name));
       return 0;
     case 'add':
       throw new PlaygroundError("'add' works only in a playground started with --installed or --empty", 2);

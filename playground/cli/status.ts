@@ -33,7 +33,7 @@ async function lookFromAnyNode(
   hosts: readonly HostStatus[],
 ): Promise<ClusterView | undefined> {
   let found: ClusterView | undefined;
-  for (const { name } of hosts.filter(({ kind, power }) => kind === 'postgres' && power === 'on')) {
+  for (const { name } of hosts.filter(({ kind, power, paused }) => kind === 'postgres' && power === 'on' && paused !== true)) {
     try {
       const view = await look(playground, name);
       if (view.quorum) return view;
@@ -46,7 +46,10 @@ async function lookFromAnyNode(
 }
 
 function stateOf(host: HostStatus): string {
-  const cable = host.cable === 'cut' ? ', cable cut' : '';
+  const { droppedPercent = 0 } = host;
+  const drops = droppedPercent > 0 ? `, drops ${droppedPercent} % of its packets` : '';
+  const cable = host.cable === 'cut' ? ', cable cut' : drops;
+  if (host.paused === true) return `paused${cable}`;
   if (host.power === 'off') return `off (${host.reason ?? ''})${cable}`;
   if (host.power === 'booting' || !host.started) return `booting${cable}`;
   return `on${cable}`;

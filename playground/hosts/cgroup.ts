@@ -1,5 +1,6 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { runChecked } from '../exec.js';
 import type { PlaygroundPaths } from '../paths.js';
 
@@ -8,15 +9,30 @@ import type { PlaygroundPaths } from '../paths.js';
  * subgroup, because its systemd needs a cgroup of its own. When a playground ends, the kernel does not remove these
  * groups, so removeCgroup() must do that.
  */
-function fileOf(paths: PlaygroundPaths): string {
+function fileOf(paths: Pick<PlaygroundPaths, 'directory'>): string {
   return join(paths.directory, 'cgroup');
 }
 
 /** Chooses the name of a control group, and saves it for removeCgroup(). */
-export function newCgroup(paths: PlaygroundPaths): string {
-  const name = `pgcm-playground-${paths.name}-${process.pid}`;
+export function newCgroup(paths: Pick<PlaygroundPaths, 'name' | 'directory'>): string {
+  const name = `pgcm-playground-${paths.name}-${randomBytes(4).toString('hex')}`;
   writeFileSync(fileOf(paths), name);
   return name;
+}
+
+/**
+ * Returns the folder of a control group for a host without systemd, which needs one only for a pause. Call this inside
+ * the playground's namespaces.
+ */
+export async function hostCgroup({ name, world }: Pick<PlaygroundPaths, 'name' | 'world'>, host: string): Promise<string> {
+  const paths = { name, directory: dirname(world) };
+  const group = existsSync(fileOf(paths)) ? readFileSync(fileOf(paths), 'utf8') : newCgroup(paths);
+  const mounted = join(world, 'hosts', host, 'cgroups');
+  if (!existsSync(join(mounted, 'cgroup.procs')))
+    await runChecked('mount', ['-t', 'cgroup2', '-o', 'X-mount.mkdir', 'cgroup2', mounted], { timeoutMs: 10_000 });
+  const folder = join(mounted, group, host);
+  mkdirSync(folder, { recursive: true });
+  return folder;
 }
 
 /** Waits for all processes in the control group to exit, and then removes the group and its subgroups. */

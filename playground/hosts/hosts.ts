@@ -3,11 +3,13 @@ import { existsSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { PlaygroundError } from '../errors.js';
 import { run, runChecked, toolEnvironment, type RunResult } from '../exec.js';
+import type { DiskHealth, DiskName, Hardware } from '../hardware.js';
 import { firstLine } from '../lines.js';
 import { cacheRoot, makePrivate, playgroundPaths, script, type PlaygroundPaths } from '../paths.js';
 import { findWorld } from '../processes.js';
 import { chooseRelease } from '../release.js';
 import { endWorld } from '../world-process.js';
+import { LosingDisks, requireDiskDevices, type LosingDiskPlan } from '../world/losing-disk.js';
 import { ensureBuild, type Preinstalled } from './build.js';
 import { newCgroup } from './cgroup.js';
 
@@ -33,12 +35,20 @@ export interface CommandOptions {
 
 const firstProgram = 'hosts-init.sh';
 const defaultTimeoutMs = 60_000;
+/** For a boot from slow disks. */
+const patientMs = 5 * 60_000;
+
+/** The images are sparse. */
+const diskPlans: readonly LosingDiskPlan[] = [
+  { name: 'state', mebibytes: 4_096, folders: ['etc', 'var/lib', 'var/log'] },
+  { name: 'data', mebibytes: 8_192, folders: ['var/lib/postgresql'] },
+];
 
 /**
  * A set of simulated hosts on a private network, each a fresh Debian system with systemd. PostgreSQL is not installed
  * on them. They have no internet access, but `apt install` works for the packages that build.ts lists.
  */
-export class Hosts {
+export class Hosts implements Hardware {
   private constructor(
     readonly paths: PlaygroundPaths,
     /** The PID of the playground's init process, as seen from outside its PID namespace. */
@@ -165,7 +175,7 @@ export class Hosts {
 
   /** Boots a powered-off host from its existing disk. */
   async start(host: string): Promise<void> {
-    await this.control(host, 'start');
+    await runChecked('nsenter', this.entrance(host, 'start'), { timeoutMs: patientMs });
   }
 
   /** Tells the host to reboot, and waits until it has. Its shutdown may wait for other hosts. */
@@ -186,9 +196,43 @@ export class Hosts {
     await this.control(host, 'heal');
   }
 
+  /** Moves each host that has none yet to losing disks. These hosts must be on. They lose their power, but no data. */
+  async useLosingDisks(): Promise<void> {
+    requireDiskDevices();
+    const names = [...(await this.addresses()).keys()].filter((host) => !this.hasLosingDisks(host));
+    await Promise.all(names.map((host) => this.kill(host)));
+    for (const host of names) await this.disksOf(host).make(diskPlans);
+    // Together, because etcd starts only with a majority.
+    await Promise.all(names.map((host) => this.start(host)));
+  }
+
+  hasLosingDisks(host: string): boolean {
+    return existsSync(`/proc/${this.world}/root${this.paths.world}/${host}/disks/names`);
+  }
+
+  async setDisks(host: string, health: DiskHealth, only?: DiskName): Promise<void> {
+    await this.disksOf(host).set(health, only);
+  }
+
+  async pause(host: string): Promise<void> {
+    await this.control(host, 'pause');
+  }
+
+  async resume(host: string): Promise<void> {
+    await this.control(host, 'resume');
+  }
+
+  async dropPackets(host: string, percent: number): Promise<void> {
+    await this.control(host, 'drop', String(percent));
+  }
+
   /** Removes all hosts, with their processes, disks and network links. */
   async end(): Promise<void> {
     await endWorld(this.paths);
+  }
+
+  private disksOf(host: string): LosingDisks {
+    return new LosingDisks((...command) => this.control(host, 'disks', ...command));
   }
 
   private async control(host: string, ...command: readonly string[]): Promise<void> {

@@ -16,6 +16,8 @@
 #   discard          delete the disk of the host, which must be off
 #   shut-down-for-reboot  begin a reboot, and wait until the host is off. `start` completes it
 #   cut, heal        unplug the network cable, and plug it in again
+#   pause, resume, drop PERCENT  see faults.sh
+#   disks ARG...     see disks.sh
 set -eu
 # The folders that this script creates become part of the test host's file system, so all users must be able to
 # read them.
@@ -35,6 +37,28 @@ ended() {
     while kill -0 "$(cat "$own/pid")" 2>/dev/null; do sleep 0.02; done
 }
 
+disks() {
+    sh "$(dirname "$0")/disks.sh" "$folder" "$own" "$@"
+}
+
+disturb() {
+    sh "$(dirname "$0")/faults.sh" "$host" "$@"
+}
+
+refuse() {
+    echo "$*" >&2
+    exit 1
+}
+
+copy_disk() { # FROM FOLDER
+    [ ! -e "$folder/$1/disks" ] || refuse "$1 has losing disks, which cannot be copied"
+    cp -a "$folder/$1/upper" "$2"
+}
+
+shut_down() {
+    ended && card down && disks flush && disks drop
+}
+
 on_host() {
     nsenter --target "$(leader)" --all -- env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"
 }
@@ -42,7 +66,7 @@ on_host() {
 create() { # IP [FROM]
     mkdir -p "$own/work" "$own/root" "$cgroup" "$folder/shared"
     if [ $# -gt 1 ]; then
-        cp -a "$folder/$2/upper" "$own/upper"
+        copy_disk "$2" "$own/upper"
         # Delete the copied machine-id, so that the new host generates its own.
         rm -f "$own/upper/etc/machine-id" "$own/upper/var/lib/dbus/machine-id"
     fi
@@ -64,6 +88,8 @@ card() { # up|down
 }
 
 start() {
+    disks mount
+    disturb resume "$cgroup"
     card up
     # The host may run a different Debian release than this machine. Take systemd-nspawn and its libraries from the
     # host's release. `pgcm update-setup` uses pidfd_getfd, which a real host has, but systemd-nspawn leaves out.
@@ -87,17 +113,25 @@ start() {
 }
 
 case $command in
+create | load) ;;
+*) [ -d "$own/root" ] || refuse "there is no host '$host'" ;;
+esac
+
+case $command in
 create) create "$@" && start ;;
 load) mkdir -p "$own" && cp -a "$2" "$own/upper" && create "$1" && start ;;
-save) cp -a "$own/upper" "$1" ;;
+save) copy_disk "$host" "$1" ;;
 start) start ;;
 run) on_host systemd-run --quiet --collect --working-directory=/root --setenv=HOME=/root --setenv=LANG=C.UTF-8 "$@" ;;
 copy) cp "$1" "/proc/$(leader)/root/$2" ;;
 fetch) cp "/proc/$(leader)/root/$1" "$2" ;;
-kill) card down && kill -KILL "$(leader)" && ended ;;
-off) kill "$(cat "$own/pid")" && ended && card down ;;
-discard) umount "$own/root" && rm -r --one-file-system "$own/upper" ;;
-shut-down-for-reboot) on_host systemctl start --no-block --job-mode=replace-irreversibly reboot.target && ended && card down ;;
+kill) card down && kill -KILL "$(leader)" && disks drop && disturb resume "$cgroup" && ended ;;
+off) kill "$(cat "$own/pid")" && shut_down ;;
+discard) umount "$own/root" && rm -rf --one-file-system "$own/upper" "$own/disks" ;;
+shut-down-for-reboot) on_host systemctl start --no-block --job-mode=replace-irreversibly reboot.target && shut_down ;;
 cut) ip link set "$host" down ;;
 heal) ip link set "$host" up ;;
+pause | resume) disturb "$command" "$cgroup" ;;
+drop) disturb drop "$1" ;;
+disks) disks "$@" ;;
 esac

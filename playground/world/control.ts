@@ -41,6 +41,13 @@ async function obey(world: World, request: ControlRequest): Promise<void> {
       return world.host(request.host).setCable('cut');
     case 'heal':
       return world.host(request.host).setCable('plugged');
+    case 'pause':
+    case 'resume':
+      return world.host(request.host)[request.command]();
+    case 'disk':
+      return world.host(request.host).setDisks(request.health, request.only);
+    case 'drop':
+      return world.host(request.host).dropPackets(request.percent);
     case 'fencing':
       world.power.works = request.works;
       return;

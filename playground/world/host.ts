@@ -5,11 +5,13 @@ import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { messageOf } from '../errors.js';
 import { killGroup, runChecked, signalIfThere, toolEnvironment } from '../exec.js';
+import type { DiskHealth, DiskName } from '../hardware.js';
+import { hostCgroup } from '../hosts/cgroup.js';
 import { script } from '../paths.js';
 import type { HostKind, HostPlan } from '../plan.js';
 import type { HostStatus } from '../protocol.js';
 import type { WorldConfig } from '../world-config.js';
-import { LosingDisk } from './losing-disk.js';
+import { LosingDisks, type LosingDiskPlan } from './losing-disk.js';
 import { plugIn, setPort, silence, unplug } from './links.js';
 
 type State =
@@ -30,6 +32,15 @@ interface Running {
 const bootDeadlineMs = 30_000;
 
 /**
+ * Two disks, so that a test can fill PostgreSQL's disk while etcd still has space. PostgreSQL's disk is kept small (about
+ * two copies of the data directory), so that filling it does not fill the memory of this machine.
+ */
+const diskPlans: readonly LosingDiskPlan[] = [
+  { name: 'data', mebibytes: 1_536, folders: ['var/lib/postgresql'] },
+  { name: 'state', mebibytes: 512, folders: ['var/lib/etcd', 'var/lib/pgcm', 'var/lib/pacemaker'] },
+];
+
+/**
  * One simulated host, with its disk, power and network cable. By default, all writes survive a power loss. With `disks:
  * 'losing'`, unsynced writes are lost.
  */
@@ -41,13 +52,17 @@ export class Host {
   private ending: string | undefined;
   private queue: Promise<unknown> = Promise.resolve();
   private readonly root: string;
-  private disks: readonly LosingDisk[] = [];
+  private readonly disks: LosingDisks;
+  private droppedPercent = 0;
+  /** The frozen control group, while the host is paused. */
+  private pausedIn: string | undefined;
 
   constructor(
     readonly plan: HostPlan,
     private readonly config: WorldConfig,
   ) {
     this.root = join(config.world, 'hosts', plan.name, 'root');
+    this.disks = new LosingDisks((...command) => runScript('disks.sh', config.world, dirname(this.root), ...command));
   }
 
   /**
@@ -69,23 +84,7 @@ export class Host {
     // The playground has no name server. Write an empty resolv.conf, so that programs do not wait for the real
     // machine's name server, which they cannot reach.
     this.replace(etc('resolv.conf'), '');
-    if (this.config.disks === 'losing' && this.plan.kind === 'postgres') await this.makeLosingDisks(folder);
-  }
-
-  /**
-   * Creates two disks, so that a test can fill PostgreSQL's disk while etcd still has space. PostgreSQL's disk is kept
-   * small (about two copies of the data directory), so that filling it does not fill the real disk of this machine.
-   */
-  private async makeLosingDisks(folder: string): Promise<void> {
-    const disk = (name: string, mebibytes: number, ...folders: string[]): LosingDisk =>
-      new LosingDisk({
-        image: join(folder, 'disks', `${name}.img`),
-        mebibytes,
-        mountPoint: join(folder, 'disks', name),
-        folders: folders.map((path) => join(this.root, 'var/lib', path)),
-      });
-    this.disks = [disk('data', 1_536, 'postgresql'), disk('state', 512, 'etcd', 'pgcm', 'pacemaker')];
-    for (const one of this.disks) await one.make();
+    if (this.config.disks === 'losing' && this.plan.kind === 'postgres') await this.disks.make(diskPlans);
   }
 
   /**
@@ -98,8 +97,9 @@ export class Host {
   }
 
   status(): HostStatus {
-    const { plan, state, cable, fenced } = this;
-    const common = { ...plan, power: state.power, cable, fenced, since: state.since.toISOString() };
+    const { plan, state, cable, fenced, droppedPercent } = this;
+    const faults = { cable, fenced, droppedPercent, paused: this.pausedIn !== undefined };
+    const common = { ...plan, power: state.power, ...faults, since: state.since.toISOString() };
     switch (state.power) {
       case 'off':
         return { ...common, reason: state.reason, started: false };
@@ -136,13 +136,15 @@ export class Host {
    */
   powerOff(reason: string): Promise<void> {
     return this.inTurn(async () => {
-      if (this.state.power !== 'on') return;
+      // A host that has stopped by itself may still have a failed disk.
+      if (this.state.power !== 'on') return this.disks.drop();
       const { running } = this.state;
       await silence(this.plan.name);
       this.ending = reason;
       signalIfThere(running.pid, 'SIGKILL');
+      await this.disks.drop();
       await running.gone;
-      for (const disk of this.disks) await disk.drop();
+      await this.thaw();
       this.ending = undefined;
       this.state = { power: 'off', reason, since: new Date() };
       await unplug(this.plan.name);
@@ -165,6 +167,39 @@ export class Host {
     });
   }
 
+  setDisks(health: DiskHealth, only: DiskName | undefined): Promise<void> {
+    return this.inTurn(() => this.disks.set(health, only));
+  }
+
+  dropPackets(percent: number): Promise<void> {
+    return this.inTurn(async () => {
+      if (this.state.power === 'on') await this.disturb('drop', String(percent));
+      this.droppedPercent = percent;
+    });
+  }
+
+  pause(): Promise<void> {
+    return this.inTurn(async () => {
+      const { state, plan } = this;
+      if (state.power !== 'on') throw new Error(`${plan.name} is off. \`start ${plan.name}\` switches it on.`);
+      this.pausedIn = await hostCgroup(this.config, plan.name);
+      await this.disturb('pause', this.pausedIn, String(state.running.pid));
+    });
+  }
+
+  resume(): Promise<void> {
+    return this.inTurn(() => this.thaw());
+  }
+
+  private async thaw(): Promise<void> {
+    if (this.pausedIn !== undefined) await this.disturb('resume', this.pausedIn);
+    this.pausedIn = undefined;
+  }
+
+  private disturb(...command: readonly string[]): Promise<void> {
+    return runScript('faults.sh', this.plan.name, ...command);
+  }
+
   private ended(running: Running, how: string): void {
     if (this.state.power !== 'on' || this.state.running !== running) return;
     this.state = { power: 'off', reason: this.ending ?? `its PID 1 ended: ${how}`, since: new Date() };
@@ -181,7 +216,7 @@ export class Host {
   }
 
   private async boot(): Promise<Running> {
-    for (const disk of this.disks) await disk.mount();
+    await this.disks.mount();
     const child = this.spawnInit();
     const gone = new Promise<string>((resolve) => {
       child.once('error', (error) => resolve(error.message));
@@ -192,6 +227,7 @@ export class Host {
       const lines = createInterface(child.stdio[3] as Readable);
       const pid = Number(/^pid (\d+)$/.exec(await nextLine(lines, gone, this.plan.name))?.[1]);
       await plugIn(this.plan.name, this.plan.address, pid, this.cable === 'plugged');
+      if (this.droppedPercent > 0) await this.disturb('drop', String(this.droppedPercent));
       child.stdin?.end('plugged\n');
       await nextLine(lines, gone, this.plan.name);
       return { pid, gone };
@@ -247,6 +283,10 @@ export class Host {
       closeSync(log);
     }
   }
+}
+
+async function runScript(name: string, ...args: readonly string[]): Promise<void> {
+  await runChecked('sh', [script(name), ...args], { timeoutMs: bootDeadlineMs });
 }
 
 /** @throws if the host's PID 1 exits before it prints a line */

@@ -7,6 +7,7 @@ import type { ProcessName } from './kinds.js';
 import { fillDisk, freeDisk, misroute, signalProcess, type Reach } from './inside-host.js';
 import { cutPower, type ActiveFault } from './power.js';
 import { pick } from './random.js';
+import { failingDisk, hangingDisk, packetLoss, pauseHost, slowDisk } from './sick-hardware.js';
 import type { Site } from './site.js';
 
 /**
@@ -57,7 +58,15 @@ export async function startFault(
     case 'diverged standby':
       return divergedStandby(site, fault);
     case 'freeze host':
-      return freezeHost(site, await site.node(draw));
+      return pauseHost(site, await site.node(draw));
+    case 'slow disk':
+      return slowDisk(site, fault);
+    case 'hanging disk':
+      return hangingDisk(site, fault);
+    case 'failing disk':
+      return failingDisk(site, fault);
+    case 'packet loss':
+      return packetLoss(site, fault);
     case 'full disk':
       return fullDisk(site, await site.node(draw));
     case 'move':
@@ -104,22 +113,6 @@ async function cutBetween(
     end: async () => {
       await heal();
       return `${first} and ${second} reach each other again`;
-    },
-  };
-}
-
-/** Freezes all processes on the host and cuts its network, as if a hypervisor had paused the virtual machine. */
-async function freezeHost(site: Site, victim: string | undefined): Promise<ActiveFault | undefined> {
-  if (victim === undefined) return undefined;
-  const { playground } = site.cluster;
-  const signalAll = (signal: 'STOP' | 'CONT'): Promise<unknown> =>
-    site.attempt(victim, 'sh', '-c', `kill -${signal} -1`);
-  await Promise.all([playground.cut(victim), signalAll('STOP')]);
-  return {
-    description: `${victim} is frozen`,
-    end: async () => {
-      await Promise.all([playground.heal(victim), signalAll('CONT')]);
-      return `${victim} is no longer frozen`;
     },
   };
 }

@@ -81,6 +81,11 @@ export async function misroute(
   };
 }
 
+/** Ends every misroute() from this host. */
+export async function routeNormally(site: Site, host: string): Promise<void> {
+  await site.attempt(host, 'ip', 'neigh', 'flush', 'dev', 'eth0', 'nud', 'permanent');
+}
+
 /** Limits the host's outgoing traffic to 20 Mbit/s. Excess packets are queued. */
 export async function sendSlowly(site: Site, host: string): Promise<void> {
   const limit = ['rate', '20mbit', 'burst', '20kb', 'limit', '8mb'];

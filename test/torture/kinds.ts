@@ -23,6 +23,10 @@ export const faultKinds = [
   'lost claim',
   'diverged standby',
   'full disk',
+  'slow disk',
+  'hanging disk',
+  'failing disk',
+  'packet loss',
   'move',
   'cold start',
   'freeze host',
@@ -57,10 +61,10 @@ export function spanOf(kind: FaultKind): readonly [least: number, most: number] 
   if (/^power|successor|claim|diverged/.test(kind)) return [500, 12_000];
   if (/^(cut|changed)/.test(kind)) return [300, 12_000];
   if (kind.startsWith('stop')) return [300, 12_000];
-  // The fault `freeze host` stops every process except init, and init restarts a service that is frozen for 10 s. To
-  // avoid such a restart, end the fault earlier.
+  // The clocks of a paused host go on, and its init restarts a service that was silent for 10 s. So end earlier.
   if (kind === 'freeze host') return [300, 8_000];
-  if (kind === 'full disk') return [2_000, 8_000];
+  if (/^(slow|hanging|packet)/.test(kind)) return [1_000, 12_000];
+  if (kind === 'full disk' || kind === 'failing disk') return [2_000, 8_000];
   if (kind === 'cold start') return [500, 5_000];
   return [0, 0];
 }

@@ -1,7 +1,7 @@
 import { machineClock } from '../../bench/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import type { PlannedFault, Storm } from './schedule.js';
-import { freeDisk, thawAll } from './inside-host.js';
+import { freeDisk, routeNormally, thawAll } from './inside-host.js';
 import type { FaultKind } from './kinds.js';
 import type { Site } from './site.js';
 import { startFault } from './faults.js';
@@ -85,7 +85,7 @@ export async function switchOn(
 
 /**
  * Undoes leftover faults: reconnects all hosts, frees up disk space, and resumes frozen processes. A fault is left over
- * if the test could not end it on time, because the host was off at that moment.
+ * if the test could not end it on time, because the host was off or paused at that moment, or its disk hung.
  */
 export async function endLeftoverFaults(site: Site): Promise<void> {
   for (const { name, cable } of await site.hosts()) {
@@ -93,6 +93,7 @@ export async function endLeftoverFaults(site: Site): Promise<void> {
   }
   for (const node of await site.nodes()) {
     await freeDisk(site, node);
+    await routeNormally(site, node);
     await thawAll(site, node);
   }
 }

@@ -17,6 +17,7 @@ describe('the options of the benchmarks', () => {
   it('may be combined if they do not conflict', () => {
     for (const line of [
       'switchover --busy --against x --block 2',
+      'loss --flush 5ms --against x',
       'switchover --report --delay 2ms',
       'switchover --pgbench --proxies 0',
     ])
@@ -29,6 +30,9 @@ describe('the options of the benchmarks', () => {
       'switchover --pgbench --proxies 3': /--pgbench and --proxies cannot be combined/,
       'switchover --busy --delay 2ms': /--busy and --delay cannot be combined/,
       'idle --against x --name y': /--against and --name cannot be combined/,
+      'peers --flush 5ms': /--flush is not an option of 'peers'/,
+      'loss --flush 5ms --cluster patroni': /--flush needs a native cluster/,
+      'switchover --flush 5ms --delay 2ms': /--flush and --delay cannot be combined/,
       'loss --block 2': /--block needs --against/,
       'switchover --busy --cluster patroni': /needs a native cluster/,
     };

@@ -1,0 +1,24 @@
+/** `--flush`: runs a benchmark on installed hosts whose disks are slow. */
+import type { Playground } from '../../playground/client.js';
+import { waitUntilHealthy } from '../cluster.js';
+import { UsageError } from '../program.js';
+import { InstalledCluster } from './cluster.js';
+
+/** While `work` runs, each flush on each host takes `flushMs`. Hosts without losing disks get them, with a reboot. */
+export async function withSlowDisks<T>(
+  playground: Playground,
+  flushMs: number,
+  signal: AbortSignal,
+  work: () => Promise<T>,
+): Promise<T> {
+  if (!(playground instanceof InstalledCluster))
+    throw new UsageError(`--flush needs installed hosts, but '${playground.paths.name}' was not started with --installed`);
+  await playground.setFlush(0);
+  await waitUntilHealthy(playground, signal);
+  try {
+    await playground.setFlush(flushMs);
+    return await work();
+  } finally {
+    await playground.setFlush(0);
+  }
+}

@@ -72,7 +72,9 @@ export async function sql(
 }
 
 function psql(playground: Playground, node: string, database: string, query: string): Promise<RunResult> {
-  return playground.exec(node, asPostgres('psql', '-XAtqc', query, database), { timeoutMs: patient(playground, queryTimeoutMs) });
+  return playground.exec(node, asPostgres('psql', '-XAtqc', query, database), {
+    timeoutMs: patient(playground, queryTimeoutMs),
+  });
 }
 
 /**
@@ -96,7 +98,9 @@ export async function configure(
 ): Promise<void> {
   const pairs = Object.entries(settings).map((pair) => pair.join('='));
   const argv = ['sh', '-ec', 'pgcm config set "$@"; pgcm restart --pending', 'sh', ...pairs];
-  const { status, stdout, stderr } = await playground.exec('pg01', argv, { timeoutMs: patient(playground, 300_000) });
+  const { status, stdout, stderr } = await playground.exec('pg01', argv, {
+    timeoutMs: patient(playground, 300_000),
+  });
   if (status !== 0) throw new Error(`pg01: cannot set ${pairs.join(' ')}: ${stdout}${stderr}`);
 }
 
@@ -126,12 +130,18 @@ async function missingOnSlowDisks(playground: Playground): Promise<Missing> {
   const query = "select count(distinct application_name) from pg_stat_replication where state = 'streaming'";
   if (Number(await sql(playground, primary.name, query)) < nodes.length - 1)
     return `all standbys to stream from ${primary.name}`;
-  const { stdout } = await playground.exec('client01', [...playground.etcdctl(nodes), 'get', '--print-value-only', '/pgcm/entitlement']);
+  const { stdout } = await playground.exec('client01', [
+    ...playground.etcdctl(nodes),
+    'get',
+    '--print-value-only',
+    '/pgcm/entitlement',
+  ]);
   const { entitled = {} } = JSON.parse(stdout || '{}') as { readonly entitled?: object };
   if (!(sync.name in entitled)) return `etcd to allow the promotion of ${sync.name}`;
   for (const host of await playground.hostsWith('proxy')) {
     const server = await serverBehindPgbouncer(playground, host);
-    if (server !== primary.address) return `the PgBouncer of ${host.name} to reach ${primary.name} (${server})`;
+    if (server !== primary.address)
+      return `the PgBouncer of ${host.name} to reach ${primary.name} (${server})`;
   }
   return undefined;
 }

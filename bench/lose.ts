@@ -99,7 +99,12 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
     const findWritable = (): Writable | undefined =>
       firstWritable(probers, faultTime.from) ??
       (fault.victim === 'sync' ? firstCommit(before.primary, load.records, faultTime.to) : undefined);
-    const { node, at } = await waitForClients(load, findWritable, patient(playground, recoveredWithinMs), options);
+    const { node, at } = await waitForClients(
+      load,
+      findWritable,
+      patient(playground, recoveredWithinMs),
+      options,
+    );
     await delay(options.leadMs, undefined, { signal });
     const clients = await stopLoad(load);
     await Promise.all([...probers.values()].map((prober) => prober.stop(patient(playground, 5_000))));

@@ -65,7 +65,8 @@ async function measure(
   const figures = lossFigures(result);
   const lost = before[faults[fault].victim];
   print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))]) print(`  ${line}`);
+  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+    print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
   await restore(playground, fault, lost, primary, signal);
   return figures;

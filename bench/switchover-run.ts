@@ -70,7 +70,8 @@ export async function measureSwitchover(
   const result = await switchWithRetries(playground, options, how);
   const figures = figuresOf(result, everyTarget);
   print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))]) print(`  ${line}`);
+  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+    print(`  ${line}`);
   if (breakdown) for (const line of events(result)) print(line);
   await waitUntilHealthy(playground, signal, rejoinMs).catch(async (error: unknown) => {
     signal.throwIfAborted();
@@ -111,7 +112,8 @@ async function switchWithRetries(
  */
 function accuracyWarnings(
   { longestProbeGap, moveIssued, writable }: SwitchResult,
-  { rate }: RunFigures, flushMs: number,
+  { rate }: RunFigures,
+  flushMs: number,
 ): string[] {
   return [
     ...rateWarnings(rate, flushMs),

@@ -35,7 +35,9 @@ export async function withPlayground<T>(
 ): Promise<T> {
   if (flushMs !== undefined) requireDiskDevices();
   const workOn = (playground: Playground): Promise<T> =>
-    flushMs === undefined ? work(playground) : withSlowDisks(playground, flushMs, signal, () => work(playground));
+    flushMs === undefined
+      ? work(playground)
+      : withSlowDisks(playground, flushMs, signal, () => work(playground));
   if (running) {
     const hosts = Hosts.find(name);
     return workOn(hosts === undefined ? Playground.attach(name) : await InstalledCluster.on(hosts));

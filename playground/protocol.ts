@@ -8,7 +8,12 @@ import type { HostKind } from './plan.js';
 export type ControlRequest =
   | { readonly command: 'status' }
   | { readonly command: 'kill' | 'start' | 'cut' | 'heal' | 'pause' | 'resume'; readonly host: string }
-  | { readonly command: 'disk'; readonly host: string; readonly health: DiskHealth; readonly only: DiskName | undefined }
+  | {
+      readonly command: 'disk';
+      readonly host: string;
+      readonly health: DiskHealth;
+      readonly only: DiskName | undefined;
+    }
   | { readonly command: 'drop'; readonly host: string; readonly percent: number }
   | { readonly command: 'fencing'; readonly works: boolean };
 

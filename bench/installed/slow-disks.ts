@@ -12,7 +12,9 @@ export async function withSlowDisks<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   if (!(playground instanceof InstalledCluster))
-    throw new UsageError(`--flush needs installed hosts, but '${playground.paths.name}' was not started with --installed`);
+    throw new UsageError(
+      `--flush needs installed hosts, but '${playground.paths.name}' was not started with --installed`,
+    );
   await playground.setFlush(0);
   await waitUntilHealthy(playground, signal);
   try {

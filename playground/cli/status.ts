@@ -33,7 +33,9 @@ async function lookFromAnyNode(
   hosts: readonly HostStatus[],
 ): Promise<ClusterView | undefined> {
   let found: ClusterView | undefined;
-  for (const { name } of hosts.filter(({ kind, power, paused }) => kind === 'postgres' && power === 'on' && paused !== true)) {
+  for (const { name } of hosts.filter(
+    ({ kind, power, paused }) => kind === 'postgres' && power === 'on' && paused !== true,
+  )) {
     try {
       const view = await look(playground, name);
       if (view.quorum) return view;

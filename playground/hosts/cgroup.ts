@@ -24,12 +24,17 @@ export function newCgroup(paths: Pick<PlaygroundPaths, 'name' | 'directory'>): s
  * Returns the folder of a control group for a host without systemd, which needs one only for a pause. Call this inside
  * the playground's namespaces.
  */
-export async function hostCgroup({ name, world }: Pick<PlaygroundPaths, 'name' | 'world'>, host: string): Promise<string> {
+export async function hostCgroup(
+  { name, world }: Pick<PlaygroundPaths, 'name' | 'world'>,
+  host: string,
+): Promise<string> {
   const paths = { name, directory: dirname(world) };
   const group = existsSync(fileOf(paths)) ? readFileSync(fileOf(paths), 'utf8') : newCgroup(paths);
   const mounted = join(world, 'hosts', host, 'cgroups');
   if (!existsSync(join(mounted, 'cgroup.procs')))
-    await runChecked('mount', ['-t', 'cgroup2', '-o', 'X-mount.mkdir', 'cgroup2', mounted], { timeoutMs: 10_000 });
+    await runChecked('mount', ['-t', 'cgroup2', '-o', 'X-mount.mkdir', 'cgroup2', mounted], {
+      timeoutMs: 10_000,
+    });
   const folder = join(mounted, group, host);
   mkdirSync(folder, { recursive: true });
   return folder;

@@ -13,8 +13,9 @@ const opcodes = { getattr: 3, open: 14, read: 15, write: 16, release: 18, fsync:
 const unanswered: readonly number[] = [2, 36, 42];
 /** Where a request has its fields. The last three are those of a read or a write. */
 const at = { opcode: 4, id: 8, offset: 48, size: 56, data: 80 } as const;
-/** The kernel's default limit is 32 pages, and a page has at most 64 kB. */
-const largest = 32 * 65_536;
+const pagesPerRequest = 256;
+/** A page has at most 64 kB. */
+const largest = pagesPerRequest * 65_536;
 const hangPollMs = 10;
 
 const request = Buffer.alloc(at.data + largest);
@@ -42,12 +43,19 @@ for (;;) {
 function serve(opcode: number): Buffer | number {
   switch (opcode) {
     case opcodes.init:
-      // Version 7.22, FUSE_BIG_WRITES, and max_write.
-      return struct(24, { 0: 7, 4: 22, 12: 1 << 5, 20: largest });
+      // Version 7.28, FUSE_BIG_WRITES and FUSE_MAX_PAGES, max_write, and max_pages.
+      return struct(64, { 0: 7, 4: 28, 12: (1 << 5) | (1 << 22), 20: largest, 28: pagesPerRequest });
     case opcodes.getattr: {
       const { size, mode } = fstatSync(image);
       // The seconds of validity, the inode, the size, the mode, and the number of links.
-      return struct(104, { 0: 2 ** 30, 16: 1, 24: size % 2 ** 32, 28: Math.floor(size / 2 ** 32), 76: mode, 80: 1 });
+      return struct(104, {
+        0: 2 ** 30,
+        16: 1,
+        24: size % 2 ** 32,
+        28: Math.floor(size / 2 ** 32),
+        76: mode,
+        80: 1,
+      });
     }
     case opcodes.open:
       // FOPEN_DIRECT_IO, so that no cache hides the state of the disk.

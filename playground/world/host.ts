@@ -62,7 +62,9 @@ export class Host {
     private readonly config: WorldConfig,
   ) {
     this.root = join(config.world, 'hosts', plan.name, 'root');
-    this.disks = new LosingDisks((...command) => runScript('disks.sh', config.world, dirname(this.root), ...command));
+    this.disks = new LosingDisks((...command) =>
+      runScript('disks.sh', config.world, dirname(this.root), ...command),
+    );
   }
 
   /**
@@ -181,7 +183,8 @@ export class Host {
   pause(): Promise<void> {
     return this.inTurn(async () => {
       const { state, plan } = this;
-      if (state.power !== 'on') throw new Error(`${plan.name} is off. \`start ${plan.name}\` switches it on.`);
+      if (state.power !== 'on')
+        throw new Error(`${plan.name} is off. \`start ${plan.name}\` switches it on.`);
       this.pausedIn = await hostCgroup(this.config, plan.name);
       await this.disturb('pause', this.pausedIn, String(state.running.pid));
     });

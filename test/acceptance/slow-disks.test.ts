@@ -36,7 +36,12 @@ after(() => hosts.end());
 for (const flushMs of [5, 50, 500]) {
   it(`with ${flushMs} ms for a flush, a switchover succeeds or refuses, and no client sees an error`, (t) =>
     withSlowDisks(cluster, flushMs, signal, async () => {
-      const result = await switchUnderLoad(cluster, { spread: [{ clients }], format: 'json', leadMs, signal });
+      const result = await switchUnderLoad(cluster, {
+        spread: [{ clients }],
+        format: 'json',
+        leadMs,
+        signal,
+      });
       const { status, started, ended, lines } = result.command;
       const figures = figuresOf(result, everyTarget);
       t.diagnostic(`status ${status} after ${Math.round(ended - started)} ms: ${describeRun(figures)}`);
@@ -44,17 +49,29 @@ for (const flushMs of [5, 50, 500]) {
       assert.ok([0, refused, undone].includes(status), log);
       assert.deepEqual(result.primaries, [result.before[status === 0 ? 'sync' : 'primary'].name], log);
       assert.deepEqual(result.failures, []);
-      assert.ok(result.acks.some(({ done }) => done > ended), 'no write succeeded after the command');
+      assert.ok(
+        result.acks.some(({ done }) => done > ended),
+        'no write succeeded after the command',
+      );
       assert.equal(figures.lost, 0);
     }));
 
   it(`with ${flushMs} ms for a flush, a power loss ends with a primary, a standby, and every row`, (t) =>
     withSlowDisks(cluster, flushMs, signal, async () => {
-      const result = await loseUnderLoad(cluster, { fault: 'power', clients, leadsEtcd: false, leadMs, signal });
+      const result = await loseUnderLoad(cluster, {
+        fault: 'power',
+        clients,
+        leadsEtcd: false,
+        leadMs,
+        signal,
+      });
       const figures = lossFigures(result);
       t.diagnostic(describeLoss(figures));
       assert.notEqual(result.primary.name, result.before.primary.name);
-      assert.ok(result.acks.some(({ done }) => done < result.faultTime.from), 'no write succeeded before the loss');
+      assert.ok(
+        result.acks.some(({ done }) => done < result.faultTime.from),
+        'no write succeeded before the loss',
+      );
       assert.equal(figures.lost, 0);
       const query = "select count(*) from pg_stat_replication where state = 'streaming'";
       await eventually(async () => Number(await sql(cluster, result.primary.name, query)) === 1, {

@@ -181,7 +181,11 @@ export async function clusterStatus(
     ...backups.problems,
   ];
   const gaps = gapsIn(facts);
-  const paused = pausedHostFindings((await sources.entries) ?? [], now());
+  const paused = pausedHostFindings(
+    (await sources.entries) ?? [],
+    now(),
+    valueOf(facts.coordination)?.spec?.silenceTimeout,
+  );
   return {
     takenAt: now().toISOString(),
     wrong: problems.map(describeFinding),

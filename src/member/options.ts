@@ -57,6 +57,7 @@ export interface MemberOptions {
   readonly ask: PeersOptions['ask'];
   /** The value of postgres-data-dir. Used only in messages. */
   readonly dataDirectory: string;
+  readonly etcdEndpoints?: readonly string[];
   readonly silence: Milliseconds;
   readonly hang: Milliseconds;
   readonly isolation: Milliseconds;

@@ -143,6 +143,7 @@ function nativeOptions(
       (await lock.owner(signal)) === undefined ? etcd.moveLeader(signal, wish) : undefined,
     dataDirectory: '/data',
     ask: ({ api }, signal) => nodeApi(world, api).recordSeen(1_000, signal),
+    etcdEndpoints: config['etcd-endpoints'],
     silence: config['silence-timeout'],
     hang: config['hang-timeout'],
     isolation: config['isolation-timeout'],

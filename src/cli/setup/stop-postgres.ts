@@ -1,16 +1,11 @@
 import { hostname } from 'node:os';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { withConnection, type PostgresOptions } from '../../adapters/postgres/client/connection.js';
 import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { countReaders } from '../../adapters/postgres/process/readers.js';
 import { stop } from '../../adapters/postgres/process/stop.js';
 import { untilNoReaders } from '../../setup/leave/leave-readers.js';
 import type { Command } from '../context.js';
-import { withTimeout } from '../../util/time/deadline.js';
-
-/** Together with the limit of the shutdown itself, this must stay below TimeoutStopSec in pgcm-shutdown.service. */
-const CHECKPOINT_LIMIT: Milliseconds = 120_000;
 
 export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) => {
   const { 'postgres-data-dir': dataDirectory, 'postgres-bin-dir': binDir } = config;
@@ -38,9 +33,9 @@ export const run: Command<'stop-postgres'> = async ({ config, signal, stdout }) 
   // supervise has stopped, so the proxies send the readers of this standby elsewhere.
   if (role?.['standby'] === true) await untilNoReaders(() => countReaders(local, signal), signal);
   // Clients can still work during this checkpoint. During the one of the shutdown, they have no primary.
-  await withConnection(local, CHECKPOINT_LIMIT, withTimeout(signal, CHECKPOINT_LIMIT), (connection) =>
-    connection.query('CHECKPOINT'),
-  ).catch((error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`));
+  await withConnection(local, local.timeout, signal, (connection) => connection.query('CHECKPOINT')).catch(
+    (error: unknown) => stdout.write(`stopping without a checkpoint first: ${describeError(error)}\n`),
+  );
   await stop({ dataDirectory, binDir, local }, 'fast', signal);
   stdout.write(`PostgreSQL in ${dataDirectory} has stopped\n`);
   return 0;

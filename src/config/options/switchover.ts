@@ -31,7 +31,8 @@ export const switchoverOptions = {
     default: 5_000,
     commands: ['failover', 'cleanup'],
     explain:
-      'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients.',
+      'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients. ' +
+      'Unless you set this option, a free lock gets twice etcd-timeout more.',
   }),
   'quiet-timeout': option({
     kind: duration('allowed'),
@@ -60,7 +61,8 @@ export const switchoverOptions = {
       'if the failover command has died. If the pause ends before there is a new primary, statements fail. ' +
       "Keep the value below the timeouts of your clients, and below PgBouncer's query_wait_timeout (120s). " +
       'Otherwise, clients can get errors before the pause ends. The value 0 removes the limit, and is ' +
-      'accepted only together with allow-endless-pause.',
+      'accepted only together with allow-endless-pause. ' +
+      'A switchover that pgcm expects to take longer is refused.',
   }),
   'allow-endless-pause': option({
     kind: boolean(),
@@ -85,10 +87,9 @@ export const switchoverOptions = {
     default: 60_000,
     commands: ['failover'],
     explain:
-      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. This ' +
-      'option limits the time for both checkpoints together. Clients are not paused during the ' +
-      'checkpoints. If the checkpoints do not finish in time, the switchover continues anyway, but the ' +
-      'pause may last longer.',
+      'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. Clients are ' +
+      'not paused meanwhile. If you set this option, or pgcm does not run PostgreSQL, it limits their time together. ' +
+      'Otherwise they go on while they advance. If they do not finish, the switchover is refused, unless force is set.',
   }),
   'no-checkpoint': option({
     kind: boolean(),
@@ -104,7 +105,8 @@ export const switchoverOptions = {
     commands: ['failover'],
     explain:
       'Only in a native cluster: how long to wait until the target is synchronous and has replayed its WAL. ' +
-      'Clients are not paused meanwhile. After this time, pgcm gives up, and the primary stays where it is.',
+      'Clients are not paused meanwhile. After this time, pgcm gives up, and the primary stays where it is. ' +
+      'Unless you set this option, the time begins again while the backlog shrinks.',
   }),
   'handover-timeout': option({
     kind: duration(),
@@ -113,7 +115,8 @@ export const switchoverOptions = {
     explain:
       'Only in a native cluster: how long the clean shutdown of the old primary may take. Clients wait ' +
       'meanwhile. After this time, pgcm stops the old primary immediately. That loses no commit, but members ' +
-      'may then need pg_rewind.',
+      'may then need pg_rewind. ' +
+      'Unless you set this option, it grows on slow disks.',
   }),
   'rejoin-timeout': option({
     kind: duration(),
@@ -122,7 +125,8 @@ export const switchoverOptions = {
     explain:
       'How long the old primary may take to become a streaming standby. This does not delay clients, ' +
       'because they are already on the new primary. In a native cluster, pgcm then waits just as long until a ' +
-      'standby may be promoted again.',
+      'standby may be promoted again. ' +
+      'Unless you set this option, the time begins again while the member reports progress.',
   }),
   'no-rejoin': option({
     kind: boolean(),

@@ -178,6 +178,7 @@ export async function nativeOptions(
         : undefined,
     dataDirectory: config['postgres-data-dir'],
     ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
+    etcdEndpoints: config['etcd-endpoints'],
     silence: config['silence-timeout'],
     hang: config['hang-timeout'],
     isolation: config['isolation-timeout'],

@@ -184,11 +184,10 @@ export class ControlLoop implements Service {
 
   async #runIteration(signal: AbortSignal): Promise<Action> {
     const { director, log, shared, settings, readers } = this.#options;
-    const { view, local: found } = await this.#look(signal);
-    await this.#deaths.note(found.state, signal);
-    await this.#progress.seeReplay(found);
+    const { view, local } = await this.#look(signal);
+    await this.#deaths.note(local.state, signal);
+    await this.#progress.seeReplay(local);
     const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
-    const local = name === GIVING_UP ? { ...found, givesUp: true } : found;
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const advice = local.advice ?? this.#deaths.recent;
     const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;

@@ -28,8 +28,6 @@ export interface LocalView {
   readonly recovery?: Recovery;
   /** Why this member could not take over now. */
   readonly unfit?: string | undefined;
-  /** Whether this primary has decided to give its role away. */
-  readonly givesUp?: boolean;
   readonly isOldProgram?: boolean;
   readonly exposure?: Exposure;
   /** See `MemberReport`. */

@@ -32,6 +32,8 @@ export interface ObserverOptions {
   readonly logins: Pick<LoginCheck, 'isFrozen'>;
   /** Whether at least one promotable standby is not streaming from this member. */
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
+  /** Whether this member's own disk explains why it has not streamed. */
+  readonly hasStalled?: () => boolean;
   /** Whether this primary should shut down for a switchover now. */
   readonly isHandingOver?: () => boolean;
   /** Whether this primary cannot serve, while an entitled standby could. */
@@ -368,7 +370,8 @@ export class Observer {
     // frozen if two conditions hold: it has no status report in etcd, and this standby has not streamed for
     // hang-timeout. A pause or a network fault has the same effects, so only the time since the host's return counts.
     const unserved = Math.min(monotonic() - this.#streamedAt, host.presentFor ?? Infinity);
-    const isFrozen = report === undefined && unserved >= this.#options.hang;
+    const isFrozen =
+      report === undefined && unserved >= this.#options.hang && this.#options.hasStalled?.() !== true;
     return isFrozen ? 'lost' : 'unknown';
   }
 

@@ -6,13 +6,8 @@ const FLUSHES_PER_ANSWER = 8;
 
 const LONGEST_ANSWER: Milliseconds = 5_000;
 
-interface Measured {
-  readonly name: string;
-  readonly disks?: readonly { readonly holds: readonly string[]; readonly usual: Milliseconds }[] | undefined;
-}
-
 /** How long a check through etcd takes on the members' disks. etcd is as fast as its majority. 0 on quick disks. */
-export function answerTime(reports: readonly Measured[]): Milliseconds {
+export function answerTime(reports: readonly Pick<MemberReport, 'disks'>[]): Milliseconds {
   const flushes = reports
     .map(({ disks }) => disks?.find(({ holds }) => holds.includes('etcd'))?.usual ?? 0)
     .sort((one, other) => one - other);

@@ -107,6 +107,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     lacksStandby: async (signal) =>
       (await lacksStandby(member, shared, local, signal)) &&
       !(waitsForDisk() && (await options.reachesEtcd?.(signal)) === true),
+    hasStalled: () => disk.hasStalled,
     isHandingOver: () => handover.due !== undefined,
     cannotServe: () => serving?.cannotServe === true,
     order: () => orders?.open?.kind,

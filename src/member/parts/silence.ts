@@ -5,7 +5,7 @@ import type { Observing } from './observing.js';
 
 /** Keeps the parts that judge a silent host in line with the spec, and with the list of members. */
 export function followSilenceRules(
-  { options, shared, news }: Common & { readonly options: { readonly etcdEndpoints?: readonly string[] } },
+  { options, shared, news }: Common,
   { host, standbyHosts }: Observing,
 ): void {
   news.changed.add(() => {

@@ -105,6 +105,15 @@ export interface PlannedMove {
   readonly exempt: ReadonlySet<string>;
 }
 
+/** The speed of the disks. 0 means quick, or not measured. */
+interface DiskPace {
+  /** One synced write on the primary or on the target, whichever is slower. */
+  readonly flush: Milliseconds;
+  readonly slowest: string;
+  /** The last checkpoint on the primary. Its shutdown makes a similar one. */
+  readonly checkpoint: Milliseconds;
+}
+
 /** The state that all steps of one switchover share. */
 export interface SwitchoverContext extends SwitchoverPorts {
   readonly options: SwitchoverOptions;
@@ -119,6 +128,7 @@ export interface SwitchoverContext extends SwitchoverPorts {
   unlogged: readonly Finding[] | undefined;
   /** Set by the step `checkpoint`, which may be repeated. */
   isTargetWarm: boolean;
+  pace: DiskPace;
   /** Set by the step `lock`. */
   held: HeldLock | undefined;
   /**
@@ -149,6 +159,7 @@ export function newContext(
     plan: undefined,
     unlogged: undefined,
     isTargetWarm: false,
+    pace: { flush: 0, slowest: '', checkpoint: 0 },
     held: undefined,
     watched: undefined,
     pausing: undefined,

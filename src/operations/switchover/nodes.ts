@@ -11,12 +11,12 @@ import { handoverLimit } from './pausing/pace.js';
  * Returns the mandate: the proof that this `pgcm failover` process holds the failover lock in etcd. pgcm sends the
  * mandate with every request that changes something on a node.
  */
-export function mandateOf({ held, holder, options }: SwitchoverContext): Mandate {
+export function mandateOf({ held, holder, options, pace }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
   const mandate = {
     switchover: holder.id,
     lockRevision: held.revision,
-    handover: handoverLimit({ held, options }),
+    handover: handoverLimit({ pace, options }),
   };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }

@@ -9,7 +9,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { apiOf, mandateOf } from '../nodes.js';
-import { expectedMove, notePace, paceOf } from './pace.js';
+import { expectedMove } from './pace.js';
 
 /** With such flushes, all default limits suffice. */
 const QUICK: Milliseconds = 10;
@@ -18,13 +18,13 @@ const MEASURE_LIMIT: Milliseconds = 20_000;
 
 /** The times that members publish are too coarse and too old for a promise to clients, so this measures afresh. */
 export async function measureFlushes(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
-  if (!handsOver(context) || paceOf(context).slowest !== '') return;
+  if (!handsOver(context) || context.pace.slowest !== '') return;
   const { primary, target } = planOf(context);
   const [old, next] = await Promise.all([
     flushOn(context, primary, signal),
     flushOn(context, target, signal),
   ]);
-  notePace(context, { flush: Math.max(old, next), slowest: next > old ? target : primary });
+  context.pace = { ...context.pace, flush: Math.max(old, next), slowest: next > old ? target : primary };
 }
 
 async function flushOn(
@@ -65,7 +65,7 @@ export function requireMoveFits(context: SwitchoverContext): void {
   const expected = expectedMove(context);
   // An upgrade has a forecast of its own.
   if (isOutage === true || expected <= limit) return;
-  const { flush, slowest, checkpoint } = paceOf(context);
+  const { flush, slowest, checkpoint } = context.pace;
   const [member, cause] =
     checkpoint > expected / 2
       ? [planOf(context).primary, `the last checkpoint took ${formatDuration(checkpoint)}`]

@@ -13,7 +13,6 @@ import { checkpoint } from './checkpoint.js';
 import { prepareFor } from '../preparations.js';
 import { describePatience, waitWhileAdvancing } from '../slow-work.js';
 import type { Gauge } from '../../../util/time/advancing.js';
-import { paceOf } from '../pausing/pace.js';
 
 /** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
 const CHECKPOINTS_LAST: Milliseconds = 2_000;
@@ -34,7 +33,7 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
     const isReady = await prepare(context, signal);
     if (!isReady) return;
     await prepareFor(context, 'ready-wal', signal);
-    if (monotonic() - began >= CHECKPOINTS_LAST + paceOf(context).checkpoint) {
+    if (monotonic() - began >= CHECKPOINTS_LAST + context.pace.checkpoint) {
       await checkpoint.run(context, signal);
       await prepare(context, signal);
     }

@@ -10,7 +10,6 @@ import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { prepareFor, warmTarget } from '../preparations.js';
-import { notePace } from '../pausing/pace.js';
 import { measureFlushes, refuseUnlessForced, requireMoveFits } from '../pausing/forecast.js';
 import { describePatience } from '../slow-work.js';
 import { whileAdvancing, type Gauge } from '../../../util/time/advancing.js';
@@ -118,5 +117,5 @@ async function repeatedly(
   let [before, last] = [await once(), await once()];
   while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end)
     [before, last] = [last, await once()];
-  notePace(context, { checkpoint: last });
+  context.pace = { ...context.pace, checkpoint: last };
 }

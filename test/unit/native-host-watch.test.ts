@@ -86,7 +86,9 @@ describe('a silent primary, and the own network', () => {
     const watch: HostWatch = new HostWatch(silence, onChange, () => undefined);
     watch.network = {
       answerTime: () =>
-        answerTime(flushes.map((usual) => ({ name: '', disks: [{ holds: ['etcd'], usual }] }))),
+        answerTime(
+          flushes.map((usual) => ({ name: '', disks: [{ path: '/', peak: 0, holds: ['etcd'], usual }] })),
+        ),
       others: () => ['primary', 'witness'].map((host) => ({ host, port: 1 })),
       etcdHeardAt: () => (reaches('etcd', time()) ? performance.now() : began),
     };

@@ -1,4 +1,5 @@
 import type { ArchiveKeeping } from '../domain/backup/archive.js';
+import type { DiskProbe } from '../domain/checks/disk-health.js';
 import type { MemberTrials } from '../domain/checks/rehearsal.js';
 import type { AdmissionProbes, LocalClients } from '../domain/checks/serving.js';
 import type { CoordinationStore, ListedMember, MemberReport } from '../domain/cluster/coordination.js';
@@ -33,6 +34,7 @@ export interface MemberOptions {
   readonly local: (onEnd: () => void) => LocalRoles;
   readonly prepare?: Prepare;
   readonly disks: Disks;
+  readonly diskProbe?: DiskProbe;
   readonly sorting: Pick<SortOrderWatchOptions, 'collations' | 'store'>;
   readonly probes: LoginProbes;
   readonly trials: MemberTrials;
@@ -50,9 +52,12 @@ export interface MemberOptions {
   readonly moveLeader: EtcdLeaderOptions['moveLeader'];
   /** Returns the URLs of unresponsive etcd members. This call works even if etcd has no quorum. */
   readonly silentEtcdMembers: (signal: AbortSignal) => Promise<readonly string[]>;
+  /** Whether most members of etcd are within reach, even if their disks hang. */
+  readonly reachesEtcd?: (signal: AbortSignal) => Promise<boolean>;
   readonly ask: PeersOptions['ask'];
   /** The value of postgres-data-dir. Used only in messages. */
   readonly dataDirectory: string;
+  readonly etcdEndpoints?: readonly string[];
   readonly silence: Milliseconds;
   readonly hang: Milliseconds;
   readonly isolation: Milliseconds;

@@ -68,6 +68,8 @@ export interface EntitlementUpdaterOptions {
   readonly strict: boolean;
   /** Overrides `wanted` and `strict`. */
   readonly policy?: (() => SyncPolicy) | undefined;
+  /** How long a standby may need for a reply, if the disks are slow. */
+  readonly patience?: (() => Milliseconds) | undefined;
   readonly log: ReplicationLog;
   /** Feeds the watchdog. */
   readonly onTurn?: () => void;
@@ -220,7 +222,7 @@ export class EntitlementUpdater {
       self,
       record,
       names: look.names,
-      there: standbys.there(entitled, look, now),
+      there: standbys.there(entitled, look, now, this.#options.patience),
       replaceable: this.#unfit.lasting(
         entitled.filter((name) => !couldTakeOver(name)),
         now,
@@ -282,7 +284,7 @@ export class EntitlementUpdater {
     let ended = false;
     const now = monotonic();
     const lost = this.#hosts?.update(look, now, signal);
-    const silent = new Map([...this.#silence.update(look, now), ...(lost ?? [])]);
+    const silent = new Map([...this.#silence.update(look, now, this.#options.patience), ...(lost ?? [])]);
     for (const [walsender, silence] of silent) {
       if (this.#options.addressOf(walsender.name) === undefined) continue;
       if (!(await this.#session.end(walsender, signal))) continue;

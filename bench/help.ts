@@ -121,6 +121,7 @@ Options of \`switchover\`, \`loss\` and \`idle\`
   --flush TIME        each flush of each host's disks takes this long, for example 5ms, and a power loss discards
                       unsynced data. Needs FUSE and loop devices. Only in a native cluster, and not with --delay,
                       --proxies or --cold. With --name, hosts without losing disks get them, and reboot.
+                      Between the runs of \`loss\`, the lost host returns on fast disks.
   --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
                       stock means ocf:heartbeat:pgsql
   --name NAME         use the playground NAME, which must be up already, and do not remove it; without this option, the

@@ -5,6 +5,7 @@ import { inTurn, type Benchmark } from './benchmark.js';
 import { repairCluster } from './cluster.js';
 import { faults, restore, type FaultName } from './faults.js';
 import { distinctFailures, type Figures } from './figures.js';
+import { atFullSpeed } from './installed/slow-disks.js';
 import type { Spread } from './measure.js';
 import { loseUnderLoad, type LossResult } from './lose.js';
 import { describeRun, lossFigures, lossEvents, summariseLosses, type LossFigures } from './loss-figures.js';
@@ -68,7 +69,7 @@ async function measure(
   for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
     print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
-  await restore(playground, fault, lost, primary, signal);
+  await atFullSpeed(playground, () => restore(playground, fault, lost, primary, signal));
   return figures;
 }
 

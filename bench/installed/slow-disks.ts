@@ -4,6 +4,15 @@ import { waitUntilHealthy } from '../cluster.js';
 import { UsageError } from '../program.js';
 import { InstalledCluster } from './cluster.js';
 
+/** For a repair that is not measured. After a crash, PostgreSQL syncs each of its files, which would take minutes. */
+export async function atFullSpeed(playground: Playground, repair: () => Promise<void>): Promise<void> {
+  if (!(playground instanceof InstalledCluster) || playground.flushMs === 0) return repair();
+  const { flushMs } = playground;
+  await playground.setFlush(0);
+  await repair();
+  await playground.setFlush(flushMs);
+}
+
 /** While `work` runs, each flush on each host takes `flushMs`. Hosts without losing disks get them, with a reboot. */
 export async function withSlowDisks<T>(
   playground: Playground,

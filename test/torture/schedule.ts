@@ -66,6 +66,7 @@ export class FaultSchedule {
   /** Reschedules skipped faults. A storm skips a fault if there is no suitable host or process to break. */
   again(kinds: readonly FaultKind[]): void {
     this.#deck.push(...kinds.filter((kind) => !openers.includes(kind)));
+    this.#openers.push(...kinds.filter((kind) => openers.includes(kind)));
   }
 
   #possible(areOpeners: boolean): readonly FaultKind[] {

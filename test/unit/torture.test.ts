@@ -83,12 +83,13 @@ test('some kinds of faults are specific to one cluster manager', () => {
 });
 
 // A storm skips a fault if there is no suitable host or process to break.
-test('a skipped fault is retried in the next storm, unless that fault needs a healthy cluster', () => {
+test('a skipped fault is retried in the next storm, at its start if the fault needs a healthy cluster', () => {
   for (let seed = 1; seed <= 50; seed++) {
     const schedule = new FaultSchedule(seed, 'pacemaker');
     schedule.next();
     schedule.again(['kill checkpointer', 'move']);
-    const [, ...others] = schedule.next().faults.map(({ kind }) => kind);
+    const [opener, ...others] = schedule.next().faults.map(({ kind }) => kind);
+    assert.equal(opener, 'move');
     assert.ok(others.includes('kill checkpointer'), `with seed ${seed}, the fault was not retried`);
     assert.ok(
       !others.includes('move'),

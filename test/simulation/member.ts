@@ -123,6 +123,15 @@ function nativeOptions(
     ...{ ...quiet, self, server, coordination, memory, log },
     local: (onEnd) => localRoles(login, onEnd),
     sorting: { collations, store: new EtcdSortOrderStore(etcd) },
+    diskProbe: {
+      volumes: () => Promise.resolve([{ path: '/data', holds: ['data', 'wal', 'state', 'etcd'] }]),
+      async write() {
+        const began = world.now;
+        await world.current.flush(1);
+        return world.now - began;
+      },
+      close: () => undefined,
+    },
     probes: loginProbes(login),
     admission: admissionProbes(login),
     clients: localClients(login),

@@ -58,7 +58,7 @@ export const plants: readonly Plant[] = [
     edits: [
       {
         file: 'dist/src/member/replication/entitlement-updater.js',
-        find: 'const { position, since } = await prove(this.#session, rows, standbys, isMember, signal);',
+        find: 'const { position, since } = await prove(this.#session, rows, standbys, isMember, signal, flushing);',
         replace:
           'const since = monotonic(); const seen = await this.#session.look(signal); const position = seen.walsenders.find(({ name }) => added.includes(name))?.flushed ?? seen.flushed;',
       },

@@ -26,7 +26,7 @@ function promoted() {
       reports: [{ name: 'pg02', state: 'standby', primaryOf: 0 }],
     },
   };
-  const observing = { promotion, observer: { isSure: true } };
+  const observing = { promotion, observer: { isSure: true }, host: { silence: 500 } };
   const member = { options: { self: { name: 'pg02' } }, shared, news, changed, observing };
   let view: ClusterView | undefined;
   const following = new NativeControl(member as unknown as Member).follow((attempt) => {

@@ -5,7 +5,9 @@ import type { Command } from '../../src/cli/context.js';
 import { allCommands, run } from '../../src/cli/run.js';
 import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
 import { sleep, untilAborted } from '../../src/util/time/deadline.js';
+import { useVirtualTime } from '../support/virtual-time.js';
 
+useVirtualTime();
 const never = new AbortController().signal;
 
 describe('a question to a node', () => {

@@ -42,7 +42,8 @@ const UNNAMED: Readonly<Record<string, string>> = {
   'adapters/postgres/client/login-probes.ts': 'the error is dropped',
   'adapters/postgres/client/route-probe.ts': 'no option changes the limit',
   'adapters/postgres/client/wal-disk.ts': 'the error is dropped',
-  'adapters/postgres/promotion/promote-file.ts': 'no option changes the limit',
+  'util/time/advancing.ts': 'there is no limit',
+  'operations/switchover/pausing/sessions.ts': 'no option changes the limit',
   'proxy/endpoints/read-only-endpoint.ts': 'the switchover adds pause-timeout to the error',
   'operations/switchover/rehearse.ts': 'the limit ends the wait without an error',
   'util/time/cpu-wait.ts': 'the error is dropped',
@@ -55,6 +56,7 @@ const OTHER_SPANS: readonly string[] = [
   'adapters/etcd/client/registration.ts',
   'adapters/etcd/stores/switchover/lock.ts',
   'adapters/postgres/client/senders.ts',
+  'member/replication/proof.ts',
   'setup/steps.ts',
 ];
 

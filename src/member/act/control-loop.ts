@@ -16,7 +16,7 @@ import type { Handover } from './handover.js';
 import type { LocalView } from '../observe/local-view.js';
 import type { Observer } from '../observe/observer.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
-import { Progress } from './progress.js';
+import { ProgressText } from './progress.js';
 import type { ReaderDrain } from './reader-drain.js';
 import type { SettingsKeeper } from '../duties/settings-keeper.js';
 import { MAX_REPAIR_DELAY } from '../shared.js';
@@ -62,7 +62,7 @@ export class ControlLoop implements Service {
   readonly #slots: SlotKeeper;
   readonly #deaths: Deaths;
   readonly #data: DataRepair;
-  readonly #progress: Progress;
+  readonly #progress: ProgressText;
   /** The last report. A long action repeats it with its progress. */
   #reported: Parameters<ControlLoopOptions['onReport']> | undefined;
   #logged = '';
@@ -96,7 +96,7 @@ export class ControlLoop implements Service {
     this.#options = options;
     this.#slots = new SlotKeeper(options);
     this.#deaths = new Deaths(options);
-    this.#progress = new Progress(options.server);
+    this.#progress = new ProgressText(options.server);
     const onReport = this.#publish.bind(this);
     this.#data = new DataRepair({ ...options, onReport }, () => this.#failures > 0);
   }

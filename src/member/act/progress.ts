@@ -13,7 +13,7 @@ const INTERVAL: Milliseconds = 3_000;
 const SHOWN_FOR: Milliseconds = 30_000;
 
 /** Words `MemberReport.progress`: a text that changes only when this member's work has advanced. */
-export class Progress {
+export class ProgressText {
   readonly #server: Pick<Server, 'work'>;
   #began = monotonic();
   #readAt: Milliseconds = -Infinity;

@@ -33,7 +33,7 @@ export interface EtcdOptions {
   readonly endpoints: readonly string[];
   /** A prefix for every key. */
   readonly namespace: string;
-  /** The time limit for one call, including retries on other etcd members. `Pace` stretches it. */
+  /** The time limit for one call, including retries on other etcd members. `EtcdPace` stretches it. */
   readonly timeout: Milliseconds;
   readonly dialTimeout: Milliseconds;
   readonly keepAliveTime: Milliseconds;

@@ -9,7 +9,7 @@ import { setBy } from '../../../util/time/limits.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure } from './failure.js';
 import type { Limits, EtcdConnection } from './member.js';
-import { Pace } from './pace.js';
+import { EtcdPace } from './pace.js';
 
 export type MemberCall<T> = (member: EtcdConnection, limits: Limits) => Promise<T>;
 
@@ -35,7 +35,7 @@ type OnMembers = (urls: readonly string[]) => Promise<void>;
  * then on.
  */
 export class EtcdConnections {
-  readonly pace = new Pace();
+  readonly pace = new EtcdPace();
   #members: readonly EtcdConnection[];
   readonly #open: (urls: readonly string[]) => readonly EtcdConnection[];
   #listedAt: Milliseconds = -Infinity;
@@ -428,7 +428,7 @@ const TIMER_SLACK: Milliseconds = 5;
 /** If `work` has used up its time, its error says which option gives it more. */
 async function namingLimit<T>(
   timeout: Milliseconds,
-  pace: Pace,
+  pace: EtcdPace,
   work: (end: Milliseconds) => Promise<T>,
 ): Promise<T> {
   const end = monotonic() + pace.limit(timeout);

@@ -11,7 +11,7 @@ const REMEMBERED_FOR: Milliseconds = 15_000;
  * How slowly etcd works at the moment. Requests that give up or go to a second member too early only add to its work,
  * until none succeeds. Only answers count, so an etcd that is down is given no extra time.
  */
-export class Pace {
+export class EtcdPace {
   /** The answers that no later one has exceeded, oldest and slowest first. */
   #slowest: readonly { readonly took: Milliseconds; readonly at: Milliseconds }[] = [];
 

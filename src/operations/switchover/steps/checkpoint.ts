@@ -3,7 +3,7 @@ import { events } from '../../../domain/events.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic, timerSpan } from '../../../util/time/clock.js';
 import { runWithDeadline, withTimeout } from '../../../util/time/deadline.js';
-import { setBy, isDefaultLimit } from '../../../util/time/limits.js';
+import { setBy, isDefaultLimit, type Limit } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
@@ -89,7 +89,7 @@ async function withinLimit(
   timeout: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
-  const limit = setBy(timeout, 'checkpoint-timeout');
+  const limit: Limit = setBy(timeout, 'checkpoint-timeout');
   if (!isDefaultLimit('checkpoint-timeout') || !runsPostgres(context))
     return runWithDeadline('checkpoint', limit, signal, (on) => repeatedly(context, timeout, timeout, on));
   // The primary itself ends a checkpoint that stands still. So it only has to stay alive.

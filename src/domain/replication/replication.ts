@@ -92,6 +92,12 @@ export interface ReplicationSession {
    * @throws UnwritableNames
    */
   setNames(names: string, signal: AbortSignal): Promise<void>;
+
+  /**
+   * Like `setNames('')`, but waits for no flush. A crash, or another session's ALTER SYSTEM, can bring the barrier back.
+   * That only makes commits wait. No other value may be set in this way.
+   */
+  liftBarrier?(signal: AbortSignal): Promise<void>;
   /**
    * Sets the gate when the first failover slot appears, then lets the standbys copy the slots, and later corrects the
    * gate if it differs. Call this regularly, but only while `names` is in use and matches the entitlement record.

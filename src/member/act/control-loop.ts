@@ -70,6 +70,8 @@ export class ControlLoop implements Service {
   #problem: string | undefined;
   /** The action that was begun last. */
   #action: Action = 'wait';
+  /** The timeline of the record at that time. */
+  #actsOn: number | undefined;
   #isTimeout = false;
   /** True if etcd names this member as the primary, or if this member streams from a working primary. */
   #isHealthy = false;
@@ -156,11 +158,16 @@ export class ControlLoop implements Service {
     this.#options.onReport(progress === undefined ? local : { ...local, progress }, doing, problem);
   }
 
+  /** Whether a promotion was confirmed since the last look. A new primary that reported the old state would seem lost. */
+  get #isOutdated(): boolean {
+    return this.#options.shared.trusted?.timeline !== this.#actsOn && this.#action === 'promote';
+  }
+
   /** While an action advances, the other members and the watchdog hear of it. */
   async #showProgress(): Promise<void> {
     if (!(await this.#progress.seeWork())) return;
     this.#options.onTurn();
-    if (this.#reported !== undefined) this.#publish(...this.#reported);
+    if (this.#reported !== undefined && !this.#isOutdated) this.#publish(...this.#reported);
   }
 
   /** Opens connections to PostgreSQL in advance, so that a promotion need not wait for them. */
@@ -215,7 +222,7 @@ export class ControlLoop implements Service {
     if (hasReaders === true && view.primary === 'works') return 'wait';
     if (!PLAIN_STOPS.includes(action)) await shared.remembered;
     await this.#endBackgroundWork();
-    this.#action = action;
+    [this.#action, this.#actsOn] = [action, shared.trusted?.timeline];
     this.#progress.reset();
     await withHeartbeat(() => void this.#showProgress(), this.#carryOut(action, view, local, signal));
     return action;
@@ -334,7 +341,7 @@ export class ControlLoop implements Service {
     // Without its request, a switchover cannot be confirmed. Its claim must then keep nobody out.
     const report = (): void => {
       const isPromoting = request === undefined || shared.requested?.id === request.id;
-      this.#publish({ ...local, isPromoting }, 'this member is being promoted');
+      if (!this.#isOutdated) this.#publish({ ...local, isPromoting }, 'this member is being promoted');
     };
     const promoted = await withHeartbeat(
       report,

@@ -56,6 +56,12 @@ export interface Promoted {
 const CONFIRM_WITHIN: Milliseconds = 10_000;
 
 /**
+ * A longer promotion suggests a slow disk. There, ALTER SYSTEM would end after the first checkpoint has begun to sync its
+ * files, and commits would wait for all of them: only the checkpointer can release them.
+ */
+const SLOW_PROMOTION: Milliseconds = 1_000;
+
+/**
  * Makes this standby the primary. The order of the steps guarantees that no acknowledged commit is lost. This holds
  * even if the old primary still runs, or if another member tries to become the primary at the same time. The steps are:
  *
@@ -107,7 +113,10 @@ export async function becomePrimary(
     const confirmedAt = monotonic();
     // Remove the barrier (step 4). This needs the advisory lock that `session` took. If the session has ended, the lock
     // is gone. In that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
-    if (!strict && session?.ended === false) await session.setNames('', signal).catch(() => undefined);
+    if (!strict && session?.ended === false) {
+      const lifting = promotedAt - claimedAt > SLOW_PROMOTION ? session.liftBarrier?.(signal) : undefined;
+      await (lifting ?? session.setNames('', signal)).catch(() => undefined);
+    }
     return {
       timeline,
       claim_ms: Math.round(claimedAt - began),

@@ -15,6 +15,9 @@ const FOLLOW_TIME: Milliseconds = 4_000;
 const BARRIER_LIMIT: Milliseconds = 10_000;
 const BARRIER_POLL_INTERVAL: Milliseconds = 50;
 
+/** This commit returns when the checkpointer has loaded the empty setting. */
+const UNTIL_RELEASED = `SELECT set_config('synchronous_commit', 'on', true), pg_logical_emit_message(true, 'pgcm', 'released')`;
+
 /**
  * Finds the slots whose standby does not stream the WAL of this timeline. A walsender that serves an older timeline
  * stops at the end of that timeline, where this server's own replay has ended.
@@ -45,7 +48,9 @@ export async function firstCheckpoint(
     const barrier = barrierAround([]);
     for (;;) {
       const [row] = await connection.query('SHOW synchronous_standby_names');
-      if (row?.['synchronous_standby_names'] !== barrier || monotonic() > end) break;
+      const names = row?.['synchronous_standby_names'];
+      if (names === '') await connection.query(UNTIL_RELEASED);
+      if (names !== barrier || monotonic() > end) break;
       if ((await sleep(BARRIER_POLL_INTERVAL, on)) === 'aborted') return;
     }
     await connection.query('CHECKPOINT');

@@ -4,8 +4,7 @@ import { quoteSetting, quoteText, type Settings } from '../settings/settings.js'
 
 const FILE = 'postgresql.auto.conf';
 
-const MARK =
-  '# pgcm has added the next lines, because ALTER SYSTEM could not write. The last value counts.\n';
+const MARK = '# pgcm has added the next lines, because the disk was full or slow. The last value counts.\n';
 
 /** Whether ALTER SYSTEM has failed because it could not write its temporary file. */
 export function isUnwritable(error: unknown): boolean {
@@ -13,8 +12,9 @@ export function isUnwritable(error: unknown): boolean {
 }
 
 /**
- * Changes settings on a full disk. ALTER SYSTEM needs room for a new file, but the last block of the present file has
- * room for more lines. The backend adds them itself, so the change cannot outlive the session's advisory lock.
+ * Changes settings on a full disk, and without a flush. ALTER SYSTEM needs room for a new file, but the last block of
+ * the present file has room for more lines. The backend adds them itself, so the change cannot outlive
+ * the session's advisory lock.
  *
  * To keep the file within that block, each call replaces the lines of the call before. A reload can come in between.
  * So the first call also adds `safe`, which stays until the next ALTER SYSTEM that works.

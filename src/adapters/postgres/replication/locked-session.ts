@@ -127,13 +127,22 @@ export class LockedSession implements ReplicationSession {
     return this.#ask(signal, (connection) => readReplicationSnapshot(connection, this.#what));
   }
 
-  async setNames(names: string, signal: AbortSignal): Promise<void> {
+  setNames(names: string, signal: AbortSignal): Promise<void> {
+    return this.#change(names, signal, () => this.#writeNames(names));
+  }
+
+  liftBarrier(signal: AbortSignal): Promise<void> {
+    // Only a superuser may append.
+    return this.#change('', signal, () => this.#appendNames('').catch(() => this.#writeNames('')));
+  }
+
+  async #change(names: string, signal: AbortSignal, write: () => Promise<void>): Promise<void> {
     await this.#privileged(
       'run ALTER SYSTEM SET synchronous_standby_names',
       `ALTER SYSTEM ON PARAMETER synchronous_standby_names TO ${this.#options.user}, and GRANT EXECUTE ON FUNCTION pg_reload_conf()`,
       signal,
       async (connection) => {
-        await this.#writeNames(connection, names);
+        await write();
         await connection.query('SELECT pg_reload_conf()');
         // Wait until this session sees the new value. This proves that the postmaster has the value too, because the
         // postmaster reloads before any session does. Every backend that starts later inherits the new value.
@@ -144,17 +153,21 @@ export class LockedSession implements ReplicationSession {
     );
   }
 
-  async #writeNames(connection: Connection, names: string): Promise<void> {
-    const settingsFor = (value: string): Settings => ({
-      ...this.#gate?.prepare(value),
-      synchronous_standby_names: value,
-    });
+  #settingsFor(names: string): Settings {
+    return { ...this.#gate?.prepare(names), synchronous_standby_names: names };
+  }
+
+  #appendNames(names: string): Promise<void> {
+    return appendSettings(this.#connection, this.#settingsFor(names), this.#settingsFor(barrierAround([])));
+  }
+
+  async #writeNames(names: string): Promise<void> {
     try {
-      for (const [name, value] of Object.entries(settingsFor(names)))
-        await connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
+      for (const [name, value] of Object.entries(this.#settingsFor(names)))
+        await this.#connection.query(`ALTER SYSTEM SET ${name} = ${quoteText(value)}`);
     } catch (error) {
       if (!isUnwritable(error)) throw error;
-      await appendSettings(connection, settingsFor(names), settingsFor(barrierAround([]))).catch(() => {
+      await this.#appendNames(names).catch(() => {
         throw new UnwritableNames('unavailable', `${this.#what}: ${describeError(error)}`);
       });
     }

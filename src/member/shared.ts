@@ -30,7 +30,7 @@ import { monotonic } from '../util/time/clock.js';
 const CLAIM_VALID_AT_MOST: Milliseconds = 30_000;
 
 /** How long a sign of progress keeps a claim valid. It covers the time to the next one, and a slow write to etcd. */
-const CLAIM_RENEWED_FOR: Milliseconds = 10_000;
+const CLAIM_RENEWED_FOR: Milliseconds = 12_000;
 
 /**
  * If etcd has not answered for this long, the entitlement record counts as unreadable. A healthy etcd is never silent

@@ -10,6 +10,7 @@ import { eventually, stays } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { type ManagedMember, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { LockedSession } from '../../src/adapters/postgres/replication/locked-session.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -111,6 +112,24 @@ describe('promoting the local PostgreSQL', () => {
     await two.member.catchesUpWith(one.member);
     return two;
   };
+
+  it('a barrier that is lifted without a flush releases the commits, and is back after a restart', async () => {
+    await one.server.promote(7, never);
+    const client = await connect(one);
+    const commit = client.query('CREATE TABLE waits (n int)');
+    await eventually(async () => (await one.member.ask(COMMITS_THAT_WAIT)) === 1);
+    const session = await LockedSession.connect(one.member.options.local, never);
+    await session.liftBarrier(never).finally(() => session.close());
+    await commit;
+    await client.end();
+    assert.match(
+      readFileSync(join(one.member.options.dataDirectory, 'postgresql.auto.conf'), 'utf8'),
+      /pgcm has added/,
+    );
+    await one.server.stop('immediate', never);
+    await one.server.start(undefined, never);
+    assert.match(String(await one.member.ask('SHOW synchronous_standby_names')), /^FIRST 1000/);
+  });
 
   it('a promotion switches to the given timeline, and blocks all commits until synchronous_standby_names is cleared', async () => {
     const position = await one.server.promote(7, never);

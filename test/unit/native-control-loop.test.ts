@@ -242,18 +242,18 @@ describe('the loop that runs PostgreSQL', () => {
   });
 
   it('a long promotion reports its progress and feeds the watchdog, but only while it advances', async () => {
-    const stalls = performance.now() + 12_000;
+    const stalls = performance.now() + 14_000;
     [promoting, effort] = [setTimeout(26_000), () => Math.min(performance.now(), stalls)];
     view = { ...standby, isRequested: true };
     loop.wake();
     await setTimeout(500);
     const before = turns;
-    await setTimeout(16_000);
+    await setTimeout(19_000);
     const texts = () =>
       new Set(shown.filter(({ isPromoting }) => isPromoting).map(({ progress }) => progress)).size;
     const atStall = [turns, texts()];
     assert.ok(turns - before >= 3 && texts() >= 3);
-    await setTimeout(9_000);
+    await setTimeout(6_000);
     assert.deepEqual([turns, texts()], atStall);
     await setTimeout(1_000);
     assert.deepEqual([shown.at(-1)?.isPromoting, shown.at(-1)?.progress], [undefined, undefined]);

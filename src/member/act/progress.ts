@@ -7,7 +7,7 @@ import { monotonic } from '../../util/time/clock.js';
 import type { LocalView } from '../observe/local-view.js';
 
 /** Each new text costs a write to etcd, and wakes all members. */
-const INTERVAL: Milliseconds = 3_000;
+const INTERVAL: Milliseconds = 5_000;
 
 /** A text is withdrawn when the work has not advanced for this long. */
 const SHOWN_FOR: Milliseconds = 30_000;

@@ -52,6 +52,7 @@ import { stop } from './process/stop.js';
 import { unsafeSettings } from './settings/unsafe-settings.js';
 import { ProgramWatch } from './process/program-watch.js';
 import { watchWork } from './process/work-watch.js';
+import { patient } from './data/patience.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
@@ -249,7 +250,9 @@ export class PostgresServer implements Server {
     // An attempt that must fail would interrupt the archive's keeper, which may be making room.
     await checkFolder(this.#options);
     await forgetNew(this.#options);
-    const acceptsConnections = await this.archive.during(() => start(this.#options, from, this.#log, signal));
+    const acceptsConnections = await this.archive.during(() =>
+      start(patient(this.#options), from, this.#log, signal),
+    );
     // After a slow start, `keepSettings` does this.
     if (acceptsConnections) {
       await withConnection(local, local.timeout, signal, capWalTimeouts).catch(async (error: unknown) => {

@@ -34,6 +34,7 @@ import {
   topologyStore,
 } from '../../daemons/parts.js';
 import { eventsOf, type ClusterEvent } from './events.js';
+import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 
 export type StatusConfig = Pick<ConfigOf<'status'>, keyof ConfigOf<'status'> & keyof ConfigOf<'report'>>;
 
@@ -126,7 +127,7 @@ export class StatusReader {
         apis: this.#connect(endpoints),
       },
       {
-        etcd: config['etcd-timeout'],
+        etcd: MOST_STRETCH * config['etcd-timeout'],
         inspection: config['health-check-timeout'],
         settle,
         patience: patienceOf(settle > 0 ? 'command' : 'view'),

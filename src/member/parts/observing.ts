@@ -35,6 +35,7 @@ export interface Observing {
   readonly logins: LoginCheck;
   readonly disk: DiskCheck;
   readonly loss: ReporterOptions['loss'];
+  readonly replies: SlowStandbys['replies'];
   readonly syncPolicy: () => SyncPolicy;
   readonly rehearsal: MemberRehearser;
   readonly sorting: SortOrderWatch | undefined;
@@ -136,6 +137,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
         : serving?.cannotServe === true
           ? 'giving-up'
           : undefined,
+    replies: slow.replies,
     syncPolicy: () => slow.applyTo(shared.syncPolicy, shared.coordination?.reports ?? [], monotonic()),
     rehearsal,
     sorting,

@@ -39,6 +39,7 @@ import {
   untilEnded,
 } from './proof.js';
 import type { ReplicationLog } from './replication-log.js';
+import type { ReplyDelays } from './reply-delays.js';
 import { StandbyHosts } from './standby-hosts.js';
 import type { Standbys } from './standbys.js';
 import { UnfitStandbys } from './unfit-standbys.js';
@@ -68,6 +69,7 @@ export interface EntitlementUpdaterOptions {
   readonly strict: boolean;
   /** Overrides `wanted` and `strict`. */
   readonly policy?: (() => SyncPolicy) | undefined;
+  readonly replies?: Pick<ReplyDelays, 'see'> | undefined;
   /** How long a standby may need for a reply, if the disks are slow. */
   readonly patience?: (() => Milliseconds) | undefined;
   readonly log: ReplicationLog;
@@ -124,6 +126,7 @@ export class EntitlementUpdater {
   async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
     const { log, serving } = this.#options;
     const look = await this.#session.look(signal);
+    this.#options.replies?.see(look, monotonic());
     const ended = await this.#endSilent(look, signal);
     const { self, matched } = this.#options;
     if (look.names === namesFor(new Set(standbysOf(own.record, self)), this.#isStrict))

@@ -44,6 +44,7 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly serving?: EntitlementUpdaterOptions['serving'];
   readonly policy?: EntitlementUpdaterOptions['policy'];
+  readonly replies?: EntitlementUpdaterOptions['replies'];
   readonly patience?: EntitlementUpdaterOptions['patience'];
   /** Whether the promotion that the record announces is known to advance. */
   readonly isClaimRenewed?: (() => boolean) | undefined;

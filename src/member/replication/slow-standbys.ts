@@ -3,12 +3,14 @@ import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { MAX_PRIORITY, type SyncPolicy } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { UnfitStandbys } from './unfit-standbys.js';
+import { ReplyDelays } from './reply-delays.js';
 
 /** A standby gets its priority back when it has kept up for this long. Each exchange stalls commits for a moment. */
 const PROBATION: Milliseconds = 300_000;
 
-/** Ranks a standby with a much slower disk as if it had the lowest priority. So zones still come first. */
+/** Ranks a much slower standby as if it had the lowest priority. So zones still come first. */
 export class SlowStandbys {
+  readonly replies = new ReplyDelays();
   readonly #suspects = new UnfitStandbys();
   readonly #slowAt = new Map<string, Milliseconds>();
 
@@ -16,7 +18,11 @@ export class SlowStandbys {
     const wasSlow = (name: string): boolean => now - (this.#slowAt.get(name) ?? -Infinity) < PROBATION;
     const standbys = reports.filter(({ name, streams }) => streams && policy.rank(name) !== undefined);
     const suspects = standbys.filter(({ name, disks: own = [] }) =>
-      standbys.some(({ disks }) => disks !== undefined && isMuchSlower(own, disks, wasSlow(name))),
+      standbys.some(
+        ({ name: other, disks }) =>
+          (disks !== undefined && isMuchSlower(own, disks, wasSlow(name))) ||
+          this.replies.isMuchLater(name, other),
+      ),
     );
     const slow = this.#suspects.lasting(
       suspects.map(({ name }) => name),

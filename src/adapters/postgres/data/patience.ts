@@ -4,7 +4,14 @@ import { optionsIn } from '../settings/conninfo.js';
 
 /** For questions in the middle of long work. There, a timeout would discard all that is done. */
 export function patient(options: ServerOptions): ServerOptions {
-  return { ...options, local: { ...options.local, timeout: Math.max(options.local.timeout, STALL_LIMIT) } };
+  return {
+    ...options,
+    local: { ...options.local, timeout: Math.max(options.local.timeout, STALL_LIMIT) },
+    // A major upgrade changes this value.
+    get configFile() {
+      return options.configFile;
+    },
+  };
 }
 
 /**

@@ -25,6 +25,7 @@ import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './rest
 import { recoveryProcesses, untilStreamEnds, type RecoveryProcesses } from './stream-end.js';
 import { whileAdvancing } from '../../../util/time/advancing.js';
 import { watchWork } from '../process/work-watch.js';
+import { patient } from '../data/patience.js';
 
 /** How long a promotion may stand still. While the standby replays WAL, it may take any time. */
 const PROMOTION_STALL: Milliseconds = 60_000;
@@ -90,11 +91,7 @@ export async function promote(
   signal: AbortSignal,
   spare?: Connection,
 ): Promise<bigint> {
-  // A question that times out would discard the whole promotion.
-  const options = {
-    ...given,
-    local: { ...given.local, timeout: Math.max(given.local.timeout, PROMOTION_STALL) },
-  };
+  const options = patient(given);
   const { local, dataDirectory, member } = options;
   const replay = watchWork(dataDirectory, ['startup']);
   const advancing = {

@@ -143,6 +143,9 @@ export function etcdSettings({
     // because pgcm keeps the leader off the primary's host.
     HEARTBEAT_INTERVAL: '100',
     ELECTION_TIMEOUT: '1000',
+    // etcd applies no request while it saves its database. By default it does so every 100 ms, which on a slow disk is
+    // nearly always. Its WAL makes each write durable anyway.
+    BACKEND_BATCH_INTERVAL: '3s',
     AUTO_COMPACTION_RETENTION: '1h',
     LOGGER: 'zap',
     LOG_LEVEL: 'warn',

@@ -31,6 +31,14 @@ describe('the etcd client when members fail', () => {
   beforeEach(async () => {
     await servers.startAll();
     await servers.etcdctl(['del', '/master']);
+    // A member that is still starting would lose its clients to another one.
+    const first = connect({ endpoints: [preferred().url] });
+    await eventually(() =>
+      first.get('/master', forever).then(
+        () => true,
+        () => false,
+      ),
+    );
   });
 
   /** The member that each client uses first. */

@@ -138,7 +138,8 @@ class Service:
             if "READY=1" in lines and self.state == "starting":
                 self.state = "ready"
             if self.state == "ready" and {"READY=1", "WATCHDOG=1"} & set(lines) and self.keys.get("watchdog"):
-                self.deadline = now() + self.keys["watchdog"]
+                asked = dict(line.partition("=")[::2] for line in lines).get("WATCHDOG_USEC", "")
+                self.deadline = now() + (int(asked) / 1_000_000 if asked.isdigit() else self.keys["watchdog"])
             if "STOPPING=1" in lines and self.state == "ready":
                 self.deadline = now() + self.keys.get("stop-timeout", 10)
 

@@ -15,6 +15,8 @@ export interface NotifyOptions {
   readonly ready?: Promise<unknown> | undefined;
   /** Returns why the daemon is stuck, or undefined if it is healthy. A stuck daemon sends no watchdog messages. */
   readonly stuck?: () => string | undefined;
+  /** How long the whole host may be paused. systemd counts that time, so its limit grows by as much. */
+  readonly pause?: (() => Milliseconds) | undefined;
   /** The process goes on after this task, so systemd must not hear that it stops. */
   readonly goesOn?: boolean;
 }
@@ -29,7 +31,7 @@ export interface NotifyOptions {
 export function sdNotify(
   env: NotifyEnvironment,
   onError: (error: unknown) => void,
-  { ready = Promise.resolve(), stuck = () => undefined, goesOn = false }: NotifyOptions = {},
+  { ready = Promise.resolve(), stuck = () => undefined, pause = () => 0, goesOn = false }: NotifyOptions = {},
 ): Service | undefined {
   if (env.NOTIFY_SOCKET === undefined || env.NOTIFY_SOCKET === '') return undefined;
   const every = watchdogInterval(env.WATCHDOG_USEC);
@@ -40,7 +42,7 @@ export function sdNotify(
     async run(signal) {
       const send = async (state: string, on: AbortSignal): Promise<void> => {
         try {
-          const { status, stderr } = await exec('systemd-notify', [state], { signal: on, timeout });
+          const { status, stderr } = await exec('systemd-notify', state.split(' '), { signal: on, timeout });
           if (status !== 0) throw new PgcmError('unavailable', `systemd-notify ${state}: ${stderr.trim()}`);
         } catch (error) {
           if (!on.aborted) onError(error);
@@ -50,7 +52,8 @@ export function sdNotify(
       if (!signal.aborted) await send('READY=1', signal);
       while (every !== undefined && (await sleep(every, signal)) === 'elapsed') {
         const why = stuck();
-        if (why === undefined) await send('WATCHDOG=1', signal);
+        if (why === undefined)
+          await send(`WATCHDOG=1 WATCHDOG_USEC=${Math.round(1_000 * (3 * every + pause()))}`, signal);
         else
           onError(
             new PgcmError(

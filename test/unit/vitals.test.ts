@@ -24,6 +24,19 @@ describe('the check for stuck loops in a daemon', () => {
     );
   });
 
+  it('asks systemd to wait longer, by the time for which the host may be paused', async () => {
+    const errors: string[] = [];
+    const life = new AbortController();
+    const running = sdNotify(
+      { NOTIFY_SOCKET: '/nonexistent', WATCHDOG_USEC: '30000' },
+      (error) => errors.push(String(error)),
+      { pause: () => 9_500 },
+    )?.run(life.signal);
+    await eventually(() => errors.some((text) => text.includes('WATCHDOG=1 WATCHDOG_USEC=9530000')));
+    life.abort();
+    await running;
+  });
+
   it('stops notifying the systemd watchdog while a loop is stuck', async () => {
     const vitals = new Vitals();
     vitals.watch('publishing', 0);

@@ -49,6 +49,7 @@ import { places } from '../../setup/places.js';
 import { proxyLookout } from './recovery.js';
 import { version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
+import { extraSilence } from '../../domain/cluster/host-probe.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config);
@@ -140,6 +141,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const watchdog = sdNotify(env, (error) => log.warn(events.watchdogError, { error: describeError(error) }), {
     ready: http?.listening,
     stuck: () => vitals.stuck,
+    pause: () => extraSilence(silence()),
   });
   try {
     const choosing = choosingEtcdMember(etcd, daemon);

@@ -51,6 +51,7 @@ import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { buildId, version } from '../../util/version.js';
 import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
+import { extraSilence } from '../../domain/cluster/host-probe.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -197,7 +198,12 @@ async function besidePostgres(opened: Opened): Promise<number> {
   try {
     const { answer, services = [] } = opened.recovery ?? {};
     const node = Object.assign(daemon.node, answer && { recovery: answer });
-    return await serve(opened, { node, services: [...daemon.services, ...services, registration] }, http);
+    return await serve(
+      opened,
+      { node, services: [...daemon.services, ...services, registration] },
+      http,
+      deciders.member,
+    );
   } finally {
     proxy.close();
     postgres.close();
@@ -248,6 +254,7 @@ async function serve(
   opened: Opened,
   { node, services }: Pick<RemoteDaemon, 'node' | 'services'>,
   http: SuperviseHttp | undefined,
+  member?: Member,
 ): Promise<number> {
   const {
     context: { config, log, signal, env },
@@ -263,6 +270,7 @@ async function serve(
   const watchdog = sdNotify(env, (error) => log.warn(events.watchdogError, { error: describeError(error) }), {
     ready: Promise.all([server.listening, http?.listening]),
     stuck: () => vitals.stuck,
+    pause: () => extraSilence(member?.observing.host.silence),
   });
   return await runDaemon(
     [server, ...services, apiTls, etcdTls, ...(http?.services ?? []), watchdog],

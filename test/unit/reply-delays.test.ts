@@ -33,6 +33,16 @@ describe('a standby that confirms commits late', () => {
     );
   });
 
+  it('loses it if its link drops packets, so that TCP repeats them again and again', () => {
+    assert.deepEqual(
+      demoted(
+        (now) => (now % 1_000 < 420 ? now % 1_000 : 1),
+        () => 1,
+      ),
+      ['pg02'],
+    );
+  });
+
   it('keeps it if the other one is slow too, or if it is only a little late', () => {
     assert.deepEqual(
       demoted(

@@ -1,6 +1,9 @@
-import { CLEARLY, SLOW_WRITE } from '../../domain/checks/disk-health.js';
+import { CLEARLY } from '../../domain/checks/disk-health.js';
 import type { ReplicationSnapshot } from '../../domain/replication/replication.js';
 import type { Milliseconds } from '../../domain/time.js';
+
+/** A delay counts only from the next look, so this mean takes many commits that wait for over 100 ms. */
+const NOTABLE: Milliseconds = 25;
 
 const WINDOW: Milliseconds = 5_000;
 
@@ -31,7 +34,7 @@ export class ReplyDelays {
 
   isMuchLater(own: string, other: string): boolean {
     const isLater = (means: ReadonlyMap<string, Milliseconds>): boolean =>
-      (means.get(own) ?? 0) >= Math.max(SLOW_WRITE, CLEARLY * (means.get(other) ?? Infinity));
+      (means.get(own) ?? 0) >= Math.max(NOTABLE, CLEARLY * (means.get(other) ?? Infinity));
     return this.#means.length === WINDOWS_IN_A_ROW && this.#means.every(isLater);
   }
 

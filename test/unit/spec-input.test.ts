@@ -63,6 +63,9 @@ describe('what an administrator types about the spec', () => {
     assert.throws(() => withSetting(EMPTY_SPEC, '', 'hang-timeout', '5s'), /option of each host/);
     assert.throws(() => withSetting(EMPTY_SPEC, 'a', 'silence-timeout', '5s'), /same on all members/);
     assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence-timeout', '10ms'), /would count as lost/);
+    assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence-timeout', '10m'), /each failover would wait/);
+    assert.throws(() => withSetting(EMPTY_SPEC, '', 'silence_timeout', '5s'), /did you mean silence-timeout/);
+    assert.deepEqual(withSetting(EMPTY_SPEC, '', 'sync.mode', 'x').settings, { 'sync.mode': 'x' });
     assert.throws(() => withAttribute(EMPTY_SPEC, 'a', 'priority', '101'), /priority/);
   });
 });

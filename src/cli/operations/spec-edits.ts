@@ -6,11 +6,17 @@ import { SHORTEST_SILENCE } from '../../domain/cluster/host-probe.js';
 import { SETTING_NAME } from '../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, memberIn, withMember, without, type Spec } from '../../domain/operations/spec.js';
 import { describeVersions, type SortOrder } from '../../domain/checks/sort-order.js';
+import { didYouMean, suggest } from '../../config/suggest.js';
+import { formatDuration } from '../../domain/spans.js';
+import type { Milliseconds } from '../../domain/time.js';
 
 /** The changes that `pgcm config` and `pgcm member set` make to a spec. Each throws PgcmError `usage`. */
 
 /** pgcm's own options that the spec can set for all hosts. */
 export const CLUSTER_OPTIONS: readonly string[] = ['sync-mode', 'sync-standbys', 'silence-timeout'];
+
+/** More is probably a slip, such as 10m for 10s. */
+const LONGEST_SILENCE: Milliseconds = 120_000;
 
 const wrong = (why: string): PgcmError => new PgcmError('usage', why);
 
@@ -53,12 +59,19 @@ export function withSetting(spec: Spec, member: string, given: string, value: st
     const silenceTimeout = value === undefined ? value : read(name, options[name].kind, value);
     if (silenceTimeout !== undefined && silenceTimeout < SHORTEST_SILENCE)
       throw wrong(`${name}: below ${SHORTEST_SILENCE}ms, healthy hosts would count as lost`);
+    if (silenceTimeout !== undefined && silenceTimeout > LONGEST_SILENCE)
+      throw wrong(
+        `${name}: each failover would wait ${formatDuration(silenceTimeout)}. The most is ${formatDuration(LONGEST_SILENCE)}`,
+      );
     return { ...spec, silenceTimeout };
   }
   if (name === 'hba') {
     if (value === undefined) throw wrong("name the rule: pgcm config unset hba='RULE'");
     return spec.hba.some(isLike(value)) ? spec : { ...spec, hba: [...spec.hba, value] };
   }
+  // Any name with a dot can be a setting of an extension.
+  const meant = name.includes('.') ? undefined : suggest(name, CLUSTER_OPTIONS);
+  if (meant !== undefined) throw wrong(`there is no setting ${quote(name)}${didYouMean(meant)}`);
   if (!SETTING_NAME.test(name)) throw wrong(notASetting(name));
   const before = member === '' ? spec.settings : memberIn(spec, member).settings;
   const settings = value === undefined ? without(before, [name]) : { ...before, [name]: value };

@@ -1,7 +1,14 @@
 import { realpath } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { ConfigOf } from '../config/options.js';
-import type { ClientWay, Failure, MemberTrials, ProxyTrials, Trial } from '../domain/checks/rehearsal.js';
+import {
+  UNSAVED,
+  type ClientWay,
+  type Failure,
+  type MemberTrials,
+  type ProxyTrials,
+  type Trial,
+} from '../domain/checks/rehearsal.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Etcd } from '../adapters/etcd/client/client.js';
 import { countProxies, proxyFailures } from '../adapters/etcd/stores/cluster/proxy-registry.js';
@@ -32,7 +39,7 @@ type ProxyConfig = Pick<
 export function proxyTrials(
   config: ProxyConfig,
   etcd: Etcd,
-  bouncers: readonly Pick<PgBouncer, 'ways'>[],
+  bouncers: readonly Pick<PgBouncer, 'ways' | 'loader'>[],
   tls: PostgresTls | undefined,
 ): ProxyTrials {
   const { 'probe-port': port, 'probe-user': user, 'probe-database': database } = config;
@@ -85,10 +92,11 @@ export function proxyTrials(
       const [way] = ways;
       const file = config['pgbouncer-config-file'];
       const unwritable = await whyNotWritable(dirname(await realpath(file).catch(() => file)));
+      const isFromMemory = bouncers.every(({ loader }) => loader.readsCopies);
       const lost = way === undefined ? [] : await lostFiles(way.tls);
       const route = (about: string, why: string): Failure => ({ part: 'route', member: '', about, why });
       return [
-        ...(unwritable === undefined ? [] : [route(file, unwritable)]),
+        ...(unwritable === undefined ? [] : [route(isFromMemory ? UNSAVED : file, unwritable)]),
         ...lost.map((path) => route(path, `PgBouncer needs ${path}, which is missing`)),
         ...(await doomed(primary, ways, signal)),
         ...(await tryOtherEtcd(etcd, primary, signal)),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
 import { describeWeighed } from '../../src/checks/findings/finding.js';
-import type { Failure } from '../../src/domain/checks/rehearsal.js';
+import { UNSAVED, type Failure } from '../../src/domain/checks/rehearsal.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -49,6 +49,14 @@ describe('the rehearsal before a switchover', () => {
   it('does not refuse for a failure that the administrator has just removed', async () => {
     stored([shutOut('pg02')]);
     assert.equal((await run()).status, 0);
+  });
+
+  it('refuses if a proxy cannot follow, but not if it only cannot save the route', async () => {
+    const route = (about: string): Failure[] => [{ part: 'route', member: '', about, why: 'read-only' }];
+    cluster.proxyFailures = () => route('/etc/pgbouncer/pgbouncer.ini');
+    assert.deepEqual([(await run()).status, cluster.primary], [3, 'pg01']);
+    cluster.proxyFailures = () => route(UNSAVED);
+    assert.deepEqual([(await run()).status, cluster.primary], [0, 'pg02']);
   });
 
   it('refuses a target with a database that accepts no login', async () => {

@@ -1,4 +1,4 @@
-import { BAD_DISK, isSameFailure, UNLOADED, type Failure } from '../../domain/checks/rehearsal.js';
+import { BAD_DISK, isSameFailure, UNLOADED, UNSAVED, type Failure } from '../../domain/checks/rehearsal.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import type { Finding } from '../../domain/cluster/switchover.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
@@ -111,7 +111,10 @@ function wordsFor(
     case 'route':
       return {
         kind: 'cannot-follow',
-        text: `its clients could not follow a new primary: ${why}`,
+        text:
+          about === UNSAVED
+            ? `its clients follow a new primary, but a restart of PgBouncer would load the old one: ${why}`
+            : `its clients could not follow a new primary: ${why}`,
         wayOut: 'remove the cause on that host',
       };
     case 'pool':
@@ -246,7 +249,10 @@ export function rehearsalFindings(facts: Facts, target: string | undefined): rea
     drawbacks.some(
       (other) => other.by === one.by && other.member === one.member && isSameFailure(one, other),
     );
-  const blocking = [...drawbacks, ...all.filter(({ part }) => part === 'route' || part === 'pool')];
+  const blocking = [
+    ...drawbacks,
+    ...all.filter(({ part, about }) => (part === 'route' && about !== UNSAVED) || part === 'pool'),
+  ];
   const others = all.filter((one) => one.member !== '' && !isDrawback(one));
   return [
     ...describeFailures(blocking).map(({ kind, subject, text, wayOut }) =>

@@ -7,8 +7,15 @@ import { forbids } from './finding.js';
 export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): readonly Finding[] {
   const wayOut =
     'check the firewall, listen_addresses, pg_hba.conf and the disk of this member; see "The primary cannot serve" in docs/troubleshooting.md';
-  return (valueOf(coordination)?.reports ?? []).flatMap((report) => [
-    ...diskFindings(report),
-    ...(report.unserved === undefined ? [] : [forbids('cannot-serve', report.name, report.unserved, wayOut)]),
-  ]);
+  return (valueOf(coordination)?.reports ?? []).flatMap((report) => {
+    const { name, unserved } = report;
+    const disks = diskFindings(report);
+    if (unserved === undefined) return disks;
+    // A disk that is the cause is named only once.
+    const cause = disks.find(({ text }) => unserved.startsWith(text));
+    return [
+      ...disks.filter((one) => one !== cause),
+      forbids('cannot-serve', name, unserved, cause?.wayOut ?? wayOut),
+    ];
+  });
 }

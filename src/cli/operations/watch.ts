@@ -88,9 +88,10 @@ function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runne
   if (phase === '') return 'waiting until another operation has ended';
   // In an upgrade, `spared` is the reserve, which matters only at the end.
   const isWatched = kind !== 'upgrade' || phase === 'rejoin';
-  const doing = reports.find(({ name }) => isWatched && name === spared)?.doing;
+  const { doing, progress: shown } = reports.find(({ name }) => isWatched && name === spared) ?? {};
   const [, percent, size] = /^copying .*: (\d+) % of (.*)$/.exec(doing ?? '') ?? [];
-  if (percent !== undefined) return `${progressBar(Number(percent))} of ${size ?? ''}`;
+  if (percent !== undefined)
+    return `${progressBar(Number(percent))} of ${size ?? ''}${shown === undefined ? '' : ` (${shown})`}`;
   const job = reports.find((one) => one.job?.kind === 'restore')?.job;
   if (job !== undefined) return `${progressBar(job.percent)} ${job.step}`;
   const working = reports.flatMap(({ name, progress }) =>

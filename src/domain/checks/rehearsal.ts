@@ -177,3 +177,6 @@ export const UNLOADED = 'unloaded edits';
 
 /** The same for a disk that hangs or fails. */
 export const BAD_DISK = 'bad disk';
+
+/** The `about` of a failure of the part `route`, if PgBouncer still gets each new route from memory. */
+export const UNSAVED = 'unsaved route';

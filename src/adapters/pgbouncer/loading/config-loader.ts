@@ -29,6 +29,10 @@ export class ConfigLoader {
     this.#console = console;
   }
 
+  get readsCopies(): boolean {
+    return this.#readsCopies;
+  }
+
   /** @param whenReady waits for a moment at which RELOAD does no harm */
   reload(whenReady: () => Promise<unknown>, signal: AbortSignal): Promise<void> {
     const { source } = this;

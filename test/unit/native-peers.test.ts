@@ -52,6 +52,25 @@ describe('asking the other members for the newest record', () => {
     assert.deepEqual(await asking.newestSeen(never), newer);
   });
 
+  it('does not hold a timeout against a member for long after its return', async (t) => {
+    let [ms, runs] = [0, true];
+    const asking = peers(() => ms, () => runs); // oxfmt-ignore
+    const life = new AbortController();
+    const running = asking.run(life.signal);
+    t.after(async () => {
+      life.abort();
+      await running;
+    });
+    await sleep(1_500, never);
+    [ms, runs] = [3_600_000, false];
+    await asking.newestSeen(never);
+    await sleep(2_000, never);
+    assert.equal(asking.answers('pg02'), false);
+    [ms, runs] = [0, true];
+    await sleep(600, never);
+    assert.equal(asking.answers('pg02'), true);
+  });
+
   describe('with a distant member of priority 0', () => {
     const older = { ...newer, counter: 8 };
     const four = ['pg01', 'pg02', 'pg03', 'pg04'].map((name) => ({

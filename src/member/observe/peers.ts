@@ -4,6 +4,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import { monotonic } from '../../util/time/clock.js';
 
 export interface PeersOptions {
   /** The name of this member. */
@@ -30,6 +32,9 @@ export interface PeersOptions {
 const FIRST_POLL_DELAY: Milliseconds = 1_000;
 const POLL_INTERVAL: Milliseconds = 10_000;
 
+/** For a silent member that runs. The primary offers its role to no silent member, so one timeout must not last. */
+const RETRY_INTERVAL: Milliseconds = 500;
+
 /**
  * How long to wait for the answer of another member. A slow member is worth waiting for, because its answer may be the
  * only proof that the record in etcd is outdated.
@@ -54,14 +59,23 @@ export class Peers implements Service {
   readonly #silent = new Set<string>();
   /** The last answer of each member that is not silent. */
   readonly #answers = new Map<string, SeenRecord | undefined>();
+  readonly #wake = new WakeUp();
 
   constructor(options: PeersOptions) {
     this.#options = options;
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const schedule = { interval: POLL_INTERVAL, first: FIRST_POLL_DELAY };
-    await periodically(schedule, signal, () => this.allSeen(signal));
+    const silent = (): readonly ListedMember[] => this.#others().filter(({ name }) => this.#silent.has(name));
+    let due = monotonic() + FIRST_POLL_DELAY;
+    const interval = (): Milliseconds =>
+      silent().length > 0 ? RETRY_INTERVAL : Math.max(1, due - monotonic());
+    await periodically({ interval, wake: this.#wake }, signal, async () => {
+      const isDue = monotonic() >= due;
+      const asked = isDue ? this.#others() : silent().filter(({ name }) => this.#options.isRunning(name));
+      await Promise.all(asked.map((member) => this.#ask(member, signal)));
+      if (isDue) due = monotonic() + POLL_INTERVAL;
+    });
   }
 
   /**
@@ -91,6 +105,7 @@ export class Peers implements Service {
       this.#answers.set(name, answer);
       return answer;
     } catch {
+      if (!this.#silent.has(name)) this.#wake.now();
       this.#silent.add(name);
       this.#answers.delete(name);
       return undefined;

@@ -40,6 +40,9 @@ import { clientCredentials } from './access.js';
  */
 const ANSWER_GRACE: Milliseconds = 1_000;
 
+/** The same while no client is paused. The server first asks etcd about the lock, and only then starts its timeout. */
+const UNHURRIED_GRACE: Milliseconds = 5_000;
+
 const CHANNEL_OPTIONS = {
   // Turn off automatic retries. Only the calling code knows whether a call is safe to retry.
   'grpc.enable_retries': 0,
@@ -199,7 +202,7 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
     },
     async prepareTarget({ member, timeout }, mandate, signal) {
       const request = { member, timeout_ms: span(timeout), ...mandateMessage(mandate) };
-      return (await call('prepare_target', request, prepareTargetResponse, timeout + ANSWER_GRACE, signal))
+      return (await call('prepare_target', request, prepareTargetResponse, timeout + UNHURRIED_GRACE, signal))
         .state;
     },
     async prepareMove(work, mandate, timeout, signal) {

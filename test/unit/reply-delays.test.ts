@@ -12,8 +12,8 @@ function demoted(...delays: readonly ((now: number) => number)[]) {
   const reports = names.map((name) => ({ ...memberReport(name), streams: true, disks: [] }));
   for (let now = 0; now < 60_000; now += 120) {
     const walsenders = delays.map(
-      (delay, at) =>
-        ({ name: names[at], state: 'streaming', flushed: BigInt(now - delay(now)) }) as Walsender,
+      (lateBy, at) =>
+        ({ name: names[at], state: 'streaming', flushed: BigInt(now - lateBy(now)) }) as Walsender,
     );
     slow.replies.see({ names: '', flushed: BigInt(now), statusInterval: 1_000, walsenders }, now);
     const { rank } = slow.applyTo({ strict: undefined, wanted: 1, rank: () => -1 }, reports, now);

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm test` and `npm run demo|playground|bench|model|simulate|torture|test:faults|package` start here. This program
+// `npm test` and `npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package` start here. This program
 // installs the dependencies, so it cannot use any dependency itself.
 import { compiled, giveToOwner, inRepository } from './lib/checkout.mjs';
 import { againAsRoot, requireMachine, requireNode } from './lib/machine.mjs';
@@ -11,7 +11,7 @@ import { packages, prepare } from './lib/setup.mjs';
 import { buildPackage, packageHelp } from './package/build.mjs';
 import { parseTestArguments } from './test/arguments.mjs';
 
-const help = `Usage: npm run demo|playground|bench|model|simulate|torture|test:faults|package -- [ARGS]
+const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package -- [ARGS]
        npm test -- [all | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
@@ -29,6 +29,7 @@ Commands (add -- --help for their options)
   model          checks the rules for promotions: simulates a small cluster, and tries every order of events, up to a
                  maximum number of steps
   simulate       runs pgcm's real code on simulated time and hosts, under random faults that a seed repeats
+  mutate         measures the tests: puts small bugs into the code, and prints those that no quick test finds
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package
@@ -72,6 +73,10 @@ const commands = {
   simulate: (args) => {
     prepare(false);
     return runProgram(compiled('test/simulation/main'), args);
+  },
+  mutate: (args) => {
+    prepare(false);
+    return runProgram(compiled('test/mutation/main'), args);
   },
   playground: (args) => {
     if (!asksForHelp(args)) requireMachine();
@@ -132,7 +137,7 @@ function asksForHelp(args) {
 
 function needsRoot(command, args) {
   if (asksForHelp(args)) return false;
-  if (['model', 'simulate', 'package', 'demo'].includes(command)) return false;
+  if (['model', 'simulate', 'mutate', 'package', 'demo'].includes(command)) return false;
   return command !== 'test' || parseTestArguments(args).needsRoot;
 }
 

@@ -12,7 +12,7 @@ import { buildPackage, packageHelp } from './package/build.mjs';
 import { parseTestArguments } from './test/arguments.mjs';
 
 const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package -- [ARGS]
-       npm test -- [all | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
+       npm test -- [gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
 has changed since the last run.
@@ -37,8 +37,13 @@ Commands (add -- --help for their options)
                  real program, the README's installation on Debian hosts, and a switchover with Pacemaker
 
 Arguments of npm test
+  gate           the tests before a release: the quick ones, the main slow ones, and those whose turn it is.
+                 Takes about an hour, and needs micromamba
+  due            the slow tests that have not passed since their subject changed
+  record         write the durations and last passes of this checkout into scripts/test/records.json, and run nothing
   all            every test; needs micromamba. If you interrupt it, the next run continues
-  changed        the tests, also slow ones, that your changes since COMMIT can affect. The default is HEAD
+  changed        the quick tests that your changes since COMMIT can affect, and the slow tests of their subjects.
+                 The default is HEAD
   PART           one or more of: lint, unit, model, simulation, contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
                  releases (the tests that depend on a version, on the other Debian release and other PostgreSQL versions)

@@ -7,7 +7,7 @@ const parts = ['lint', 'unit', 'node', 'model', 'simulation', 'contract', 'accep
 /** The parts `node` and `releases` are left out, because they only repeat these. */
 const searched = ['unit', 'model', 'simulation', 'contract', 'acceptance'];
 
-const usage = `usage: npm test -- [all | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
+const usage = `usage: npm test -- [gate | due | all | record | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
 
 /**
  * @param {readonly string[]} args
@@ -22,7 +22,8 @@ export function parseTestArguments(args) {
   const { values, positionals } = split(args);
   const chosen = choose(positionals);
   const lists = values.list === true;
-  const has = (...names) => !lists && names.some((name) => chosen.parts.includes(name));
+  if (chosen.records && args.length > 1) throw new Problem(['record takes no options', usage], 2);
+  const has = (...names) => !lists && !chosen.records && names.some((name) => chosen.parts.includes(name));
   const needsMachine = has('contract', 'acceptance', 'releases');
   return {
     ...chosen,
@@ -50,10 +51,17 @@ function choose(words) {
   const [first, ...rest] = words;
   if (first === undefined) return { parts: ['lint', ...searched], isQuick: true };
   if (first === 'all' && rest.length === 0) return { parts, resumes: true };
+  if (first === 'gate' && rest.length === 0) return { parts, isGate: true };
+  if (first === 'due' && rest.length === 0)
+    return { parts: parts.filter((part) => part !== 'lint'), isDue: true };
+  if (first === 'record' && rest.length === 0) return { parts, records: true };
   if (first === 'changed' && rest.length <= 1) return { parts, resumes: true, since: rest[0] ?? 'HEAD' };
   const pattern = parts.includes(words.at(-1)) ? undefined : words.at(-1);
   const named = pattern === undefined ? words : words.slice(0, -1);
-  if (named.some((word) => !parts.includes(word)) || ['all', 'changed'].includes(pattern))
+  if (
+    named.some((word) => !parts.includes(word)) ||
+    ['all', 'changed', 'gate', 'due', 'record'].includes(pattern)
+  )
     throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
   return {
     parts: named.length === 0 ? searched : parts.filter((part) => named.includes(part)),

@@ -50,6 +50,12 @@ describe('the order of test files', () => {
     assert.deepEqual(await starts([job('b', 1_000, 0.5), job('a', 2_000, Infinity)], 8), { b: 0, a: 1 });
   });
 
+  it('runs one installed cluster for two processors', async () => {
+    const jobs = ['a', 'b', 'c'].map((id) => ({ ...job(id, 1_000, 0.5), isInstalled: id !== 'c' }));
+    assert.deepEqual(await starts(jobs, 2), { a: 0, c: 0, b: 1 });
+    assert.deepEqual(await starts(jobs, 4), { a: 0, b: 0, c: 0 });
+  });
+
   it('starts nothing after an abort', async () => {
     assert.deepEqual(await starts([job('stops', 1_000), job('b', 1_000)], 1), { stops: 0 });
   });
@@ -146,6 +152,6 @@ describe('the results of test files', () => {
     await run('cut', { a: [], b: ['pass'] });
     assert.deepEqual((await run('cut', { a: [], b: [] })).ran, []);
     await run('cut', { a: ['fail', 'fail'] }, { key: 'two' });
-    assert.equal(new Journal(join(folder, 'cut')).lastMs('a'), 7);
+    assert.equal(new Journal(join(folder, 'cut')).lastPass('a')?.seconds, 1);
   });
 });

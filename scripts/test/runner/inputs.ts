@@ -1,4 +1,4 @@
-// Which files can change the result of a test file. This decides what `changed` runs, and which results still hold.
+// Which files can change the result of a test file. This decides which results still hold, and what `changed` may run.
 import { basename, dirname, join } from 'node:path';
 import type { Checkout } from './checkout.js';
 
@@ -42,7 +42,7 @@ export class InputFinder {
     const imported = this.#closure([test]);
     const code = this.#testCode(imported);
     const isAcceptance = test.startsWith('test/acceptance/');
-    const isSlow = isAcceptance || test.startsWith('test/contract/');
+    const isSlow = isAcceptance || test.startsWith('test/contract/') || test.endsWith('.slow.test.ts');
     if (!isAcceptance && !reachesOut.test(code)) {
       const isData = (file: string): boolean => file.startsWith('test/') && !/\.(ts|md)$/.test(file);
       const hasBundle = [...imported].some((file) => usesBundle.test(this.checkout.text(file)));

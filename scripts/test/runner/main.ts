@@ -1,5 +1,5 @@
 // `npm test`, after run.mjs has compiled the code, and so has checked the types.
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { performance } from 'node:perf_hooks';
@@ -9,23 +9,17 @@ import { repository } from '../../../playground/paths.js';
 import { attemptAll, type Attempt } from './attempts.js';
 import { Checkout } from './checkout.js';
 import { FileRunner } from './file-runner.js';
-import { isPass, Journal, type Keyed } from './journal.js';
+import { isPass, Journal } from './journal.js';
 import { lint } from './lint.js';
+import { plan, recordsOf, type Planned } from './plan.js';
+import { readRecords, recordsFile, writeRecords } from './records.js';
 import { countLine, duration, hasFailed } from './results.js';
-import { inOrder, shardOf, type Job } from './schedule.js';
-import { changedSince, select, type TestFile, type Wanted } from './selection.js';
+import { inOrder } from './schedule.js';
+import { changedSince, select, type Wanted } from './selection.js';
 import { stagesFor } from './stages.js';
 import { summary, type Row } from './summary.js';
 
-type Planned = TestFile & Job & Keyed;
-
 const resultsFolder = join(repository, 'dist/test-results');
-
-/** Seconds for each file, for checkouts that have no results yet, and for shards, which must agree. */
-const usualDurations = 'scripts/test/durations.json';
-
-/** These variables change where things are kept, or how results are judged, but no result. */
-const harmless = ['PGCM_ALLOW_SKIPPED', 'PGCM_PLAYGROUND_CACHE', 'PGCM_PLAYGROUND_DIR'];
 
 const print = (text: string): void => void process.stdout.write(text);
 const say = (line: string): void => void process.stderr.write(`pgcm: ${line}\n`);
@@ -35,13 +29,22 @@ export async function runTests(wanted: Wanted): Promise<number> {
   try {
     const checkout = new Checkout(repository, performance.timeOrigin);
     const journal = new Journal(join(resultsFolder, 'journal.jsonl'));
-    const files = plan(wanted, checkout, journal);
+    const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
+    const selected = select(wanted, stagesFor(process.env, process.versions.node), checkout, changed);
+    const files = plan(wanted, selected, checkout, { records: readRecords(repository), journal });
+    if (wanted.records === true) {
+      writeRecords(repository, recordsOf(files));
+      say(`${recordsFile} now has the results of this checkout. Commit it`);
+      return 0;
+    }
     if (files.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
     if (wanted.lists !== true) return await run(wanted, files, checkout, journal);
     for (const file of inOrder(files)) {
       const isDone = wanted.resumes === true && wanted.isFresh !== true && journal.results(file).some(isPass);
       const time = file.ms === undefined ? '?' : duration(file.ms);
-      print(`${time.padStart(9)}  ${file.id}${isDone ? ' (has a result)' : ''}\n`);
+      const turn = wanted.isGate === true && !file.isInGate ? ' (its turn)' : '';
+      const subject = file.subject === undefined ? '' : ` [${file.subject.name}]`;
+      print(`${time.padStart(9)}  ${file.id}${subject}${turn}${isDone ? ' (has a result)' : ''}\n`);
     }
     return 0;
   } catch (error) {
@@ -51,36 +54,15 @@ export async function runTests(wanted: Wanted): Promise<number> {
   }
 }
 
-function whyNoFile({ since, shard, pattern }: Wanted): string {
+function whyNoFile({ since, shard, pattern, isDue }: Wanted): string {
   const where = shard === undefined ? '' : ' in this shard';
+  if (isDue === true) return `each slow test${where} has passed since its subject changed`;
   if (since !== undefined) return `the changes since ${since} affect no test file${where}`;
   if (pattern === undefined) return `no test file is selected${where}. On Node.js 20, the part node is empty`;
   return (
     `no test file${where} has /${pattern.source}/ in its name or its text. A name has no folder and no .test.ts. ` +
     'To see all names, run: npm test -- all --list'
   );
-}
-
-function plan(wanted: Wanted, checkout: Checkout, journal: Journal): readonly Planned[] {
-  const changed = wanted.since === undefined ? undefined : changedSince(repository, wanted.since);
-  const seconds = JSON.parse(readFileSync(join(repository, usualDurations), 'utf8')) as Record<
-    string,
-    number
-  >;
-  const all = select(wanted, stagesFor(process.env, process.versions.node), checkout, changed).map((file) => {
-    const usual = seconds[file.id] ?? (file.stage.kind === 'unit' ? 1 : undefined);
-    return { ...file, ms: usual === undefined ? undefined : usual * 1000 };
-  });
-  const { shard } = wanted;
-  // Only some machines have the part `node`, so it must not change how the rest is split.
-  const groups = [true, false].map((isNode) => all.filter(({ stage }) => isNode === (stage.part === 'node')));
-  return (shard === undefined ? all : groups.flatMap((group) => shardOf(group, shard))).map((file) => {
-    const variables = Object.entries({ ...process.env, ...file.stage.environment })
-      .filter(([name]) => name.startsWith('PGCM_') && !harmless.includes(name))
-      .map((variable) => variable.join('='));
-    const key = checkout.hash(file.inputs, process.version, ...variables.sort());
-    return { ...file, key, ms: journal.lastMs(file.id) ?? file.ms };
-  });
 }
 
 async function run(
@@ -141,20 +123,6 @@ async function run(
     stoppedBy: signal.aborted ? String(signal.reason) : undefined,
     pattern: wanted.pattern,
   });
-  if (wanted.resumes === true && wanted.since === undefined && wanted.shard === undefined)
-    saveDurations(rows);
   print(text);
   return isPassed ? 0 : 1;
-}
-
-/** Writes a replacement for the usual durations. */
-function saveDurations(rows: readonly Row[]): void {
-  const entries = rows.flatMap(({ id, stage, result }) => {
-    const seconds = Math.ceil((result?.ms ?? 0) / 1000);
-    return seconds > (stage === 'unit' ? 5 : 0) && stage !== 'lint' ? [[id, seconds] as const] : [];
-  });
-  writeFileSync(
-    join(resultsFolder, 'durations.json'),
-    `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`,
-  );
 }

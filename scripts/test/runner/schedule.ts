@@ -4,6 +4,8 @@ export interface Job {
   readonly id: string;
   /** How many processors it keeps busy. Infinity means that it runs alone. */
   readonly processors: number;
+  /** Whether it boots Debian hosts. Each such cluster needs two processors at its peaks. */
+  readonly isInstalled?: boolean;
   /** How long it is expected to take, if that is known. */
   readonly ms: number | undefined;
 }
@@ -46,9 +48,13 @@ export async function runJobs<T extends Job>(
 ): Promise<void> {
   const waiting = [...jobs];
   const running = new Map<T, Promise<unknown>>();
-  const fits = (job: T): boolean =>
-    running.size === 0 ||
-    [...running.keys(), job].reduce((sum, one) => sum + one.processors, 0) <= processors;
+  const fits = (job: T): boolean => {
+    const all = [...running.keys(), job];
+    const isRoom = all.reduce((sum, one) => sum + one.processors, 0) <= processors;
+    return (
+      all.length === 1 || (isRoom && 2 * all.filter((one) => one.isInstalled === true).length <= processors)
+    );
+  };
   while (waiting.length > 0 && !signal.aborted) {
     const next = waiting.findIndex(fits);
     const [job] = next === -1 ? [] : waiting.splice(next, 1);

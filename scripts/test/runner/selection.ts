@@ -2,9 +2,11 @@
 import { execFileSync } from 'node:child_process';
 import { messageOf, PlaygroundError } from '../../../playground/errors.js';
 import type { Checkout } from './checkout.js';
+import { isFixed } from './gate.js';
 import { InputFinder } from './inputs.js';
 import type { Shard } from './schedule.js';
 import type { Kind, Stage } from './stages.js';
+import { isCodeOf, isShared, subjects, type Subject } from './subjects.js';
 
 /** The command line, as arguments.mjs has read it. */
 export interface Wanted {
@@ -12,13 +14,19 @@ export interface Wanted {
   readonly pattern?: RegExp | undefined;
   /** Only the files of `npm test`. */
   readonly isQuick?: boolean;
-  /** Only the files that the changes since this commit can affect. */
+  /** Only the files of the release gate. */
+  readonly isGate?: boolean;
+  /** Only the slow files that have not passed since their subject changed. */
+  readonly isDue?: boolean;
+  /** Only the files that the changes since this commit concern. */
   readonly since?: string;
   /** Whether the results of earlier runs count. */
   readonly resumes?: boolean;
   readonly shard?: Shard | undefined;
   readonly isFresh?: boolean;
   readonly lists?: boolean;
+  /** Updates records.json, and runs nothing. */
+  readonly records?: boolean;
   readonly needsMachine?: boolean;
 }
 
@@ -29,6 +37,13 @@ export interface TestFile {
   readonly stage: Stage;
   readonly source: string;
   readonly inputs: readonly string[];
+  /** The inputs that it is about: for a file with a subject, that subject's code and the test's own files. */
+  readonly about: readonly string[];
+  readonly subject: Subject | undefined;
+  readonly isQuick: boolean;
+  /** Whether every run of the release gate includes it. */
+  readonly isInGate: boolean;
+  readonly isInstalled: boolean;
   readonly processors: number;
   /** Runs only the tests with such a name. */
   readonly only: RegExp | undefined;
@@ -49,6 +64,9 @@ const processors = {
   acceptance: 0.75,
 };
 
+/** Among the inputs of a slow file: its own code and data, and the pages whose commands it runs. */
+const ofTests = /^test\/(?!drivers\/|surface\/)|\.md$/;
+
 export function select(
   wanted: Wanted,
   stages: readonly Stage[],
@@ -61,7 +79,7 @@ export function select(
     .flatMap((stage) =>
       checkout.files
         .filter((file) => file.startsWith(`test/${stage.kind}/`) && file.endsWith('.test.ts'))
-        .filter((source) => wanted.isQuick !== true || isQuick(stage.kind, source))
+        .filter((source) => wanted.isQuick !== true || isQuick(stage, source))
         .map((source) => ({ stage, source, name: nameOf(stage.kind, source) }))
         .filter(({ name }) => stage.files?.test(name) ?? true),
     );
@@ -74,15 +92,28 @@ export function select(
   const finder = new InputFinder(checkout);
   return chosen.flatMap(({ stage, source, name }) => {
     const { imported, include } = finder.of(source);
-    if (changed !== undefined && !changed.some(include)) return [];
+    const id = `${stage.name}: ${name}`;
+    const subject = isQuick(stage, source) ? undefined : subjects.find(({ tests }) => tests.test(name));
+    const isInGate = isQuick(stage, source) || isFixed(id);
+    const isAbout = (file: string): boolean =>
+      subject === undefined || ofTests.test(file) || isCodeOf(subject, file);
+    const selects = (file: string): boolean =>
+      include(file) && (isAbout(file) || (isInGate && isShared(file)));
+    if (changed !== undefined && !changed.some(selects)) return [];
+    const inputs = checkout.files.filter(include);
     const text = checkout.text(source);
     const usual =
       processors[imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : stage.kind];
     return {
-      id: `${stage.name}: ${name}`,
+      id,
       stage,
       source,
-      inputs: checkout.files.filter(include),
+      inputs,
+      about: inputs.filter(isAbout),
+      subject,
+      isQuick: isQuick(stage, source),
+      isInGate,
+      isInstalled: stage.kind === 'acceptance' && imported.has('playground/hosts/hosts.ts'),
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only,
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
@@ -90,12 +121,13 @@ export function select(
   });
 }
 
-function isQuick(kind: Kind, source: string): boolean {
+function isQuick({ kind, part }: Stage, source: string): boolean {
+  if (part === 'releases' || source.endsWith('.slow.test.ts')) return false;
   return ['unit', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
 }
 
 function nameOf(kind: Kind, source: string): string {
-  return source.slice(`test/${kind}/`.length).replace(/(\.quick)?\.test\.ts$/, '');
+  return source.slice(`test/${kind}/`.length).replace(/(\.quick|\.slow)?\.test\.ts$/, '');
 }
 
 /** The files that differ from the last common ancestor of `commit` and HEAD, including new and deleted ones. */

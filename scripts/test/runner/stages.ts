@@ -85,6 +85,6 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
   ];
 }
 
-function oneOf(...names: readonly string[]): RegExp {
+export function oneOf(...names: readonly string[]): RegExp {
   return new RegExp(`^(${names.join('|')})$`);
 }

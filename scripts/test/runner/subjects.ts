@@ -1,0 +1,189 @@
+// What each slow test is about. Such a test runs nearly all of pgcm, so its imports do not tell.
+import { oneOf } from './stages.js';
+
+export interface Subject {
+  readonly name: string;
+  /** The names of its slow test files, in any folder. A file has exactly one subject. */
+  readonly tests: RegExp;
+  /** The beginnings of the paths of its code. Subjects may share code. */
+  readonly code: readonly string[];
+}
+
+function subject(
+  name: string,
+  tests: readonly string[],
+  ...code: readonly (string | readonly string[])[]
+): Subject {
+  return { name, tests: oneOf(...tests), code: code.flat() };
+}
+
+function below(folder: string, names: string): readonly string[] {
+  return names.split(' ').map((name) => `${folder}/${name}`);
+}
+
+const src = (names: string): readonly string[] => below('src', names);
+const postgres = (names: string): readonly string[] => below('src/adapters/postgres', names);
+
+export const subjects: readonly Subject[] = [
+  subject(
+    'simulation',
+    ['plants|new-seeds'],
+    src('member/ proxy/ daemons/ domain/cluster/ domain/replication/ domain/routing/ adapters/etcd/'),
+    src(
+      'adapters/pgbouncer/pausing/ operations/switchover/ operations/plan operations/runner operations/phases',
+    ),
+  ),
+  subject(
+    'failover',
+    [
+      'native|native-(hazards|logins|lost-slot|network|serving|settings|starting|twin|without-etcd)',
+      'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|dependencies',
+      'diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
+    ],
+    src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),
+    postgres('server data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/'),
+  ),
+  subject(
+    'PostgreSQL',
+    [
+      'server-(?!archive|own-archive|first-rules).*',
+      'postgres(-.*)?|disk-probe|wal-disk|login-probes|stop-postgres',
+    ],
+    postgres(
+      'server files options client/ data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/',
+    ),
+    src('cli/setup/stop-postgres'),
+  ),
+  subject(
+    'switchover',
+    ['switchover|many-switchovers|faults-.*|pausing|cleanup|app-host|native-(handover|preparation)'],
+    src(
+      'operations/switchover/ cli/switchover/ cli/app-host member/api/ member/act/handover member/act/promotion',
+    ),
+    src('adapters/pgbouncer/pausing/ adapters/etcd/stores/switchover/ proxy/holding/'),
+    postgres('preparation/ promotion/ rehearsal/'),
+  ),
+  subject(
+    'clients',
+    [
+      'drivers|endpoints-installed|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
+      'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-limit|route-probe|session-.*|template-defaults',
+    ],
+    src(
+      'proxy/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
+    ),
+    src('member/publish/ setup/programs/bouncer setup/programs/endpoints'),
+    [
+      'templates/pgbouncer',
+      'templates/haproxy',
+      'systemd/pgbouncer',
+      'systemd/pgcm-pgbouncer',
+      'test/drivers/',
+    ],
+  ),
+  subject(
+    'virtual address',
+    ['vip'],
+    src('setup/vip/ setup/programs/virtual-address cli/setup/vip'),
+    'systemd/pgcm-vip',
+  ),
+  subject(
+    'etcd',
+    ['etcd-.*|native-two-clusters'],
+    src('adapters/etcd/ operations/upkeep/etcd-health operations/upkeep/turns'),
+  ),
+  subject('Pacemaker', ['(agent|pacemaker)(-.*)?'], src('managers/pacemaker/ member/director member/act/'), [
+    'agent/',
+    'templates/cluster.',
+    'systemd/pacemaker',
+  ]),
+  subject(
+    'Patroni',
+    ['patroni(-.*)?|move-in'],
+    src('managers/patroni/ setup/move/ setup/takeover/ cli/move/ domain/move/'),
+    'systemd/patroni',
+  ),
+  subject(
+    'operations',
+    ['operations|native-operations(-faults)?'],
+    src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
+    below('src/operations', 'plan phases runner restart-'),
+    below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),
+  ),
+  subject(
+    'backups',
+    [
+      'backups|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|restore)',
+      'server-(archive-.*|own-archive|first-rules)',
+    ],
+    src(
+      'cli/backup/ domain/backup/ adapters/pgbackrest/ member/act/archive-wait member/duties/archive-standing',
+    ),
+    below('src/operations', 'backup/ restore/ kinds/backup-setup kinds/restore'),
+    postgres('archive/ data/'),
+  ),
+  subject(
+    'major upgrade',
+    ['major-upgrade|native-upgrade.*'],
+    src(
+      'operations/upgrade/ operations/kinds/upgrade operations/switchover/upgrade-pause cli/operations/upgrade',
+    ),
+    src('member/act/upgrading setup/follow-version'),
+  ),
+  subject(
+    'recovery',
+    ['recover|recovery-wal|lost-(hosts|member)'],
+    src('operations/recovery/ cli/recovery/ domain/replication/recovery'),
+    below('src/daemons', 'recovery-contact proxy/recovery supervise/recovery supervise/lost-host'),
+  ),
+  subject(
+    'setup',
+    [
+      'install|units|first-day|manual|round-trip|native-takeover|move-configuration|(join|leave|remove|setup)-.*',
+    ],
+    src('setup/ cli/setup/'),
+    'systemd/',
+  ),
+  subject(
+    'certificates and API',
+    ['certificates|certificate-reload|renew|cli-tls|grpc-limits'],
+    src('setup/certificates/ operations/upkeep/ cli/setup/certificates cli/setup/renew adapters/grpc/'),
+    'proto/',
+  ),
+  subject(
+    'updates',
+    ['upgrade|debian-upgrade|os-updates|reboots|host-care'],
+    src(
+      'setup/update/ setup/debian/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
+    ),
+    postgres('process/program-copy'),
+    ['package/', 'systemd/', 'templates/released/', 'templates/policy-rc.d'],
+  ),
+  subject('packages', ['package|npm-package|lintian|pgbouncer-backport'], 'package/', 'scripts/package/'),
+  subject(
+    'status',
+    ['status|native-status|mistakes|http|(monitoring|web)-.*'],
+    src(
+      'checks/ domain/checks/ cli/status/ cli/report/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
+    ),
+    postgres('checkup/ rehearsal/'),
+    'monitoring/',
+  ),
+  subject(
+    'tools',
+    ['(playground|hosts|init)(-.*)?|bench-.*|demo'],
+    'playground/',
+    'docker/',
+    'bench/',
+    'demo/',
+  ),
+];
+
+export function isCodeOf({ code }: Subject, file: string): boolean {
+  return code.some((start) => file.startsWith(start));
+}
+
+/** Code that all subjects use, such as src/util/. A change of it selects the fixed files of the release gate. */
+export function isShared(file: string): boolean {
+  return !subjects.some((one) => isCodeOf(one, file));
+}

@@ -1,0 +1,158 @@
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { after, before, it } from 'node:test';
+import type { Hosts } from '../../playground/hosts/hosts.js';
+import {
+  bootReadmeHosts,
+  createCluster,
+  debianPackage,
+  type ReadmeHost,
+} from '../../playground/hosts/installed.js';
+import { packageFile } from '../../src/util/files/package-root.js';
+import { eventually } from '../support/eventually.js';
+import {
+  databaseHosts,
+  primaryOf,
+  sql,
+  switchOver,
+  targetOf,
+  untilWell,
+  Writers,
+} from './installed-cluster.js';
+import { checkEndpoints } from './installed-endpoints.js';
+import { releasedPackage } from '../../playground/hosts/released-package.js';
+
+export interface Release {
+  readonly commit: string;
+  /** Whether the release came without the backport of PgBouncer. */
+  readonly keepsDebiansPgbouncer: boolean;
+}
+
+export interface Upgraded {
+  readonly cluster: () => Hosts;
+  readonly switchOverUnderLoad: (on: ReadmeHost) => Promise<void>;
+}
+
+const checksum = "select count(*), md5(string_agg(word, '' order by id)) from kept";
+
+/**
+ * Declares the tests of an upgrade from a released package, host by host, while clients write on every host.
+ * @param updateSetupTests declares the tests that run when all hosts have the new package
+ */
+export function rollingUpgrade(
+  { commit, keepsDebiansPgbouncer }: Release,
+  updateSetupTests: (upgraded: Upgraded) => void,
+): void {
+  let hosts: Hosts | undefined;
+  let current: string;
+  let writers: Writers;
+  let kept: string;
+  const upgraded = new Set<ReadmeHost>();
+  const oldHost = (): ReadmeHost => databaseHosts.find((name) => !upgraded.has(name)) ?? assert.fail();
+  const cluster = (): Hosts => hosts ?? assert.fail('the hosts have not booted');
+
+  before(async () => {
+    const file = await releasedPackage(commit);
+    current = await debianPackage();
+    hosts = await bootReadmeHosts({
+      name: `t-from-${commit.slice(0, 4)}`,
+      isInstalled: true,
+      file,
+      keepsDebiansPgbouncer,
+    });
+    await createCluster(hosts, () => undefined);
+    await untilWell(hosts, 'app1');
+    await sql(
+      hosts,
+      'app1',
+      'create table kept as select id, md5(id::text) as word from generate_series(1, 10000) id',
+    );
+    kept = await sql(hosts, 'app1', checksum);
+    writers = await Writers.start(hosts, ['pg01', 'pg02', 'pg03', 'app1']);
+  });
+  after(() => hosts?.end());
+
+  /** The process ids of pgcm's proxy, and of the servers that an upgrade must not restart. */
+  async function processes(host: ReadmeHost): Promise<{ proxy: string; servers: string }> {
+    const postmaster = host === 'app1' ? ':' : 'head -n 1 /var/lib/postgresql/*/pgcm/postmaster.pid';
+    return {
+      proxy: await cluster().check(host, 'systemctl show --property=MainPID --value pgcm-proxy'),
+      servers: await cluster().check(host, `pidof pgbouncer etcd && ${postmaster}`),
+    };
+  }
+
+  async function upgrade(host: ReadmeHost): Promise<void> {
+    // After a switchover, pgcm may still be rewinding a member, which restarts its PostgreSQL.
+    await untilWell(cluster(), host);
+    const before = await processes(host);
+    await cluster().copy(current, host, '/root/pgcm.deb');
+    const said = await cluster().check(host, 'apt install --yes ./pgcm.deb', { timeoutMs: 300_000 });
+    upgraded.add(host);
+    assert.match(said, /^1 upgraded|Upgrading: 1,/m);
+    assert.equal(
+      await cluster().check(host, 'cat /usr/lib/pgcm/dist/pgcm/build.json'),
+      readFileSync(packageFile('dist/pgcm/build.json'), 'utf8'),
+    );
+    await untilWell(cluster(), host);
+    // Version 0.1.0 had neither bubblewrap, nor a unit that lets it run.
+    assert.doesNotMatch((await cluster().run(host, 'pgcm status --verbose')).stdout, /^Limit /m);
+    const now = await processes(host);
+    assert.notEqual(now.proxy, before.proxy);
+    assert.equal(now.servers, before.servers);
+  }
+
+  async function switchOverUnderLoad(on: ReadmeHost): Promise<void> {
+    await writers.untilAllWrite();
+    await switchOver(cluster(), on);
+  }
+
+  it('a switchover works before the upgrade', () => switchOverUnderLoad('pg01'));
+
+  it('after the upgrade of a standby, the primary moves to the new build, and back to the old one', async () => {
+    const standby = await targetOf(cluster(), 'pg01');
+    await upgrade(standby);
+    await switchOverUnderLoad(oldHost());
+    assert.equal(await primaryOf(cluster()), standby);
+    await switchOverUnderLoad(standby);
+  });
+
+  it('after the upgrade of the running primary, both builds can command a switchover', async () => {
+    const primary = await primaryOf(cluster());
+    await upgrade(primary);
+    await switchOverUnderLoad(oldHost());
+    await switchOverUnderLoad(primary);
+  });
+
+  it('a switchover works after the upgrade of the application host', async () => {
+    await upgrade('app1');
+    await switchOverUnderLoad(oldHost());
+  });
+
+  it('a switchover works after the upgrade of the last host', async () => {
+    const last = oldHost();
+    await upgrade(last);
+    await switchOverUnderLoad(last);
+  });
+
+  updateSetupTests({ cluster, switchOverUnderLoad });
+
+  it('no client has seen an error, and no row is lost', async () => {
+    await writers.stopAndCheck();
+    assert.equal(await sql(cluster(), 'app1', checksum), kept);
+  });
+
+  it('the upgraded cluster replaces a primary that loses power, and takes it back after a reboot', async () => {
+    await untilWell(cluster(), 'app1');
+    const lost = await primaryOf(cluster());
+    await cluster().kill(lost);
+    const isReplaced = async (): Promise<boolean> =>
+      new RegExp(`^Route .*\\((?!${lost})pg0\\d\\)`, 'm').test(
+        (await cluster().run('app1', 'pgcm status --verbose')).stdout,
+      );
+    await eventually(isReplaced, { limit: 60_000, every: 200, what: 'another member is the primary' });
+    await cluster().start(lost);
+    await untilWell(cluster(), lost);
+    await checkEndpoints(cluster(), lost);
+    assert.equal(await sql(cluster(), 'app1', checksum), kept);
+  });
+}

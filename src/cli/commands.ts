@@ -153,7 +153,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     statuses: usual,
   },
   supervise: {
-    summary: "publish the primary's address, and serve the failover API",
+    summary: "run or watch PostgreSQL, and publish the primary's address",
     about: [
       'Gets the address of the primary from the cluster manager and publishes it in etcd. Run supervise on each Postgres node. With ' +
         'Patroni, you can run it on other hosts instead. If supervise runs on a node without quorum, it does not change the published address.',

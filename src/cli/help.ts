@@ -49,7 +49,7 @@ function commandHelp(topic: Topic): string {
     [`Usage: pgcm ${topic}${argumentOf(topic)} [OPTION...]`],
     wrap(`${topic}: ${summary}.`, WIDTH),
     [examples.length === 1 ? 'Example:' : 'Examples:', ...examples.map((example) => `  ${example}`)],
-    ...(options.length === 0 ? [] : [['Options:', ...options.flatMap(optionHelp)]]),
+    ...(options.length === 0 ? [] : [['Options:', ...options.flatMap((name) => optionHelp(name, topic))]]),
     ...[...aliasTexts(topic), ...about].map((paragraph) => wrap(paragraph, WIDTH)),
     ['Exit status:', ...statuses.flatMap(([status, meaning]) => indent(`${status}: ${meaning}`, 2))],
     ...(others.length === 0
@@ -69,8 +69,9 @@ function argumentOf(topic: Topic): string {
   return parts.map((part) => (part === undefined ? '' : ` ${part}`)).join('');
 }
 
-function optionHelp(name: OptionName): readonly string[] {
-  return [optionLine(name), ...indent(declaration(name).explain, 6)];
+function optionHelp(name: OptionName, topic: Topic): readonly string[] {
+  const { explain, explainFor } = declaration(name);
+  return [optionLine(name), ...indent(explainFor?.[topic] ?? explain, 6)];
 }
 
 function optionLine(name: OptionName): string {

@@ -4,6 +4,7 @@ import type { Topic } from './commands.js';
 
 /** The commands by task, in the order of `pgcm --help`. */
 export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
+  { task: 'Run the daemons', topics: ['supervise', 'proxy'] },
   {
     task: 'Look at the cluster',
     topics: ['status', 'history', 'operations', 'report', 'show-uri', 'show-config', 'version'],
@@ -21,10 +22,8 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Come from another cluster manager', topics: ['move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
-    task: 'Run by systemd or by pgcm',
+    task: 'Internal, run by systemd or by pgcm',
     topics: [
-      'supervise',
-      'proxy',
       'renew',
       'upkeep',
       'join-service',

@@ -12,6 +12,10 @@ describe('pgcm --help', () => {
     assert.match(help(undefined), /\n\nOperate it:\n {2}failover .*\n {2}switchover /);
   });
 
+  it('gives the daemons their own group', () => {
+    assert.match(help(undefined), /daemons:\n {2}supervise .*\n {2}proxy .*\n\n/);
+  });
+
   it('fits the width of a terminal', () => {
     assert.deepEqual(help(undefined).match(/^.{81,}$/gm), null);
   });
@@ -31,7 +35,9 @@ describe('the help of a command', () => {
           declaration(name).commands.some((command) => command === topic),
           name,
         );
-        assert.ok(first.replace(/\s+/g, ' ').includes(declaration(name).explain), name);
+        const { explain, explainFor } = declaration(name);
+        const text = explainFor === undefined ? explain : explainFor[topic];
+        assert.ok(text !== undefined && first.replace(/\s+/g, ' ').includes(text), name);
         assert.doesNotMatch(others, new RegExp(`^ {2}--${name} `, 'm'));
       }
     });

@@ -13,6 +13,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly commands: readonly C[];
   /** The description for administrators. For a timeout, it also describes the effect on database clients. */
   readonly explain: string;
+  /** Replaces `explain` in the help of a command, if the meaning depends on the command. */
+  readonly explainFor?: Readonly<Record<string, string>>;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
   /** Only for a password-file option: the name of the password option that receives the file's first line. */

@@ -4,6 +4,23 @@ import { hostPort } from '../network-kinds.js';
 import { requesting, moving, looking } from './commands.js';
 import { option } from './declare.js';
 
+const TO = {
+  failover:
+    'The member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be any healthy ' +
+    'standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
+  restore:
+    'Where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore point, or latest.',
+  upgrade: 'The major version of PostgreSQL.',
+} as const;
+
+const FORCE = {
+  failover:
+    'Proceeds even if the checks find problems that could make clients wait or get errors. This option never ' +
+    'overrides a problem that could cause data loss or split brain.',
+  renew: 'Replaces the certificate now, but only if force is given as a flag.',
+} as const;
+const FORCE_OTHERS = 'Accepts what the command has refused, if its message names this option.';
+
 /** `pgcm failover`. */
 export const switchoverOptions = {
   'failover-api-endpoints': option({
@@ -140,10 +157,8 @@ export const switchoverOptions = {
     kind: text({ empty: 'allowed' }, 'NODE|TIME|VERSION'),
     default: '',
     commands: ['failover', 'restore', 'upgrade', 'init', 'create'],
-    explain:
-      'upgrade: the major version of PostgreSQL. restore, init and create: where the restore ends. Give a time with its zone, a WAL position, point:NAME for a restore ' +
-      'point, or latest. failover: the member to promote. Use the name that it has in the cluster manager. In a native cluster, it can be ' +
-      'any healthy standby. Otherwise, it must have every acknowledged commit. Defaults to the synchronous standby.',
+    explain: `failover: ${TO.failover} restore, init and create: ${TO.restore} upgrade: ${TO.upgrade}`,
+    explainFor: TO,
   }),
   'dry-run': option({
     kind: boolean(),
@@ -172,10 +187,7 @@ export const switchoverOptions = {
     kind: boolean(),
     default: false,
     commands: ['failover', 'renew', 'init', 'create', 'recover', 'move-back', ...requesting],
-    explain:
-      'failover: proceeds even if the checks find problems that could make clients wait or get errors. This option ' +
-      'never overrides a problem that could cause data loss or split brain. renew: replaces the certificate ' +
-      'now, but only if force is given as a flag. The other commands: accepts what the command has refused, if its ' +
-      'message names this option.',
+    explain: `failover: ${FORCE.failover} renew: ${FORCE.renew} The other commands: ${FORCE_OTHERS}`,
+    explainFor: { ...FORCE, recover: FORCE_OTHERS, 'move-back': FORCE_OTHERS },
   }),
 } as const;

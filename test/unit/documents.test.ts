@@ -96,9 +96,11 @@ describe('the documentation', () => {
     );
   });
 
-  it("shows how to try, test and install pgcm on the README's first screen", () => {
+  it('begins the README with the four commands, and how to try, test and install pgcm', () => {
     const lines = textOf('README.md').split('\n');
-    assert.match(lines.slice(0, 24).join('\n'), /npm run demo[^]*npm test[^]*pgcm init[^]*pgcm join/);
+    const top = lines.slice(0, 36).join('\n');
+    assert.match(top, /`pgcm supervise`[^]*`pgcm proxy`[^]*`pgcm failover`[^]*`pgcm show-config`/);
+    assert.match(top, /npm run demo[^]*--pacemaker[^]*npm test[^]*pgcm init[^]*pgcm join/);
     assert.ok(lines.length <= 100);
   });
 

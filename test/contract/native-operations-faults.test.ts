@@ -8,6 +8,7 @@ import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/co
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { seededShare } from '../support/share.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 import type { NativeCluster } from './native-cluster.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
@@ -74,7 +75,8 @@ describe('an operation whose planner or member is killed', () => {
   };
 
   for (const [what, strike, phases] of [
-    ['planner', killPlanner, ['check', 'try', 'apply', 'spare', 'standby', 'move', 'verify']],
+    // The simulation kills planners too, but has no real PostgreSQL that must recover from a crash.
+    ['planner', killPlanner, seededShare(['check', 'try', 'apply', 'spare', 'standby', 'move', 'verify'], 2)],
     ['member', crashMember, ['spare', 'standby', 'move']],
   ] as const) {
     for (const phase of phases) {

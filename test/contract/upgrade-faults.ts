@@ -9,6 +9,7 @@ import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/op
 import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { seededShare } from '../support/share.js';
 import { closeClients, connect, forever } from './etcd-support.js';
 import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
@@ -75,7 +76,7 @@ export class Strikes {
   #striking: Promise<void> | undefined;
   #roles: Roles = { from: '', spared: '' };
 
-  constructor(strike: Strike, phases: readonly string[] = PHASES) {
+  constructor(strike: Strike, phases: readonly string[]) {
     this.#strike = strike;
     this.#left = new Set(phases);
   }
@@ -139,16 +140,27 @@ async function startAgain(member: NativeMember): Promise<void> {
 
 /** The tests for the member with one role. Each role has a file, because together they would take too long. */
 export function killInEachPhase(role: string, nameOf: (roles: Roles) => string): void {
-  it(`an upgrade loses nothing, and no client sees an error, if supervise of the ${role} is killed`, async () => {
+  // Each test needs a cluster and a whole upgrade. So a quarter is one kind of fault, in every other phase.
+  const halves = [0, 1].map((half) => PHASES.filter((_, index) => index % 2 === half));
+  // With the other order for the primary, each seed has both kinds.
+  const kinds = role === 'primary' ? [testPowerLoss, testKill] : [testKill, testPowerLoss];
+  const quarters = halves.flatMap((phases) => kinds.map((test) => ({ test, phases })));
+  for (const { test, phases } of seededShare(quarters, 4)) test(role, nameOf, phases);
+}
+
+function testKill(role: string, nameOf: (roles: Roles) => string, phases: readonly string[]): void {
+  it(`an upgrade loses nothing, and no client sees an error, if supervise of the ${role} is killed in: ${phases.join(', ')}`, async () => {
     const { clientErrors } = await new Strikes(async (cluster, roles) => {
       const member = cluster.member(nameOf(roles));
       await member.stop('SIGKILL');
       await startAgain(member);
-    }).run();
+    }, phases).run();
     assert.deepEqual(clientErrors, []);
   });
+}
 
-  it(`an upgrade loses nothing if the host of the ${role} loses its power`, async () => {
+function testPowerLoss(role: string, nameOf: (roles: Roles) => string, phases: readonly string[]): void {
+  it(`an upgrade loses nothing if the host of the ${role} loses its power in: ${phases.join(', ')}`, async () => {
     await new Strikes(async (cluster, roles) => {
       const member = cluster.member(nameOf(roles));
       for (const pid of processesOf(member)) sendSignal(pid, 'SIGKILL');
@@ -156,6 +168,6 @@ export function killInEachPhase(role: string, nameOf: (roles: Roles) => string):
       // Long enough for the others to act without this member.
       await delay(6_000);
       await startAgain(member);
-    }).run();
+    }, phases).run();
   });
 }

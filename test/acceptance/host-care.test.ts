@@ -4,6 +4,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { clusterSecrets, newPassword } from '../../src/setup/certificates/cluster-secrets.js';
 import { eventually } from '../support/eventually.js';
+import { blocksIn, textOf } from '../support/manual.js';
 import { databaseHosts, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { newerPackage } from './newer-package.js';
 import { bootReadmeCluster } from './readme-disks.js';
@@ -75,10 +76,11 @@ describe('looking after the hosts of an installed cluster', () => {
 
   it('the role app gets a new password', async () => {
     await changePassword('app', 'app');
-    await eventually(() => sql(hosts, 'app1', 'select 1').then(Boolean, () => false), {
-      limit: 30_000,
-      every: 500,
-    });
+    for (const host of names)
+      await eventually(() => sql(hosts, host, 'select 1').then(Boolean, () => false), {
+        limit: 30_000,
+        every: 500,
+      });
   });
 
   it('deleting the files of the tokens ends them', async () => {
@@ -89,8 +91,10 @@ describe('looking after the hosts of an installed cluster', () => {
     assert.match(stderr, /this token is wrong, or it has expired/);
   });
 
-  it('no restart or upgrade of pgcm stops PostgreSQL', async () => {
+  it('no restart or upgrade of pgcm stops PostgreSQL, or disturbs a client', async () => {
     const primary = await primaryOf(hosts);
+    await sql(hosts, primary, `drop table if exists written_on_${primary}`);
+    const writers = await Writers.start(hosts, [primary]);
     const pid = await postmaster(primary);
     await hosts.check(primary, 'systemctl is-active pgcm-shutdown && systemctl restart pgcm-shutdown');
     // A host that had an earlier release gets the unit through the restart of pgcm-supervise.
@@ -99,6 +103,7 @@ describe('looking after the hosts of an installed cluster', () => {
     await hosts.check(primary, 'apt-get install --yes ./newer.deb', { timeoutMs: 200_000 });
     await hosts.check(primary, 'systemctl is-active pgcm-shutdown');
     assert.equal(await postmaster(primary), pid);
+    await writers.stopAndCheck();
     const policy = await hosts.check(primary, 'systemctl show --value --property OOMPolicy pgcm-supervise');
     assert.equal(policy, 'continue\n');
   });
@@ -146,8 +151,6 @@ systemctl start pgcm-proxy
 systemctl try-restart pgcm-supervise
 `;
 
-const rolePassword = `
-cut -d/ -f2 /root/passwords.sed | grep -rlFf - /etc/pgcm | xargs -r sed -i -f /root/passwords.sed
-systemctl try-restart pgcm-proxy pgcm-join.service
-rm /root/passwords.sed
-`;
+const rolePassword =
+  blocksIn(textOf('docs/security.md')).find((block) => block.includes('passwords.sed')) ??
+  assert.fail('docs/security.md has no commands that change a password');

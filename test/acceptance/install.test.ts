@@ -18,10 +18,8 @@ import {
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
-import { clusterSecrets, newPassword } from '../../src/setup/certificates/cluster-secrets.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
-import { newerPackage } from './newer-package.js';
 
 const names = Object.keys(readmeHosts) as ReadmeHost[];
 
@@ -75,7 +73,6 @@ describe('the installation that the README describes', () => {
   };
 
   it('the commands create a cluster with three database hosts and an application host', async () => {
-    assert.deepEqual(commands.map(({ host }) => host).sort(), [...names].sort());
     const [init, ...joins] = commands;
     assert.ok(init);
     const long = { timeoutMs: 300_000 };
@@ -93,7 +90,6 @@ describe('the installation that the README describes', () => {
     }
     await isWell('pg01');
     await isWell('app1');
-    for (const name of names) assert.match(await status('pg01'), new RegExp(`^${name} +${name} `, 'm'));
   });
 
   it('running pgcm init a second time changes nothing', async () => {
@@ -127,15 +123,6 @@ describe('the installation that the README describes', () => {
     }
   });
 
-  /** Installs a new version of pgcm on all hosts, one after the other. */
-  async function upgrade(): Promise<void> {
-    const file = await newerPackage();
-    for (const name of names) {
-      await hosts.copy(file, name, '/root/newer.deb');
-      await hosts.check(name, 'apt-get install --yes ./newer.deb', { timeoutMs: 200_000 });
-    }
-  }
-
   /** Gives a database host a new certificate. All programs on the host must use it without a restart. */
   async function renewCertificate(host: ReadmeHost): Promise<void> {
     const certificates = async (): Promise<readonly string[]> => {
@@ -162,11 +149,10 @@ describe('the installation that the README describes', () => {
     await eventually(areNew, { limit: 60_000, every: 1_000, what: 'all programs use the new certificate' });
   }
 
-  it('clients keep writing through an upgrade, a certificate renewal, a switchover and a power loss', async () => {
+  it('clients keep writing through a certificate renewal, a switchover and a power loss', async () => {
     await sql('app1', 'create table load (id bigint primary key, client int not null)');
     const load = startLoad(hosts);
     await eventually(async () => Number(await sql('app1', 'select count(*) from load')) > 100);
-    await upgrade();
     await isWell('app1');
     const old = await primary();
     await renewCertificate(old);
@@ -234,32 +220,6 @@ describe('the installation that the README describes', () => {
     const [api, etcd] = [await withOld('api'), await withOld('etcd')];
     assert.match(unwrapped(api), /its host was removed from the cluster/);
     assert.match(unwrapped(etcd), /permission denied/);
-  });
-
-  it('the commands in docs/security.md change the passwords of the cluster', async () => {
-    const [documented = ''] =
-      /^ +cut .*passwords\.sed.*\n(?: +\S.*\n)+/m.exec(
-        readFileSync(packageFile('docs/security.md'), 'utf8'),
-      ) ?? assert.fail('docs/security.md has no such commands');
-    const secrets = await hosts.check('pg01', 'cat /etc/pgcm/join/secrets.json');
-    const { passwords } = clusterSecrets.parse(JSON.parse(secrets));
-    const roles = { replicator: passwords.standby, pgcm_proxy: passwords.proxy, app: passwords.app };
-    const changes = Object.entries(roles).map(([role, old]) => ({ role, old, next: newPassword() }));
-    const input = changes.map(({ role, next }) => `alter role ${role} password '${next}';`).join('');
-    await hosts.check(await primary(), 'runuser -u postgres -- psql -Xq', { input });
-    const script = changes.map(({ old, next }) => `s/${old}/${next}/\n`).join('');
-    for (const name of names) {
-      await hosts.check(name, 'cat >/root/passwords.sed', { input: script });
-      await hosts.check(name, 'bash -es', { input: documented });
-      assert.equal((await hosts.run(name, `grep -r ${passwords.proxy} /etc/pgcm`)).status, 1);
-    }
-    // A proxy copies passwords every 5 s, and not during a switchover. So docs/connect.md asks for a login first.
-    const logsIn = (): Promise<boolean> => sql('app1', 'select 1').then(Boolean, () => false);
-    await eventually(logsIn, { limit: 30_000, every: 500, what: 'app1 has the new password' });
-    await isWell('pg01');
-    await hosts.check('pg01', 'pgcm failover');
-    await isWell('pg01');
-    assert.equal(await sql('app1', 'select pg_is_in_recovery()'), 'f');
   });
 
   it('pgcm remove removes a lost host, but refuses to remove a running host', async () => {

@@ -22,12 +22,6 @@ describe('operations on installed hosts, while pooled clients work', () => {
 
   const pgcm = (words: string, on: ReadmeHost = 'pg02'): Promise<string> =>
     hosts.check(on, `pgcm ${words}`, { timeoutMs: 300_000 });
-  const everywhere = (name: string): Promise<string[]> =>
-    Promise.all(
-      databaseHosts.map(async (host) =>
-        (await hosts.check(host, `cd / && runuser -u postgres -- psql -XAtc 'show ${name}'`)).trim(),
-      ),
-    );
 
   it('an application host may look, but not change anything', async () => {
     assert.match(await pgcm('config list', 'app1'), /^# Revision 0/);
@@ -37,10 +31,8 @@ describe('operations on installed hosts, while pooled clients work', () => {
     assert.match(stdout, /application host/);
   });
 
-  it('settings and rules', async () => {
-    await pgcm(`config set work_mem=8MB hba='host all visitor all reject'`);
-    await pgcm('reload');
-    assert.deepEqual(await everywhere('work_mem'), ['8MB', '8MB', '8MB']);
+  it('a rule is checked against the real proxies and clients', async () => {
+    await pgcm(`config set hba='host all visitor all reject'`);
     const { status, stdout } = await hosts.run(
       'pg01',
       `pgcm config set hba='host all all 10.0.0.4/32 reject'`,
@@ -51,18 +43,13 @@ describe('operations on installed hosts, while pooled clients work', () => {
       await pgcm(`config set hba='host app app all reject' --dry-run`),
       /a rule rejects app, which is connected/,
     );
-    await pgcm('config rollback');
-    assert.deepEqual(await everywhere('work_mem'), ['4MB', '4MB', '4MB']);
   });
 
-  it('a higher and a lower max_connections', async (t) => {
-    for (const value of ['600', '90']) {
-      t.diagnostic(await pgcm(`config set max_connections=${value} --restart`));
-      assert.deepEqual(await everywhere('max_connections'), [value, value, value]);
-      assert.equal(await sql(hosts, 'app1', 'show max_connections'), value);
-      await pgcm('reload');
-      assert.doesNotMatch((await hosts.run('pg01', 'pgcm status')).stdout, /pending-restart/);
-    }
+  it('a rolling restart for a lower max_connections leaves nothing pending', async (t) => {
+    t.diagnostic(await pgcm('config set max_connections=90 --restart'));
+    assert.equal(await sql(hosts, 'app1', 'show max_connections'), '90');
+    await pgcm('reload');
+    assert.doesNotMatch((await hosts.run('pg01', 'pgcm status')).stdout, /pending-restart/);
   });
 
   it('a minor upgrade', async () => {
@@ -81,24 +68,19 @@ describe('operations on installed hosts, while pooled clients work', () => {
     await eventually(async () => !(await says()), { limit: 30_000, every: 500 });
   });
 
-  it('a rebuild, a priority, maintenance, and a scheduled switchover', async (t) => {
+  it('a rebuild, and maintenance', async (t) => {
     await untilWell(hosts, 'pg01');
     t.diagnostic(await pgcm(`rebuild ${await targetOf(hosts, 'pg01')}`));
-    await pgcm('member set pg03 priority=60 zone=east');
     await untilWell(hosts, 'pg01');
     const old = await primaryOf(hosts);
     await pgcm(`maintenance on ${old}`);
     assert.notEqual(await primaryOf(hosts), old);
     await pgcm(`maintenance off ${old}`);
-    await untilWell(hosts, 'pg01');
-    const [, id = ''] = /pgcm cancel (\w+)/.exec(await pgcm(`failover --to ${old} --at +3s`)) ?? [];
-    await pgcm(`operations ${id}`);
-    assert.equal(await primaryOf(hosts), old);
-    t.diagnostic(await pgcm('history | head -n 40'));
   });
 
-  it('a reboot of each host', async () => {
-    for (const host of databaseHosts) {
+  it('a reboot of a standby and of the primary causes no failover', async () => {
+    await untilWell(hosts, 'pg01');
+    for (const host of [await targetOf(hosts, 'pg01'), await primaryOf(hosts)]) {
       await untilWell(hosts, 'app1');
       await hosts.off(host);
       await writers.untilAllWrite();

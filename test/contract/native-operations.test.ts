@@ -259,7 +259,8 @@ describe('operations on a native cluster', () => {
     await pgcm(0, 'cancel', id);
     assert.match(await pgcm(0, 'operations'), /^No operation/);
     assert.equal(await cluster.primary(), primary);
-    await pgcm(0, 'failover', '--to', third.name, '--at', '+2s', '--quiet-timeout', '9s');
+    const said = await pgcm(0, 'failover', '--to', third.name, '--at', '+3s', '--quiet-timeout', '9s');
+    await pgcm(0, 'operations', /pgcm cancel (\w+)/.exec(said)?.[1] ?? assert.fail(said));
     assert.equal(await cluster.primary(primary), third);
     await soon(async () => /failover --to \w+: done/.test(await pgcm(0, 'history')));
   });

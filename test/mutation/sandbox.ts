@@ -24,7 +24,8 @@ export interface Measured extends Check {
 const compiled = ['src', 'test', 'bench', 'demo', 'playground', 'scripts', 'pgcm'];
 
 export class Sandbox {
-  readonly #root = mkdtempSync(join(tmpdir(), 'pgcm-mutants-'));
+  readonly #folder = mkdtempSync(join(tmpdir(), 'pgcm-mutants-'));
+  readonly #root = mkdtempSync(join(this.#folder, 'copy-'));
 
   constructor(
     code: ReadonlyMap<string, string>,
@@ -66,7 +67,7 @@ export class Sandbox {
   }
 
   remove(): void {
-    rmSync(this.#root, { recursive: true, force: true, maxRetries: 5 });
+    rmSync(this.#folder, { recursive: true, force: true, maxRetries: 5 });
   }
 
   /** @returns the end of the output of a failure */
@@ -80,7 +81,7 @@ export class Sandbox {
     const env = {
       ...process.env,
       ...variables,
-      TMPDIR: this.#root,
+      TMPDIR: this.#folder,
       NODE_COMPILE_CACHE: join(this.#root, 'cache'),
     };
     const options = {

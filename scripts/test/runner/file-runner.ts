@@ -72,7 +72,7 @@ export class FileRunner {
       command: await this.#command(file),
       folder: repository,
       timeoutMs: limitMinutes[kind] * 60_000,
-      mayBeEmpty: file.only !== undefined,
+      mayBeEmpty: !file.isWhole,
       signal: this.signal,
       print,
       environment: {

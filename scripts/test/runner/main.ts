@@ -105,7 +105,7 @@ async function run(
     const edited = file.inputs.find((input) => checkout.isEdited(input));
     if (edited !== undefined)
       print(`   This result is not kept, because ${edited} was edited during the run.\n`);
-    return { result, isWhole: file.only === undefined && edited === undefined };
+    return { result, isWhole: file.isWhole && edited === undefined };
   };
   const verdicts = await attemptAll(files, {
     journal,

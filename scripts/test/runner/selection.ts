@@ -47,6 +47,8 @@ export interface TestFile {
   readonly processors: number;
   /** Runs only the tests with such a name. */
   readonly only: RegExp | undefined;
+  /** Whether it runs all the tests that its stage asks for. */
+  readonly isWhole: boolean;
   /** The path of a list of further Debian packages. */
   readonly packages: string | undefined;
 }
@@ -115,7 +117,8 @@ export function select(
       isInGate,
       isInstalled: stage.kind === 'acceptance' && imported.has('playground/hosts/hosts.ts'),
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
-      only,
+      only: only ?? stage.tests?.[name],
+      isWhole: only === undefined,
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });

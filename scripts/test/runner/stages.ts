@@ -11,6 +11,8 @@ export interface Stage {
   readonly kind: Kind;
   /** Selects files by name. The default is all. */
   readonly files?: RegExp;
+  /** For these files, selects tests by name. */
+  readonly tests?: Readonly<Record<string, RegExp>>;
   readonly environment?: Readonly<Record<string, string>>;
   /** The major version of Node.js, if it is not the running one. */
   readonly node?: string;
@@ -65,14 +67,16 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     plain('acceptance'),
     ...others.flatMap(({ name }) => [
       repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
-      repeated(
-        `acceptance on ${name}`,
-        'acceptance',
-        oneOf('drivers|move-in|pacemaker-switchover|package|recover'),
-        {
-          PGCM_RELEASE: name,
-        },
-      ),
+      {
+        ...repeated(
+          `acceptance on ${name}`,
+          'acceptance',
+          oneOf('drivers|move-in|pacemaker-switchover|package|recover'),
+          { PGCM_RELEASE: name },
+        ),
+        // One recovery shows that the other etcd works.
+        tests: { recover: /^on the synchronous standby/ },
+      },
     ]),
     repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')),
     repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),

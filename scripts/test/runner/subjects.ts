@@ -152,7 +152,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'updates',
-    ['upgrade|debian-upgrade|os-updates|reboots|host-care'],
+    ['upgrade|first-package|debian-upgrade|os-updates|reboots|host-care'],
     src(
       'setup/update/ setup/debian/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
     ),

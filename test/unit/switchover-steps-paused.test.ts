@@ -6,6 +6,7 @@ import { pause, requireStillPaused } from '../../src/operations/switchover/steps
 import { release } from '../../src/operations/switchover/steps/release.js';
 import { unmigrate } from '../../src/operations/switchover/steps/unmigrate.js';
 import { withNode } from '../fakes/facts.js';
+import { run } from '../fakes/switchover-run.js';
 import { limits, mandate, Stage } from '../fakes/switchover-stage.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
@@ -458,6 +459,23 @@ describe('the step `release`', () => {
         assert.deepEqual([stage.state.writable, stage.did('unmigrate')], [member, []]);
       });
     }
+  }
+
+  for (const [member, answer, routes] of [
+    ['pg02', 'unavailable', ['pg02']],
+    ['pg03', 0, ['pg02', 'pg03']],
+  ] as const) {
+    it(`resumes clients only at ${member}, which has taken over, although the check has found no topology`, async () => {
+      const context = stage.context({ promoteTimeout: 50 });
+      context.topology.read = () => Promise.resolve(undefined);
+      stage.answers('migrate', answer);
+      stage.onMove = () => undefined;
+      stage.onPause = () => (stage.primary = member);
+      for (const [index, name] of routes.entries())
+        setTimeout(() => stage.routes.put(stage.addressOf(name)), 100 + index);
+      assert.equal((await run(stage, context)).status, 5);
+      assertResumedAt(member);
+    });
   }
 
   it('prefers the address of the target that the cluster manager has named', async () => {

@@ -71,9 +71,9 @@ async function routeForClients(
   // find the node that accepts writes.
   const writable = move.kind === 'upgrade' ? move.primary : await settledNode(context, signal);
   context.writable = writable;
-  const address = addressFor(context, writable, from.address);
+  const isRight = ({ address }: Route): boolean => leadsTo(context, writable, address, from.address);
   const route = await context.watched?.route.until(
-    (reading) => (reading.kind === 'route' && reading.route.address === address ? reading.route : undefined),
+    (reading) => (reading.kind === 'route' && isRight(reading.route) ? reading.route : undefined),
     signal,
   );
   if (route === undefined) throw new PgcmError('internal', 'the route is not watched');
@@ -141,12 +141,15 @@ export async function writableNode({ facts }: SwitchoverContext, signal: AbortSi
       );
 }
 
-function addressFor(context: SwitchoverContext, writable: string, from: Address): string {
+function leadsTo(context: SwitchoverContext, writable: string, address: Address, from: Address): boolean {
   const { move, plan, facts } = context;
-  if ('target' in move && writable === move.target.name) return move.target.address;
+  const target = 'target' in move ? move.target : undefined;
+  if (writable === target?.name) return address === target.address;
+  if (writable === plan?.primary) return address === from;
   const published = facts && addressOf(facts, writable);
-  if (writable === plan?.primary || published === undefined) return from;
-  return published;
+  if (published !== undefined) return address === published;
+  // The check has found no address of this member, so pgcm can only rule out those of the others.
+  return address !== from && address !== target?.address;
 }
 
 async function releaseProxies(

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { notice } from '../../src/checks/findings/finding.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { Move, Pausing } from '../../src/operations/switchover/context.js';
@@ -130,6 +131,29 @@ const cases: readonly Case[] = [
 ];
 
 describe('the outcome and exit status of `pgcm failover`', () => {
+  for (const [step, kind, paused, status] of [
+    ['pause', 'blocker', false, 3],
+    ['pause', 'blocker', true, 4],
+    ['pause', 'sessions', false, 4],
+    ['catch-up', 'blocker', false, 4],
+  ] as const) {
+    it(`exit status ${status}: "${step}" refuses after the finding "${kind}", and ${paused ? 'clients have' : 'nobody has'} waited`, () => {
+      const findings = [notice('lag', 'pg03', '', ''), notice(kind, 'pg01', '', '')];
+      const outcome = outcomeOf(
+        { failure: failure(step, 'refused'), cleanupFailures: [], steps: [] },
+        {
+          move: moves.no,
+          plan: undefined,
+          writable: undefined,
+          pausing: paused ? pausing : undefined,
+          findings,
+        },
+        undefined,
+      );
+      assert.equal(outcome.status, status);
+    });
+  }
+
   for (const { what, result, move, paused, writable, interrupted, status, says } of cases) {
     it(`exit status ${status}: ${what}`, () => {
       const outcome = outcomeOf(

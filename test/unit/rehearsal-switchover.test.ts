@@ -130,6 +130,14 @@ describe('the rehearsal after the move', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
+  it('moves the primary back in spite of a finding that --force overrides', async () => {
+    breaksAfterMove([
+      shutOut('pg02'),
+      { part: 'route', member: '', about: 'pgbouncer.ini', why: 'read-only' },
+    ]);
+    assert.deepEqual([(await run()).status, cluster.primary], [5, 'pg01']);
+  });
+
   it('also notices a database that fails only on a primary', async () => {
     cluster.nodeFailures = (node) => (node === 'pg02' && cluster.primary === node ? [noLogin(node)] : []);
     assert.deepEqual([(await run()).status, cluster.primary], [5, 'pg01']);

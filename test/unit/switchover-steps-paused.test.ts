@@ -63,6 +63,49 @@ describe('the step `pause`', () => {
     assert.deepEqual([await stage.outcome(pause), attempts()], [['lock-lost', 0], [300]]);
   });
 
+  for (const [busy, expected] of [
+    [true, [300, 600]],
+    [false, [300]],
+  ] as const) {
+    it(`tries again only if the proxy that has failed was busy (${busy})`, async () => {
+      await stage.afterLock();
+      stage.report('app01', { pause: { ...paused, kind: 'failed', error: 'no', busy } });
+      setTimeout(() => stage.report('app01', { pause: { ...paused, attempt: 2 } }), 400);
+      assert.deepEqual(
+        [await stage.outcome(pause), attempts()],
+        [busy ? ['ok', 400] : ['timed-out', 0], expected],
+      );
+    });
+  }
+
+  it('asks no node that has a proxy, has no PgBouncer or is exempt, and waits for no exempt proxy', async () => {
+    stage.inspections.set('pg01', (found) => ({ ...found, proxy: 'app01' }));
+    stage.inspections.set('pg02', (found) => ({ ...found, bouncers: [] }));
+    stage.report('app02');
+    await stage.afterLock();
+    stage.replan({ exempt: new Set(['pg03', 'app02']) });
+    await stage.run(pause);
+    assert.deepEqual([...stage.paused], ['app01']);
+  });
+
+  it('notices a proxy that stops while the request is being written', async () => {
+    await stage.afterLock();
+    stage.report('app01');
+    stage.onPause = () => stage.proxies.remove('app01');
+    stage.requests.failure = new PgcmError('unavailable', 'no leader');
+    setTimeout(() => (stage.requests.failure = undefined), 50);
+    await assert.rejects(stage.run(pause), /stopped before they had paused their clients: app01;/);
+  });
+
+  it('pauses nobody without a valid route, and leaves nothing to undo', async () => {
+    await stage.afterLock();
+    stage.routes.putBad('not an address');
+    await assert.rejects(stage.run(pause), { code: 'refused', message: /not an address/ });
+    await stage.run(release);
+    await stage.run(unmigrate);
+    assert.deepEqual([stage.requests.written, stage.did('pause'), stage.did('unmigrate')], [[], [], []]);
+  });
+
   it('returns only when no late request can pause a node any more', async () => {
     await stage.afterLock();
     stage.answers('pause pg03', 'refused');
@@ -208,6 +251,11 @@ describe('the last check before the move', () => {
 
   for (const [what, code, happen] of [
     ['the lock is lost', 'lock-lost', () => stage.lockLost.abort(new PgcmError('lock-lost', 'expired'))],
+    [
+      'the pause of a proxy fails',
+      'conflict',
+      () => stage.report('app01', { pause: { ...paused, kind: 'failed', error: 'no' } }),
+    ],
     ['a proxy resumes', 'conflict', () => stage.report('app01')],
   ] as const) {
     it(`prevents the move if ${what} while it asks the nodes`, async () => {
@@ -397,6 +445,23 @@ describe('the step `migrate`', () => {
     });
   }
 
+  it('stops waiting when the old primary has been promoted again, and then probes nobody', async () => {
+    await stage.afterPause();
+    stage.api('pg02').probe = () => Promise.reject(new PgcmError('unavailable', 'down'));
+    const probes = stage.spy('pg02', 'probe');
+    stage.onMove = () => stage.promote('pg01');
+    assert.deepEqual([await result(), stage.warnings.length], [['conflict', 1_000, 'accepted'], 1]);
+    const { length } = probes();
+    await new Promise((resolve) => setTimeout(resolve, 100));
+    assert.equal(probes().length, length);
+  });
+
+  it('does not keep clients waiting for a target that knows no probes', async () => {
+    await stage.afterPause();
+    stage.answers('probe pg02', 'unsupported');
+    assert.deepEqual(await result(), ['unsupported', 0, 'accepted']);
+  });
+
   it('stops waiting as soon as a third member is published', async () => {
     await stage.afterPause();
     stage.onMove = () => stage.promote('pg03');
@@ -494,6 +559,14 @@ describe('the step `release`', () => {
     assertResumedAt('pg09');
   });
 
+  it('waits until the route has returned from a failed target to the old primary', async () => {
+    await afterFailedMove();
+    stage.routes.put(stage.target.address);
+    setTimeout(() => stage.promote('pg01'), 100);
+    await stage.run(release);
+    assertResumedAt('pg01');
+  });
+
   it('follows a move that happens while it is being cancelled', async () => {
     await afterFailedMove();
     stage.answers('unmigrate', 100);
@@ -557,7 +630,13 @@ describe('the step `release`', () => {
     ['stays paused', () => stage.report('app01', { pause: paused, route: newRoute })],
     ['keeps the old route', () => stage.report('app01')],
     ['has no route', () => stage.report('app01', { route: undefined })],
-    ['has disappeared', () => (stage.deaf.add('app01'), stage.proxies.remove('app01'))],
+    [
+      'has disappeared',
+      () => {
+        stage.deaf.add('app01');
+        stage.proxies.remove('app01');
+      },
+    ],
     ['has joined and stays paused', () => stage.report('app02', { pause: paused, route: newRoute })],
   ] as const) {
     it(`fails if a proxy ${what}`, async () => {

@@ -4,6 +4,7 @@ import { notice, overridable } from '../../src/checks/findings/finding.js';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { Failure } from '../../src/domain/checks/rehearsal.js';
 import { PgcmError } from '../../src/domain/errors.js';
+import { runPipeline, undoing, type SwitchoverStep } from '../../src/operations/switchover/pipeline.js';
 import { catchUp } from '../../src/operations/switchover/steps/catch-up.js';
 import { check } from '../../src/operations/switchover/steps/check.js';
 import { checkpoint } from '../../src/operations/switchover/steps/checkpoint.js';
@@ -123,6 +124,18 @@ describe('the step `checkpoint`', () => {
       assert.deepEqual(orders()[1], [mandate, limits.checkpointTimeout - durations[0]]);
     });
   }
+
+  it('refuses a move whose shutdown checkpoint would take longer than promote-timeout', async () => {
+    await stage.afterLock();
+    stage.answers('checkpoint', limits.promoteTimeout + 1);
+    await assert.rejects(stage.run(checkpoint), { code: 'refused', message: /the last checkpoint took/ });
+  });
+
+  it('makes none with --no-checkpoint', async () => {
+    await stage.afterLock({ checkpointTimeout: 'skip' });
+    await stage.run(checkpoint);
+    assert.deepEqual([stage.deeds, stage.warnings], [[], []]);
+  });
 
   it('makes none if pgcm cannot log in, and says so', async () => {
     inspectAs('pg01', ({ postgres = assert.fail() }) => ({
@@ -388,6 +401,19 @@ describe('the step `verify`', () => {
     assert.deepEqual([asked, stage.state.findings], [['pg01 0', 'pg02 0'], []]);
   });
 
+  it('refuses a new failure that only a proxy finds', async () => {
+    stage.proxyFailures = () => [failure('pg02', 'clients')];
+    stage.join('app01');
+    await stage.afterMove();
+    await assert.rejects(stage.run(verify), { code: 'refused', message: /proxy app01/ });
+  });
+
+  it('outlasts the rehearsal of a silent member', async () => {
+    await stage.afterMove();
+    Object.assign(stage.api('pg01'), { rehearse: () => new Promise(() => undefined) });
+    assert.equal((await stage.outcome(verify))[0], 'ok');
+  });
+
   it('succeeds if proxies stay silent, and names the first ten', async () => {
     const ids = Array.from({ length: 11 }, (_, index) => `app${10 + index}`);
     stage.proxyFailures = () => [];
@@ -430,4 +456,67 @@ describe('what the steps announce', () => {
   it('the time limit of migrate covers the request, the search for it and the promotion', () => {
     assert.equal(migrate.timeout?.(stage.state), 2 * limits.moveTimeout + limits.promoteTimeout);
   });
+});
+
+describe('the pipeline of steps', () => {
+  for (const [rule, failing, interruptAt, expected, failed, left] of [
+    ['runs each undo once', '', 100, 'lock pause move unpause unmove unlock', undefined, []],
+    [
+      'resumes the clients first, and goes on if that fails',
+      'move unpause',
+      100,
+      'lock pause move unpause unmove unlock',
+      'move',
+      ['unpause'],
+    ],
+    [
+      'goes on after a failed clean-up step',
+      'unpause',
+      100,
+      'lock pause move unpause unmove unlock',
+      undefined,
+      ['unpause'],
+    ],
+    [
+      'interrupts the running step, and begins no other',
+      '',
+      15,
+      'lock pause! unpause unmove unlock',
+      'move',
+      [],
+    ],
+    ['interrupts no clean-up step', '', 25, 'lock pause move! unpause unmove unlock', undefined, []],
+  ] as const) {
+    it(rule, async () => {
+      const ran: string[] = [];
+      const work = (name: string) => ({
+        name,
+        describe: () => name,
+        timeout: () => 50,
+        async run(_context: undefined, signal: AbortSignal) {
+          await new Promise((resolve) => setTimeout(resolve, 10));
+          ran.push(signal.aborted ? `${name}!` : name);
+          if (failing.split(' ').includes(name)) throw new PgcmError('refused', name);
+        },
+      });
+      const pausing: SwitchoverStep<undefined> = {
+        ...work('pause'),
+        undo: { ...work('unpause'), clientsFirst: true },
+      };
+      const steps = [
+        { ...work('lock'), undo: work('unlock') },
+        pausing,
+        { ...work('move'), undo: work('unmove') },
+        undoing(pausing),
+      ];
+      const result = await runPipeline(steps, undefined, stage.log, AbortSignal.timeout(interruptAt));
+      assert.equal(ran.join(' '), expected);
+      assert.deepEqual(
+        [result.failure?.step, result.cleanupFailures.map(({ name }) => name)],
+        [failed, left],
+      );
+      assert.notEqual(result.failure?.refuses, true);
+      assert.deepEqual(result.steps[3], { name: 'unpause', ms: 10, error: left.join() });
+    });
+  }
 });

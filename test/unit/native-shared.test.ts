@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, it, mock } from 'node:test';
 import { SharedState } from '../../src/member/shared.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/replication/entitlement.js';
+import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import { memberReport } from '../fakes/checkup.js';
 
 const record: Entitlement = {
@@ -20,9 +21,11 @@ describe('what a member knows from etcd', () => {
   let isDiskFull: boolean;
   let shared: SharedState;
   let revision: bigint;
+  let changes: number;
   let tell: (coordination: Coordination) => void;
   beforeEach(() => {
     [now, revision, stored, isDiskFull] = [1_000, 1n, undefined, false];
+    changes = 0;
     mock.method(performance, 'now', () => now);
     shared = new SharedState({
       member: 'pg02',
@@ -37,10 +40,14 @@ describe('what a member knows from etcd', () => {
         },
       },
       heardAt: () => now,
-      onChange: () => undefined,
+      onChange: () => (changes += 1),
     });
   });
-  afterEach(() => mock.restoreAll());
+  afterEach(async () => {
+    mock.restoreAll();
+    // A pending write would reach the disk of the next test.
+    await shared.remembered;
+  });
   const see = (change: Partial<Entitlement>): void => {
     revision += 1n;
     shared.see({ kind: 'record', record: { ...record, ...change }, revision });
@@ -125,5 +132,114 @@ describe('what a member knows from etcd', () => {
     assert.equal(shared.isClaimed, false);
     see({ counter: 21, highest: 30, timeline: highest, claim: { member: 'pg01', timeline: 30 } });
     assert.equal(validFor(), 2_000);
+  });
+
+  const know = async (parts: object): Promise<void> => {
+    await shared.run(new AbortController().signal);
+    tell({ members: [], moves: [], reports: [], maintenance: false, ...parts });
+  };
+
+  it('a reserved timeline is remembered across a restart, so that it is never used twice', async () => {
+    stored = { system: '7', timeline: 4, counter: 5 };
+    await shared.recall(new AbortController().signal);
+    see({ counter: 9 });
+    assert.equal(shared.trusted, undefined);
+    for (const [counter, highest] of [
+      [5, 6],
+      [7, 6],
+    ] as const) {
+      see({ counter, highest });
+      await shared.remembered;
+      assert.deepEqual(stored, { system: '7', timeline: highest, counter });
+    }
+  });
+
+  it('trust ends if the record is deleted, damaged, or restored with the same revision', () => {
+    for (const reading of [
+      { kind: 'record', record, revision: 2n },
+      { kind: 'missing', revision: 0n },
+      { kind: 'bad', why: 'no JSON', revision: 9n },
+    ] as const) {
+      see({ counter: 6 });
+      assert.ok(shared.trusted);
+      shared.see(reading);
+      assert.equal(shared.trusted, undefined);
+    }
+    assert.equal(shared.whyUntrusted, 'no JSON');
+  });
+
+  it('a request counts only for its target, and for the current primary and timeline', async () => {
+    see({ highest: 4 });
+    const move = { id: 'a', from: 'pg01', timeline: 3, to: 'pg02' };
+    for (const other of [{ from: 'pg03' }, { timeline: 4 }, { to: 'pg03' }]) {
+      await know({ moves: [{ ...move, ...other }] });
+      assert.equal(shared.requested, undefined);
+    }
+    await know({ moves: [move], reports: [memberReport('pg01', { state: 'standby' })] });
+    assert.deepEqual(shared.requested, move);
+  });
+
+  it('each new handover gives its target the full time', async () => {
+    see({});
+    for (const id of ['a', 'b']) {
+      await know({ moves: [{ id, from: 'pg01', timeline: 3, to: 'pg03', handover: 700 }] });
+      now += 5_699;
+      assert.equal(shared.isMoveYoung, true);
+      now += 1;
+      assert.equal(shared.isMoveYoung, false);
+    }
+  });
+
+  it('the source is the primary of the record, with its own address', async () => {
+    const members = [3, 1].map((at) => ({ name: `pg0${at}`, address: `10.0.0.${at}`, port: 5430 + at }));
+    await know({ members });
+    assert.equal(shared.isComplete, false);
+    see({});
+    assert.deepEqual([shared.source, shared.upstream('pg04')], [members[1], undefined]);
+  });
+
+  it('the maintenance of the cluster and of this member counts, but not that of another member', async () => {
+    const of = (name: string) => ({ spec: withMember(EMPTY_SPEC, name, { maintenance: true }) });
+    for (const [known, isOn] of [
+      [{ maintenance: true }, true],
+      [of('pg02'), true],
+      [of('pg01'), false],
+    ] as const) {
+      await know(known);
+      assert.equal(shared.maintenance, isOn);
+    }
+  });
+
+  it('each change is announced once, and the state is complete only with both of its parts', async () => {
+    see({});
+    shared.see({ kind: 'record', record, revision });
+    assert.deepEqual([changes, shared.isComplete, shared.maintenance], [1, false, false]);
+    await know({ reports: [memberReport('pg01'), memberReport('pg03')] });
+    assert.deepEqual([changes, shared.isComplete, shared.report('pg03')?.name], [2, true, 'pg03']);
+  });
+
+  it('a claim that expires or is replaced counts once, against its own member', () => {
+    const failed = () => ['pg01', 'pg03'].map((name) => shared.failedClaims(name));
+    for (const counter of [6, 7]) see({ counter, highest: 4, claim: { member: 'pg03', timeline: 4 } });
+    assert.deepEqual(failed(), [0, 0]);
+    now += 2_000;
+    assert.deepEqual(failed(), [0, 1]);
+    see({ counter: 8, highest: 5, claim: { member: 'pg01', timeline: 5 } });
+    assert.deepEqual(failed(), [0, 1]);
+  });
+
+  it('a primary that has stopped for an upgrade keeps the others waiting for 5 s, and only while its pgcm runs', async () => {
+    see({});
+    const returning = async (kind: string, phase: string, name = 'pg01') => {
+      await know({ operations: [{ kind, phase }], reports: [memberReport(name)] });
+      return shared.returning;
+    };
+    assert.equal(await returning('upgrade', 'pause'), undefined);
+    assert.equal(await returning('rebuild', 'start'), undefined);
+    assert.equal(await returning('upgrade', 'start', 'pg03'), undefined);
+    now += 4_999;
+    assert.equal(await returning('upgrade', 'start'), 'pg01');
+    now += 1;
+    assert.equal(shared.returning, undefined);
   });
 });

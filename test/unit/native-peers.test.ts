@@ -71,6 +71,67 @@ describe('asking the other members for the newest record', () => {
     assert.equal(asking.answers('pg02'), true);
   });
 
+  it('finds the newest record whichever member has seen it, including this one', async () => {
+    const three = ['pg01', 'pg02', 'pg03'].map((name) => ({
+      name,
+      host: name,
+      address,
+      port: 5432,
+      api: '',
+    }));
+    for (const { name: witness } of three) {
+      const seenBy = (name: string) => (name === witness ? newer : { ...newer, counter: 8 });
+      const asking = new Peers({
+        ...{ member: 'pg01', members: () => three, isRunning: () => false, seen: () => seenBy('pg01') },
+        ask: async ({ name }, signal) => {
+          await sleep(name === witness ? 900 : 1, signal);
+          signal.throwIfAborted();
+          return seenBy(name);
+        },
+      });
+      assert.deepEqual(await asking.newestSeen(never), newer);
+      assert.ok((await asking.allSeen(never)).includes(newer));
+      assert.ok(asking.lastSeen.includes(newer));
+    }
+  });
+
+  it('counts an answer even if another request to that member fails meanwhile', async () => {
+    const three = ['pg01', 'pg02', 'pg03'].map((name) => ({
+      name,
+      host: name,
+      address,
+      port: 5432,
+      api: '',
+    }));
+    let isDown = false;
+    const asking = new Peers({
+      ...{ member: 'pg01', members: () => three, isRunning: () => true, seen: () => undefined },
+      ask: async ({ name }, signal) => {
+        if (name === 'pg02' && !isDown) return newer;
+        if (name === 'pg03') await sleep(500, signal);
+        throw new Error('connection refused');
+      },
+    });
+    const newest = asking.newestSeen(never);
+    await sleep(100, never);
+    isDown = true;
+    assert.deepEqual(await asking.allSeen(never), []);
+    assert.deepEqual(await newest, newer);
+  });
+
+  it('returns no incomplete result after an abort', async () => {
+    const asking = peers(() => 300, () => true); // oxfmt-ignore
+    await assert.rejects(asking.allSeen(AbortSignal.timeout(10)));
+    await assert.rejects(asking.newestSeen(AbortSignal.timeout(10)));
+  });
+
+  it('keeps the answers for a handover fresh by asking every ten seconds', async () => {
+    let asked = 0;
+    const asking = peers(() => (asked += 1), () => true); // oxfmt-ignore
+    await asking.run(AbortSignal.timeout(12_000));
+    assert.deepEqual([asked, asking.lastSeen], [2, [newer]]);
+  });
+
   describe('with a distant member of priority 0', () => {
     const older = { ...newer, counter: 8 };
     const four = ['pg01', 'pg02', 'pg03', 'pg04'].map((name) => ({

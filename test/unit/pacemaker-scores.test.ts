@@ -47,6 +47,15 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     assert.equal(score({}, { record: undefined }), '-INFINITY');
   });
 
+  it('a member that is not entitled gets -INFINITY in every state', () => {
+    const starting = { state: 'starting', timeline: 0, streams: false, position: 9n, isKnown: true } as const;
+    const local = { ...starting, recovery: 'waits' } as const;
+    assert.equal(score({}, { member: 'pg03' }), '-INFINITY');
+    assert.equal(score({}, { member: 'pg03', local }), '-INFINITY');
+    assert.equal(score({}, { local }), 70);
+    assert.equal(score({}, { local: starting, comesBack: true }), '-INFINITY');
+  });
+
   it('a crashed primary gets -INFINITY at once; a primary that is stopped for a switchover keeps its score', () => {
     const died = { member: 'pg01', hasSuccessor: true };
     assert.equal(score({ state: 'stopped' }, died), '-INFINITY');

@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { planFor, type EntitlementSituation } from '../../src/domain/replication/entitlement-plan.js';
-import { listOf } from '../../src/domain/replication/synchronous-names.js';
+import {
+  barrierAround,
+  followsBarrier,
+  followsList,
+  isBarrier,
+  listOf,
+  MAX_STANDBYS,
+  standbysIn,
+  standbysNeededBy,
+} from '../../src/domain/replication/synchronous-names.js';
 import { UnfitStandbys } from '../../src/member/replication/unfit-standbys.js';
 
 describe('standbys that could not take over', () => {
@@ -45,5 +54,58 @@ describe('standbys that could not take over', () => {
     assert.deepEqual(unfit.lasting(['b', 'c'], 0), []);
     assert.deepEqual(unfit.lasting(['b'], 4_000), []);
     assert.deepEqual(unfit.lasting(['b', 'c'], 5_000), ['b']);
+  });
+
+  it('the lowest rank wins among those that can, and a standby without a rank is never entitled', () => {
+    const ranked = (ranks: Record<string, number>, more: Partial<EntitlementSituation> = {}) =>
+      entitled({ couldTakeOver: () => true, replaceable: [], rank: (name) => ranks[name], ...more });
+    assert.deepEqual(ranked({ b: 2, c: 3, d: 1 }, { wanted: 3 }), ['d', 'b', 'c']);
+    assert.deepEqual(ranked({ b: 2, c: 1 }, { couldTakeOver: () => false }), ['b']);
+    assert.deepEqual(ranked({ d: 1 }, { wanted: 3, preferred: 'c' }), ['d']);
+  });
+
+  it('a lost standby is removed if there is no other', () => {
+    const { kind, removed } = planFor({ ...situation, there: new Set(), candidates: [] });
+    assert.deepEqual([kind, removed], ['shrink', ['b']]);
+  });
+});
+
+describe('synchronous_standby_names', () => {
+  it('a list makes commits wait for all its standbys, in whatever order they are given', () => {
+    assert.equal(listOf(['pg-3', 'pg-2']), 'FIRST 2 ("pg-2", "pg-3")');
+    assert.equal(listOf([]), '');
+  });
+
+  it('a barrier needs more standbys than can connect', () => {
+    assert.equal(barrierAround([]), 'FIRST 1000 (pgcm_barrier)');
+    assert.equal(barrierAround(['b']), `FIRST 1000 (${'pgcm_barrier, '.repeat(MAX_STANDBYS)}"b")`);
+  });
+
+  it('sync_priority tells the longest list from a barrier', () => {
+    const places = [0, 1, MAX_STANDBYS, MAX_STANDBYS + 1];
+    assert.deepEqual(places.filter(followsList), [1, MAX_STANDBYS]);
+    assert.deepEqual(places.filter(followsBarrier), [MAX_STANDBYS + 1]);
+  });
+
+  it('lists and barriers can be read back', () => {
+    for (const names of [[], ['pg02', 'pg03']]) {
+      const values = [listOf(names), barrierAround(names)];
+      assert.deepEqual(values.map(standbysIn), [names, names]);
+      assert.deepEqual(values.map(isBarrier), [false, true]);
+    }
+  });
+
+  it('the number of needed standbys is read from every syntax of PostgreSQL', () => {
+    const needed = {
+      '': 0,
+      ' ': 0,
+      '*': 1,
+      'a, b': 1,
+      '"a2(b)"': 1,
+      '2(a, b)': 2,
+      ' any  3 (*)': 3,
+      'FIRST 12 (*)': 12,
+    };
+    for (const [names, count] of Object.entries(needed)) assert.equal(standbysNeededBy(names), count, names);
   });
 });

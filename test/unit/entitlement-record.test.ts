@@ -1,6 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { withEntitled, type Entitlement } from '../../src/domain/replication/entitlement.js';
+import {
+  MEMBER_NAME,
+  requireRecord,
+  whyOlder,
+  withEntitled,
+  type Entitlement,
+} from '../../src/domain/replication/entitlement.js';
 import { hasCode } from '../../src/domain/errors.js';
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 
@@ -69,5 +75,43 @@ describe('the record of who may be promoted', () => {
       counter: 43,
       entitled: new Map([['pg01', 1n]]),
     });
+  });
+
+  it('is trusted only if neither its counter nor its highest timeline is below what a member has seen', () => {
+    const why = (counter: number, timeline: number) =>
+      whyOlder(record, { system: record.system, counter, timeline });
+    assert.deepEqual(
+      [why(42, 6), why(41, 5), whyOlder(record, undefined)],
+      [undefined, undefined, undefined],
+    );
+    assert.match(why(43, 6) ?? '', /already seen counter 43/);
+    assert.match(why(41, 7) ?? '', /already seen .* timeline 7/);
+  });
+
+  it('is trusted across a major upgrade only if it descends from the known system, and has a higher counter', () => {
+    // After an upgrade and the way back, the present system is a former one too.
+    const upgraded = { ...record, formerSystems: [record.system, '6'] };
+    const why = (system: string, counter: number) => whyOlder(upgraded, { system, counter, timeline: 9 });
+    assert.equal(why('6', 41), undefined);
+    assert.match(why('6', 42) ?? '', /record of system 6/);
+    assert.match(why('5', 41) ?? '', /record of system 5/);
+    assert.match(why(record.system, 41) ?? '', /timeline 9/);
+  });
+
+  it('causes a conflict if it is required, but missing or damaged', () => {
+    assert.throws(() => requireRecord({ kind: 'missing', revision: 0n }), {
+      code: 'conflict',
+      message: /no record/,
+    });
+    assert.throws(() => requireRecord({ kind: 'bad', why: 'not JSON', revision: 1n }), {
+      code: 'conflict',
+      message: 'not JSON',
+    });
+  });
+
+  it('allows only member names that PostgreSQL does not truncate, and that need no escaping', () => {
+    for (const name of ['a', '1.B_c-d', 'a'.repeat(63)]) assert.match(name, MEMBER_NAME);
+    for (const name of ['', '*', '-a', 'a"', 'a b', 'a\n', 'a'.repeat(64)])
+      assert.doesNotMatch(name, MEMBER_NAME);
   });
 });

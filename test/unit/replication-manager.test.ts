@@ -1,19 +1,23 @@
 import assert from 'node:assert/strict';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { afterEach, beforeEach, describe, it, mock } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { parseAddress } from '../../src/domain/address.js';
 import type { Entitlement, SeenRecord } from '../../src/domain/replication/entitlement.js';
 import { events } from '../../src/domain/events.js';
 import { UnwritableNames } from '../../src/domain/replication/replication.js';
 import type { ServingWatch } from '../../src/domain/checks/serving.js';
 import { barrierAround, listOf } from '../../src/domain/replication/synchronous-names.js';
-import { ReplicationManager } from '../../src/member/replication/replication-manager.js';
+import {
+  ReplicationManager,
+  type ReplicationManagerOptions,
+} from '../../src/member/replication/replication-manager.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
-import { FakePrimary } from '../fakes/replication.js';
+import { FakePrimary, FakeSession } from '../fakes/replication.js';
 import { eventually, stays } from '../support/eventually.js';
-import { useVirtualTime } from '../support/virtual-time.js';
+import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
-useVirtualTime({ limit: 40_000 });
+useVirtualTime({ limit: 70_000 });
 
 const confirmed: Entitlement = {
   ...{ system: '7', counter: 1, primary: 'pg01', timeline: 1, claim: undefined, highest: 1 },
@@ -46,21 +50,24 @@ describe('the replication manager', () => {
   });
   afterEach(() => stop());
 
-  const manage = ({
-    wanted = 1,
-    strict = false,
-    role = { timeline: 1 },
-    seen,
-    serving,
-    onConfirmed = () => undefined,
-  }: {
-    wanted?: number;
-    strict?: boolean;
-    seen?: SeenRecord | undefined;
-    serving?: ServingWatch;
-    role?: { timeline: number | undefined };
-    onConfirmed?: () => void;
-  } = {}): ReplicationManager => {
+  const manage = (
+    {
+      wanted = 1,
+      strict = false,
+      role = { timeline: 1 },
+      seen,
+      serving,
+      onConfirmed = () => undefined,
+    }: {
+      wanted?: number;
+      strict?: boolean;
+      seen?: SeenRecord | undefined;
+      serving?: ServingWatch;
+      role?: { timeline: number | undefined };
+      onConfirmed?: () => void;
+    } = {},
+    more: Partial<ReplicationManagerOptions> = {},
+  ): ReplicationManager => {
     const manager = new ReplicationManager({
       ...{ store, replication: primary, wanted, strict, log, serving },
       onConfirmed,
@@ -73,6 +80,7 @@ describe('the replication manager', () => {
       seen: () => Promise.resolve(seen),
       localName: () => Promise.resolve('pg01'),
       addressOf: () => parseAddress('10.0.0.1'),
+      ...more,
     });
     const end = new AbortController();
     const running = manager.run(end.signal);
@@ -501,5 +509,236 @@ describe('the replication manager', () => {
     // The manager under test has lost its session. It must reconnect, and then remove the lost standby.
     primary.goes('pg02');
     await entitles();
+  });
+
+  /** Starts with pg02 as the entitled standby. */
+  const steady = async (more: Partial<ReplicationManagerOptions> = {}): Promise<ReplicationManager> => {
+    store.put({ ...confirmed, entitled: new Map([...confirmed.entitled, ['pg02', 0x1000n]]) });
+    primary.set(listOf(['pg02']));
+    primary.comes('pg02');
+    const manager = manage({}, more);
+    await delay(1);
+    did.length = 0;
+    return manager;
+  };
+  const claim = (member: string, timeline: number): void =>
+    store.put({ ...store.record, claim: { member, timeline }, highest: timeline });
+  const leftBecause = (): string =>
+    log
+      .of(events.entitlementLeft)
+      .map((line) => line['why'])
+      .join();
+
+  it('knows, confirms and claims nothing without a record', async () => {
+    const manager = manage({}, { store: Object.assign(store, { follow: () => Promise.resolve() }) });
+    for (const reading of [undefined, store.reading, { kind: 'bad', why: '', revision: 1n } as const]) {
+      if (reading) manager.see(reading);
+      await delay(1);
+      assert.equal(manager.known, reading);
+      assert.deepEqual(
+        [manager.exists, manager.manages, manager.confirms('7'), manager.claims('7')],
+        [false, false, false, false],
+      );
+    }
+    assert.deepEqual(log.lines, []);
+  });
+
+  it('is not confirmed again by a late report of an older record, but notices a deletion', async () => {
+    const manager = await steady();
+    const older = store.reading;
+    store.put({ ...store.record, primary: 'pg02' });
+    manager.see(older);
+    assert.equal(manager.confirms('7'), false);
+    store.put(undefined);
+    assert.equal(manager.exists, false);
+  });
+
+  it('knows its own writes without the watch, and announces the confirmation only once', async () => {
+    const onConfirmed = mock.fn();
+    store.follow = (onReading) => {
+      onReading(store.reading);
+      return Promise.resolve();
+    };
+    const manager = await steady({ onConfirmed });
+    assert.equal(onConfirmed.mock.callCount(), 1);
+    primary.goes('pg02');
+    await entitles();
+    assert.deepEqual([manager.known, onConfirmed.mock.callCount()], [store.reading, 1]);
+  });
+
+  it('takes a claim as its own only if both the member and the timeline match', async () => {
+    const manager = await steady({ role: { timeline: 2, now: () => undefined } });
+    assert.equal(manager.claims('7'), false);
+    for (const [member, timeline, isOwn] of [
+      ['pg02', 2, false],
+      ['pg01', 3, false],
+      ['pg01', 2, true],
+    ] as const) {
+      claim(member, timeline);
+      assert.deepEqual([manager.claims('7'), manager.confirms('7')], [isOwn, false]);
+    }
+  });
+
+  it('refreshes the cached role if the record is ahead of it, and starts soon after it matches', async () => {
+    const role = { timeline: undefined as number | undefined, now: mock.fn() };
+    const manager = await steady({ role });
+    store.put(store.record);
+    await delay(1);
+    assert.deepEqual([role.now.mock.callCount(), primary.sessions], [1, 0]);
+    role.timeline = 1;
+    await delay(60);
+    assert.equal(manager.manages, true);
+    store.put(store.record);
+    store.put({ ...store.record, primary: 'pg02', timeline: 2 });
+    assert.equal(role.now.mock.callCount(), 1);
+  });
+
+  for (const identity of [{ inRecovery: true }, { timeline: 2 }]) {
+    it(`leaves the barrier alone if PostgreSQL contradicts the cached role: ${JSON.stringify(identity)}`, async () => {
+      primary.identity = { ...primary.identity, ...identity };
+      primary.names = barrierAround([]);
+      store.put(confirmed);
+      manage();
+      await delay(100);
+      assert.deepEqual(did, []);
+      assert.ok(primary.sessions <= 3, 'it must not reconnect without a pause');
+    });
+  }
+
+  for (const change of [{ primary: 'pg02' }, { timeline: 2 }, { system: '8' }]) {
+    it(`releases the lock at once when the record changes to ${JSON.stringify(change)}`, async () => {
+      await steady();
+      store.put({ ...store.record, ...change });
+      await delay(1);
+      assert.equal(primary.holder, undefined);
+      assert.match(leftBecause(), /another primary or timeline/);
+    });
+  }
+
+  it('leaves the record alone for two seconds after each claim of another member', async () => {
+    await steady();
+    primary.goes('pg02');
+    for (const timeline of [2, 3]) {
+      claim('pg02', timeline);
+      await delay(1_900);
+      assert.deepEqual(did, []);
+    }
+    await delay(300);
+    assert.equal(primary.names, '');
+  });
+
+  it('does not wait for a claim of its own member', async () => {
+    await steady();
+    primary.goes('pg02');
+    claim('pg01', 2);
+    await delay(1);
+    assert.equal(primary.names, '');
+  });
+
+  it('leaves the record alone for as long as a claim is renewed', async () => {
+    let isRenewed = true;
+    await steady({ isClaimRenewed: () => isRenewed });
+    primary.goes('pg02');
+    claim('pg02', 2);
+    await delay(1);
+    blockFor(60_000);
+    await delay(200);
+    assert.deepEqual(did, []);
+    isRenewed = false;
+    await entitles();
+  });
+
+  it('tries to remove an abandoned claim only once in 30 seconds', async () => {
+    await steady();
+    claim('pg02', 2);
+    store.isFull = true;
+    for (const attempts of [0, 1, 2]) {
+      if (attempts > 0) blockFor(30_000);
+      await delay(500);
+      assert.equal(did.length, attempts);
+    }
+  });
+
+  it('entitles the target of a switchover, and counts for how long commits have waited', async () => {
+    const manager = await steady();
+    store.onWrite = () => blockFor(7);
+    primary.comes('pg03');
+    manager.prefer('pg03');
+    await entitles('pg03');
+    assert.equal(manager.held, 7);
+  });
+
+  it('logs why it refuses a standby', async () => {
+    primary.comes('pg03', { address: '10.0.0.9' });
+    await steady();
+    assert.equal(log.of(events.standbyRefused)[0]?.['standby'], 'pg03');
+  });
+
+  it('removes a standby as soon as its host is found silent', async () => {
+    const probe = delay(250, true);
+    await steady({ standbyHosts: { silence: 500, isSilent: () => probe } });
+    primary.flushed += 1n;
+    await probe;
+    await delay(1);
+    assert.equal(primary.names, '');
+  });
+
+  it('checks more often only in its first seconds, and only without an entitled standby', async () => {
+    let turns = 0;
+    const count = async (): Promise<number> => {
+      await delay(130);
+      turns = 0;
+      await delay(360);
+      return turns;
+    };
+    await steady({ onTurn: () => (turns += 1) });
+    assert.equal(await count(), 3);
+    primary.goes('pg02');
+    assert.equal(await count(), 9);
+    blockFor(3_000);
+    assert.equal(await count(), 3);
+  });
+
+  it('feeds the watchdog once a second on a standby', async () => {
+    const onTurn = mock.fn();
+    await steady({ onTurn, localName: () => Promise.resolve('pg02') });
+    await delay(2_500);
+    assert.equal(onTurn.mock.callCount(), 3);
+  });
+
+  it('takes a closed session for no error, and reconnects after a moment', async () => {
+    const manager = await steady();
+    primary.holder?.close();
+    await delay(300);
+    assert.equal(manager.manages, false);
+    await delay(100);
+    assert.equal(manager.manages, true);
+    await stop();
+    assert.match(leftBecause(), /session was ended,.*is stopping/);
+    assert.deepEqual(log.of(events.entitlementError), []);
+  });
+
+  it('backs off after errors, and starts with the shortest delay again after a success', async () => {
+    await steady();
+    store.failure = new Error('no quorum');
+    for (let outage = 0; outage < 2; outage += 1) {
+      primary.sessions = 0;
+      primary.goes('pg02');
+      await delay(1_000);
+      assert.equal(primary.sessions, 3);
+      primary.comes('pg02');
+      await delay(1_000);
+    }
+  });
+
+  it('changes nothing until it has the lock', async () => {
+    const session = new FakeSession(primary);
+    const lock = session.lock.bind(session);
+    session.lock = () => delay(500).then(lock);
+    primary.connect = () => Promise.resolve(session);
+    await steady();
+    primary.goes('pg02');
+    await delay(600);
+    assert.deepEqual(did, ['lock', 'look anew', 'record pg01', 'names ']);
   });
 });

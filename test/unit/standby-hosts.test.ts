@@ -61,4 +61,26 @@ describe('watching the hosts of the synchronous standbys', () => {
     await reports(often({ place: 0 }));
     assert.deepEqual(probes, []);
   });
+
+  it('sends no probe to a standby that catches up, or that has just reconnected', async () => {
+    await reports(often({ state: 'catchup' }));
+    await reports([{}, { pid: 2 }, { pid: 2, started: 'later' }]);
+    assert.deepEqual(probes, []);
+  });
+
+  it('probes a host that answers again and again, and counts its silence from the last answer', async () => {
+    isDead = false;
+    await reports([{}, {}, {}, {}]);
+    assert.deepEqual(probes, [400, 400, 400]);
+  });
+
+  it('sends one probe at a time', async (t) => {
+    const isSilent = t.mock.fn(() => new Promise<boolean>(() => undefined));
+    hosts = new StandbyHosts({ silence: 500, isSilent }, () => undefined);
+    assert.deepEqual([await reports(often({})), isSilent.mock.callCount()], [0, 1]);
+  });
+
+  it('reports one silent probe only once', async () => {
+    assert.equal(await reports([{}, {}, {}, {}]), 1);
+  });
 });

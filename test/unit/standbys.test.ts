@@ -116,4 +116,55 @@ describe('the standbys', () => {
     assert.deepEqual(standbys.candidates(one, 2_900), []);
     assert.deepEqual(standbys.candidates(look(sender('pg02', { pid: 2 })), 2_900), ['pg02']);
   });
+
+  it('start with the shortest delay again after a success or a reconnect', () => {
+    const both = (pid: number) => look(sender('pg03', { state: 'startup' }), sender('pg02', { pid }));
+    standbys.failed('pg02', both(2), 0);
+    standbys.failed('pg02', both(3), 0);
+    assert.deepEqual(standbys.candidates(both(3), 999), []);
+    assert.deepEqual(standbys.candidates(both(3), 1_000), ['pg02']);
+    standbys.succeeded('pg02');
+    assert.deepEqual(standbys.candidates(both(3), 0), ['pg02']);
+  });
+
+  it('are sorted by what they have flushed, and then by name; exactly 16 MB of lag is allowed', () => {
+    const all = look(
+      sender('pg02', { flushed: 0x0f00_0000n }),
+      ...['pg04', 'pg03', 'pg05'].map((name) => sender(name)),
+      sender('pg06', { flushed: 0x0eff_ffffn }),
+    );
+    assert.deepEqual(standbys.candidates(all, 0), ['pg03', 'pg04', 'pg05', 'pg02']);
+  });
+
+  it('are logged again if a flaw returns', () => {
+    for (const address of [undefined, '10.0.0.2', undefined])
+      standbys.candidates(look(sender('pg02', { address })), 0);
+    assert.equal(refused.filter((line) => line.includes('a unix socket')).length, 2);
+  });
+
+  it('count as gone if only another server uses their name, but not if their address is unknown', () => {
+    const all = look(
+      sender('pg02', { address: '10.0.0.9' }),
+      sender('pg03', { slot: 'copy' }),
+      sender('other'),
+    );
+    assert.deepEqual([...standbys.there(['pg02', 'pg03', 'other'], all, 0)], ['other']);
+  });
+
+  it('stay while the primary resends WAL that they already have', () => {
+    const resent = look(sender('pg02', { state: 'catchup', sent: 0x0f00_0000n }));
+    assert.equal(standbys.there(['pg02'], resent, 0).size, 1);
+  });
+
+  it('stay while one of their two connections streams', () => {
+    const two = look(sender('pg02', { state: 'catchup' }), sender('pg02', { pid: 2 }));
+    for (const now of [0, 5_000]) assert.equal(standbys.there(['pg02'], two, now).size, 1);
+  });
+
+  it('get new time to catch up when they are entitled again', () => {
+    const away = look(sender('pg02', { state: 'catchup' }));
+    standbys.there(['pg02'], away, 0);
+    standbys.there([], away, 2_000);
+    assert.equal(standbys.there(['pg02'], away, 3_000).size, 1);
+  });
 });

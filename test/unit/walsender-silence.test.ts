@@ -117,4 +117,31 @@ describe('a silent walsender', () => {
       undefined,
     );
   });
+
+  it('is reported while it catches up, and before the first reply of its standby', () => {
+    for (const parts of [{ state: 'catchup' }, { flushed: undefined }])
+      assert.equal(
+        silentAfter(() => look(parts)),
+        2_000,
+      );
+  });
+
+  it('gets the time for a slow flush from the moment at which its standby has something to flush', () => {
+    assert.equal(
+      silentAfter(() => look({ flushed: 200n }), 10_000, 4_500),
+      4_000,
+    );
+    assert.equal(
+      silentAfter((ms) => look({ flushed: 200n }, 1_000, ms < 3_500 ? 200n : 300n), 10_000, 4_500),
+      8_000,
+    );
+  });
+
+  it('is reported with the length of its silence, and again after another reply', () => {
+    const silence = new WalsenderSilence();
+    const told: number[] = [];
+    for (let ms = 500; ms <= 6_000; ms += 500)
+      told.push(...silence.update(look({ reply: String(ms > 3_000) }), ms).values());
+    assert.deepEqual(told, [2_000, 2_000]);
+  });
 });

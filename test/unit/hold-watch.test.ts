@@ -8,6 +8,7 @@ import type { ProxyPause } from '../../src/domain/cluster/switchover.js';
 import type { PauseStatus } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import type { PauseReason } from '../../src/adapters/pgbouncer/pausing/active-pauses.js';
 import { HoldWatch } from '../../src/proxy/holding/hold-watch.js';
+import { ProbeCheck } from '../../src/proxy/holding/probe-check.js';
 import type { VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { Latest } from '../../src/util/tasks/latest.js';
@@ -61,7 +62,7 @@ describe('a proxy that watches for the loss of the primary', () => {
   let log: FakeLog;
   let verified: Latest<VerifiedRoute | undefined>;
   let pause: Latest<ProxyPause>;
-  let findings: Map<string, ProbeFinding | 'hangs'>;
+  let findings: Map<string, ProbeFinding | Promise<ProbeFinding> | 'hangs'>;
   let asked: string[];
   let cuts: string[];
   let lost: boolean;
@@ -509,4 +510,215 @@ describe('a proxy that watches for the loss of the primary', () => {
     findings.set(old, refused);
     await eventually(() => told().length === 2);
   });
+
+  describe('with a long probe-interval', () => {
+    const gone: ProbeFinding = { kind: 'gone', why: 'refused' };
+    const silent: ProbeFinding = { kind: 'silent', why: 'no answer' };
+    const writes: ProbeFinding = { kind: 'writes' };
+    const wait = (ms = 1): Promise<unknown> => sleep(ms, stop.signal);
+    const setReasons = (...reasons: PauseReason[]): void =>
+      pauses.status.set({ ...pauses.status.value, reasons });
+    const ends = (): unknown =>
+      log.of(events.holdEnd).map(({ outcome, address, elapsed }) => [outcome, address, elapsed]);
+
+    beforeEach(async () => {
+      await restart(2_000, 60_000);
+      await wait();
+      asked = [];
+    });
+
+    async function finds(finding: ProbeFinding | Promise<ProbeFinding> | 'hangs', ms = 1): Promise<void> {
+      findings.set(old, finding);
+      watch.probeNow();
+      await wait(ms);
+    }
+
+    async function pausedFor(ms: number, atEnd?: () => void): Promise<void> {
+      setReasons('api');
+      await wait(ms);
+      atEnd?.();
+      setReasons();
+      await wait();
+    }
+
+    it('probes ten times a second during a hold, and only then', async () => {
+      await finds(writes, 1_000);
+      assert.equal(asked.splice(0).length, 1);
+      await finds(gone, 950);
+      assert.equal(asked.length, 10);
+    });
+
+    it('holds clients only once for one closed probe connection', async () => {
+      watch.onHangUp(old);
+      await wait();
+      await finds(writes);
+      assert.equal(pauses.orders.length, 1);
+    });
+
+    it('does not wait for a running probe when the probe connection closes', async () => {
+      await finds('hangs');
+      watch.onHangUp(old);
+      await wait();
+      assert.equal(isHeld(), true);
+    });
+
+    it('ignores a closed probe connection that comes together with a new route', async () => {
+      watch.onHangUp(old);
+      routed(next, 2n);
+      await wait();
+      assert.deepEqual([pauses.orders, ends()], [[], []]);
+    });
+
+    for (const [what, change] of [
+      ['a new route', () => routed(next, 2n)],
+      ['a pause', () => setReasons('api')],
+    ] as const) {
+      it(`ignores a failed probe that ${what} has overtaken`, async () => {
+        await finds(wait(50).then(() => gone));
+        change();
+        await wait(100);
+        assert.deepEqual(pauses.orders, []);
+      });
+    }
+
+    it('lets a slow probe finish during a hold', async () => {
+      await finds(gone);
+      await finds('hangs', 1_900);
+      assert.equal(asked.length, 2);
+    });
+
+    it('ends the hold if writes work, even while etcd shows the primary as lost', async () => {
+      lost = true;
+      await finds(gone, 250);
+      await finds(writes);
+      assert.deepEqual([isHeld(), ends()], [false, [['recovered', old, '250ms']]]);
+    });
+
+    for (const kind of ['gone', 'rejects', 'read-only'] as const) {
+      it(`neither ends the hold nor closes connections while the probe finds "${kind}"`, async () => {
+        await finds(gone);
+        await finds({ kind, why: 'so it is' }, 1_000);
+        assert.deepEqual([isHeld(), pauses.orders.length, cuts], [true, 1, []]);
+      });
+    }
+
+    it('reports no hold and closes no connections while PAUSE fails, and logs that once per outage', async () => {
+      for (const outages of [1, 2]) {
+        pauses.failure = new Error('unreachable');
+        await finds(silent, 1_000);
+        assert.deepEqual(
+          [watch.state.value.kind, cuts, log.of(events.holdFailed).length],
+          ['none', [], outages],
+        );
+        pauses.failure = undefined;
+        await finds(gone);
+        await finds(writes);
+      }
+    });
+
+    it('reports the hold while RESUME fails, and logs that once per outage', async () => {
+      for (const outages of [1, 2]) {
+        await finds(gone);
+        pauses.refusals = 3;
+        if (outages === 2) routed(next, 2n);
+        await finds(writes, 250);
+        assert.deepEqual([watch.state.value.kind, log.of(events.holdFailed).length], ['held', outages]);
+        await wait(100);
+        assert.equal(isHeld(), false);
+      }
+    });
+
+    it('closes the connections to the next primary if its host is silent too', async () => {
+      await finds(silent, 800);
+      findings.set(next, silent);
+      routed(next, 2n);
+      await wait(800);
+      assert.equal(cuts.at(-1), next);
+    });
+
+    it('counts an expired hold once, however the outage ends', async () => {
+      await finds(gone, 1_999);
+      assert.equal(watch.state.value.kind, 'held');
+      await wait(2);
+      assert.equal(watch.state.value.kind, 'over');
+      await finds(gone);
+      await finds(writes);
+      assert.deepEqual(Object.fromEntries(watch.counts), { route: 0, recovered: 0, over: 1 });
+    });
+
+    it('holds nobody if hold-timeout is 0', async () => {
+      await restart(0);
+      await wait();
+      await finds(gone);
+      assert.deepEqual([watch.state.value.kind, pauses.orders], ['none', []]);
+    });
+
+    it('counts hold-timeout from the beginning of a pause, and not from its last update', async () => {
+      const began = performance.now();
+      findings.set(old, gone);
+      setReasons('api');
+      await wait(400);
+      await pausedFor(600);
+      assert.equal(pauses.orders[0]?.endsAt, began + 2_000);
+      assert.equal(log.of(events.holdBegin)[0]?.['at_most'], '1s');
+    });
+
+    it('forgets a pause once the primary has answered', async () => {
+      await pausedFor(3_000);
+      const now = performance.now();
+      await finds(gone);
+      assert.equal(pauses.orders[0]?.endsAt, now + 2_000);
+    });
+
+    it('lets the clients log in first after a switchover, and keeps the old connections', async () => {
+      // An earlier outage must not make this look like a failover.
+      await finds(gone);
+      await finds(writes);
+      setReasons('api');
+      await wait();
+      routed(next, 2n);
+      await pausedFor(10);
+      await wait(490);
+      assert.equal(asked.at(-1), old);
+      await wait(20);
+      assert.deepEqual([asked.at(-1), cuts], [next, []]);
+    });
+
+    it('probes at once after a start and after a failover', async () => {
+      const now = performance.now();
+      await restart(2_000, 60_000);
+      routed(next, 2n);
+      await eventually(() => asked.at(-1) === next);
+      assert.ok(performance.now() - now < 100);
+    });
+
+    it('closes the old connections if a failed switchover turns into a failover', async () => {
+      await pausedFor(10, () => findings.set(old, gone));
+      routed(next, 2n);
+      await wait();
+      assert.deepEqual([isHeld(), cuts], [false, [old]]);
+    });
+
+    it('does not hide a defect of the probe', async () => {
+      running = assert.rejects(running, /defect/);
+      await finds(Promise.reject(new Error('defect')));
+    });
+  });
+});
+
+it('a probe that has been answered warns only of new trouble, and logs its recovery', () => {
+  const log = new FakeLog();
+  const check = new ProbeCheck(log);
+  for (const [finding, logged] of [
+    [{ kind: 'rejects', why: 'starting up' }, []],
+    [{ kind: 'gone', why: 'refused' }, []],
+    [{ kind: 'accepts', trouble: 'wrong password' }, [events.probeError]],
+    [{ kind: 'accepts' }, [events.probeRecovered]],
+  ] as const) {
+    assert.equal(check.see(old, finding), true);
+    assert.deepEqual(
+      log.lines.splice(0).map(({ event }) => event),
+      logged,
+    );
+  }
 });

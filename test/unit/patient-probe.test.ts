@@ -101,3 +101,27 @@ it('a host may be paused for silence-timeout, and no longer', async () => {
   answers.clear();
   assert.deepEqual(await timed(probeOf(2_000, 10_000)), ['silent', 10_300]);
 });
+
+it('says which server was silent, and for how long', async () => {
+  answers.clear();
+  const why = async (silence: number): Promise<string> => {
+    const finding = await probeOf(20_000, silence).find(address, never);
+    return 'why' in finding ? finding.why : '';
+  };
+  assert.match(await why(700), /10\.77\.0\.11, port 5432: no answer within 700ms$/);
+  assert.equal(connections, 1);
+  assert.match(await why(2_000), /no answer within 2s/);
+});
+
+it('a probe that is interrupted while the host is paused has no result', async () => {
+  answers.clear();
+  const stop = new AbortController();
+  setTimeout(() => stop.abort(), 3_000);
+  await assert.rejects(probeOf(8_000, 10_000).find(address, stop.signal), (error) =>
+    hasCode(error, 'aborted'),
+  );
+});
+
+it('a host that answers only on the port of PostgreSQL is not silent', async () => {
+  assert.equal(await probeOf(0).isHostSilent(address, never), false);
+});

@@ -5,8 +5,12 @@ import type { BouncerDatabase, PauseScope } from '../../src/domain/routing/bounc
 import { hasCode } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { leadingTo } from '../../src/adapters/pgbouncer/pausing/destination.js';
-import { PauseManager } from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
+import {
+  PauseManager,
+  type PauseManagerOptions,
+} from '../../src/adapters/pgbouncer/pausing/pause-manager.js';
 import type { PauseReason } from '../../src/adapters/pgbouncer/pausing/active-pauses.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually, stays } from '../support/eventually.js';
@@ -40,7 +44,7 @@ describe('the pause manager', () => {
   let scope: PauseScope;
   let mayLift: boolean;
 
-  function live(timeout = 1_000): void {
+  function live(timeout = 1_000, more: Partial<PauseManagerOptions> = {}): void {
     life = new AbortController();
     pauses = new PauseManager({
       bouncers,
@@ -50,6 +54,7 @@ describe('the pause manager', () => {
       mayLift: () => Promise.resolve(mayLift),
       lookInterval: 20,
       loginRetryRestoredAfter: 100,
+      ...more,
     });
     running = pauses.run(life.signal);
   }
@@ -364,6 +369,7 @@ describe('the pause manager', () => {
 
   it('warns once if another program has paused PgBouncer; if that program sends RESUME, pgcm pauses PgBouncer again', async () => {
     scope = ['app'];
+    await eventually(() => bouncers[0].count('RESUME') === 1);
     // Simulate another program that pauses all databases, as pgsql-cluster-manager (pgcm's predecessor) does.
     await bouncers[0].pause('all', never);
     await hold('request:a');
@@ -521,4 +527,310 @@ describe('the pause manager', () => {
     live();
     await stays(() => bouncers[0].paused, 50);
   });
+
+  describe('once it has started', () => {
+    const wait = (ms = 1): Promise<unknown> => sleep(ms, never);
+    const holdNow = (signal = never): Promise<void> =>
+      pauses.hold('hold', { timeout: 'none', endsAt: Infinity }, undefined, signal);
+    const resume = (): Promise<void> => pauses.resume(undefined, 1_000, never);
+    const row = { database: 'app', user: 'app', servers: 0, poolMode: undefined, clientsWaiting: 1 };
+
+    async function shutDown(): Promise<void> {
+      life.abort();
+      await running;
+    }
+
+    async function point(...databases: readonly BouncerDatabase[]): Promise<void> {
+      for (const bouncer of bouncers) {
+        bouncer.file = () => databases;
+        await bouncer.reload(never);
+      }
+    }
+
+    async function isQuiet(): Promise<void> {
+      const before = bouncers.flatMap(({ commands }) => commands);
+      await wait(1_000);
+      assert.deepEqual(
+        bouncers.flatMap(({ commands }) => commands),
+        before,
+      );
+    }
+
+    beforeEach(() => wait());
+
+    it('announces a pause before the PAUSE, reports it after the PAUSE, and ends both after the RESUME', async () => {
+      const state = (): unknown => [pauses.pausing.value, pauses.status.value.reasons];
+      assert.deepEqual([state(), await pauses.longestWait], [[false, []], 0]);
+      bouncers[1].openTransactions = 1;
+      const pausing = pause(1_000, 'never');
+      await wait();
+      assert.deepEqual(state(), [true, []]);
+      bouncers[1].endTransaction();
+      await pausing;
+      bouncers[1].freeze();
+      const resuming = resume();
+      await wait(200);
+      assert.deepEqual(state(), [true, ['api']]);
+      bouncers[1].thaw();
+      await resuming;
+      assert.deepEqual(state(), [false, []]);
+    });
+
+    it('never lets a RESUME overtake its PAUSE', async () => {
+      await Promise.all([pause(1_000, 'never'), resume()]);
+      assert.deepEqual([paused(), pauses.paused], [[false, false], false]);
+    });
+
+    it('says when the last pause ends', async () => {
+      assert.equal(pauses.endsAt, undefined);
+      await pause(1_000, 5_000);
+      await hold('request:a', 2_000);
+      assert.equal(pauses.endsAt, performance.now() + 5_000);
+      await pause(1_000, 'never');
+      assert.equal(pauses.endsAt, Infinity);
+      assert.deepEqual(
+        log.of(events.pgbouncerPaused).map(({ expiry }) => expiry),
+        ['5s', '2s', 'never'],
+      );
+    });
+
+    it('lets nobody end a pause that has another reason', async () => {
+      await holdNow();
+      await resume();
+      assert.equal(await pauses.release('request:a', never), 'held');
+      assert.deepEqual(paused(), [true, true]);
+    });
+
+    it("ends another program's pause only for the failover API", async () => {
+      bouncers[0].paused = true;
+      assert.equal(await pauses.release('hold', never), 'running');
+      assert.equal(bouncers[0].paused, true);
+      await resume();
+      assert.equal(bouncers[0].paused, false);
+      bouncers[0].paused = true;
+      await shutDown();
+      assert.equal(bouncers[0].paused, true);
+    });
+
+    it('keeps a pause whose renewal was queued before it expired', async () => {
+      await pause(1_000, 100);
+      bouncers[0].freeze();
+      const queued = Promise.all([hold('request:a'), pause(1_000, 'never')]);
+      await wait(200);
+      bouncers[0].thaw();
+      await queued;
+      assert.equal(await pauses.release('request:a', never), 'held');
+    });
+
+    it('restores a hold at once if a failed PAUSE has cancelled it, and forgets the failed pause', async () => {
+      await holdNow();
+      bouncers[0].openTransactions = 1;
+      await assert.rejects(pause(20, 'never'));
+      await wait(2);
+      assert.deepEqual([paused(), bouncers[1].count('RESUME')], [[true, true], 1]);
+      assert.equal(await pauses.release('hold', never), 'running');
+    });
+
+    it('waits for the clients of further endpoints, except in a hold, and fails with them', async () => {
+      await shutDown();
+      live(1_000, { alongside: (ms) => wait(ms).then(() => Promise.reject(new Error(`busy for ${ms}`))) });
+      await assert.rejects(pause(70, 'never'), /busy for 70/);
+      assert.deepEqual(paused(), [false, false]);
+      await holdNow();
+    });
+
+    it('undoes a hold whose caller gives up', async () => {
+      bouncers[1].freeze();
+      await assert.rejects(holdNow(AbortSignal.timeout(50)));
+      assert.deepEqual([paused(), pauses.paused], [[false, false], false]);
+    });
+
+    for (const [delay, isHeld] of [
+      [400, true],
+      [600, false],
+    ] as const) {
+      it(`${isHeld ? 'waits' : 'does not wait'} in a hold for a PgBouncer that is ${delay} ms slower`, async () => {
+        bouncers[1].freeze();
+        setTimeout(() => bouncers[1].thaw(), delay);
+        await holdNow();
+        assert.deepEqual(paused(), [true, isHeld]);
+      });
+    }
+
+    for (const [what, end] of [
+      ['a resume', resume],
+      ['the expiry', () => wait(710)],
+      ['a shutdown', shutDown],
+      ['a hold', () => holdNow()],
+    ] as const) {
+      it(`does not let ${what} wait for the transactions of a restarted PgBouncer`, async () => {
+        await pause(1_000, 1_000);
+        bouncers[1].start();
+        bouncers[1].openTransactions = 1;
+        await wait(300);
+        assert.equal(bouncers[1].count('SHOW POOLS'), 0, 'the second PAUSE must still be waiting');
+        await end();
+        assert.deepEqual(paused(), [what === 'a hold', what === 'a hold']);
+        assert.equal(pauses.expired.of('api'), what === 'the expiry' ? 1 : 0);
+        assert.deepEqual(log.of(events.pgbouncerError), []);
+      });
+    }
+
+    it('does not pause again after a RESUME that has reached only one PgBouncer', async () => {
+      await pause(1_000, 'never');
+      bouncers[1].stop();
+      await assert.rejects(resume());
+      await wait(500);
+      assert.deepEqual([bouncers[0].paused, pauses.status.value.reasons], [false, ['api']]);
+      bouncers[1].thaw();
+    });
+
+    it('does not report the end of a hold if no PgBouncer was resumed', async () => {
+      await holdNow();
+      for (const bouncer of bouncers) bouncer.stop();
+      await assert.rejects(pauses.release('hold', never));
+      for (const bouncer of bouncers) bouncer.thaw();
+    });
+
+    it('keeps trying to resume a PgBouncer that missed the end of a hold, and then stops', async () => {
+      await holdNow();
+      bouncers[1].stop();
+      await pauses.release('hold', never);
+      await wait(500);
+      bouncers[1].thaw();
+      await wait(50);
+      assert.deepEqual(paused(), [false, false]);
+      await isQuiet();
+    });
+
+    it('sends nothing after its shutdown', async () => {
+      await holdNow();
+      bouncers[0].waiting = [{ ...row, longestWait: 5_000 }];
+      bouncers[1].stop();
+      await shutDown();
+      bouncers[1].thaw();
+      await isQuiet();
+    });
+
+    it('fails at shutdown if it must leave clients of a switchover paused', async () => {
+      await holdNow();
+      await pause(1_000, 'never');
+      bouncers[1].stop();
+      running = assert.rejects(running, (error) => hasCode(error, 'unavailable'));
+    });
+
+    it('counts an expiry once, and logs its errors again for the next pause', async () => {
+      for (const round of [1, 2]) {
+        await pause(1_000, 50);
+        bouncers[1].stop();
+        await wait(500);
+        bouncers[1].thaw();
+        await eventually(() => !pauses.paused, { every: 100 });
+        assert.deepEqual([pauses.expired.of('api'), log.of(events.pgbouncerError).length], [round, round]);
+      }
+    });
+
+    for (const which of ['all', ['app']] as const) {
+      it(`neither warns nor repeats a SET in a healthy pause (paused databases: ${String(which)})`, async () => {
+        scope = which;
+        await point(...leading(old), { name: 'reports', host: target, port: 5432, paused: false });
+        await hold('request:a');
+        assert.equal(bouncers[0].count('SHOW DATABASES'), 0, 'nothing may delay the PAUSE');
+        await wait(300);
+        assert.deepEqual(
+          log.lines.filter(({ level }) => level !== 'info'),
+          [],
+        );
+        assert.equal(bouncers[0].count("SET server_login_retry='0.1'"), 1);
+      });
+
+      it(`remembers which databases must move when a pause is renewed (paused databases: ${String(which)})`, async () => {
+        scope = which;
+        await point(...leading(old), { name: 'direct', host: target, port: 5432, paused: false });
+        await pause(1_000, 'never');
+        await pauses.pause({ timeout: 1_000, expiry: 'never' }, target, never);
+        await assert.rejects(
+          pauses.resume(target, 0, never),
+          /database app .* until PgBouncer receives RESUME/,
+        );
+      });
+    }
+
+    it('logs each restart of a paused PgBouncer', async () => {
+      scope = ['app'];
+      await holdNow();
+      await wait(250);
+      for (const round of [1, 2]) {
+        bouncers[1].stop();
+        await wait(50);
+        bouncers[1].start();
+        await wait(50);
+        const warnings = log.lines.filter(({ level }) => level === 'warn');
+        assert.deepEqual([warnings.length, log.of(events.pgbouncerError).length], [round, round]);
+        assert.deepEqual(warnings.at(-1)?.['databases'], ['app']);
+      }
+    });
+
+    it('needs some database on the new primary if it does not know the old one', async () => {
+      await pauses.pause({ timeout: 1_000, expiry: 500 }, undefined, never);
+      await assert.rejects(
+        pauses.resume(target, 50, never),
+        /no database that points to 10\.77\.0\.12; clients wait for at most 450ms/,
+      );
+      await point(...leading(target));
+      await pauses.resume(target, 0, never);
+      assert.deepEqual(paused(), [false, false]);
+    });
+
+    it('stays paused if the wait for the new primary is interrupted, or a PgBouncer hangs', async () => {
+      await pause(1_000, 'never');
+      await assert.rejects(pauses.resume(target, 1_000, AbortSignal.timeout(25)), (error) =>
+        hasCode(error, 'aborted'),
+      );
+      await point(...leading(target));
+      bouncers[1].freeze();
+      await assert.rejects(pauses.resume(target, 50, never), /SHOW DATABASES on two/);
+      bouncers[1].thaw();
+      assert.deepEqual(paused(), [true, true]);
+    });
+
+    it('shortens server_login_retry for a while after each RELOAD, unless that would delay a RESUME', async () => {
+      for (let reloads = 0; reloads < 2; reloads += 1) {
+        await pauses.afterReload(bouncers[0], never);
+        await wait(80);
+        assert.equal(await loginRetry(), '0.1');
+      }
+      await wait(30);
+      await holdNow();
+      await pauses.afterReload(bouncers[0], never);
+      assert.equal(await loginRetry(), '15');
+    });
+
+    it('keeps server_login_retry short if a pause begins right after a RELOAD', async () => {
+      await Promise.all([pauses.afterReload(bouncers[0], never), holdNow()]);
+      await wait(150);
+      assert.equal(await loginRetry(), '0.1');
+    });
+
+    it('measures one wait across overlapping pauses, until the clients are served', async () => {
+      await holdNow();
+      const { longestWait } = pauses;
+      await pause(1_000, 'never');
+      await resume();
+      bouncers[0].waiting = [{ ...row, longestWait: 10 }];
+      await pauses.release('hold', never);
+      bouncers[0].waiting = [{ ...row, longestWait: 40 }];
+      await wait(100);
+      assert.deepEqual([await longestWait, pauses.status.value.longestWait], [40, 40]);
+    });
+  });
+});
+
+test('by default, a pause manager ends a leftover pause, and warns only of that', async () => {
+  const [left, log] = [new FakeBouncer([], 'left'), new FakeLog()];
+  left.paused = true;
+  await new PauseManager({ bouncers: [new FakeBouncer(), left], timeout: 1_000, log }).run(
+    AbortSignal.timeout(10),
+  );
+  assert.deepEqual([left.paused, log.lines.map(({ bouncer }) => bouncer)], [false, ['left']]);
 });

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { it } from 'node:test';
+import { afterEach, beforeEach, describe, it } from 'node:test';
+import { events } from '../../src/domain/events.js';
 import { Outage } from '../../src/proxy/holding/outage.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
@@ -26,4 +28,78 @@ it("PgBouncer's limits for a wait are lifted during an upgrade, also after a REL
   stop.abort();
   await running;
   assert.equal(await limits(), '30 60');
+});
+
+describe("PgBouncer's limit for a wait", () => {
+  const never = new AbortController().signal;
+  let bouncer: FakeBouncer;
+  let other: FakeBouncer;
+  let log: FakeLog;
+  let outage: Outage;
+  let stop: AbortController;
+  let running: Promise<void>;
+
+  beforeEach(async () => {
+    [bouncer, other] = [new FakeBouncer(), new FakeBouncer([], 'other')];
+    for (const one of [bouncer, other]) {
+      one.fileSettings.set('client_login_timeout', '60');
+      one.start();
+    }
+    log = new FakeLog();
+    stop = new AbortController();
+    outage = new Outage(() => [other, bouncer], log);
+    running = outage.run(stop.signal);
+    await sleep(900, never);
+    outage.isOn.set(true);
+  });
+  afterEach(async () => {
+    stop.abort();
+    await running;
+  });
+
+  const limitAfter = (ms: number): Promise<string> =>
+    sleep(ms, never).then(() => bouncer.setting('query_wait_timeout', never));
+
+  it('is lifted only after the PAUSE has had its time', async () => {
+    assert.deepEqual([await limitAfter(400), await limitAfter(200)], ['120', '0']);
+  });
+
+  it('returns only after the waiting clients have had time to be served', async () => {
+    await sleep(5_000, never);
+    outage.isOn.set(false);
+    assert.deepEqual([await limitAfter(4_900), await limitAfter(200)], ['0', '120']);
+    await outage.afterReload(bouncer, never);
+    assert.equal(await limitAfter(1), '120');
+  });
+
+  it('stays lifted if the next outage follows soon', async () => {
+    for (const isOn of [false, true]) {
+      await sleep(1_000, never);
+      outage.isOn.set(isOn);
+    }
+    assert.equal(await limitAfter(1), '0');
+    await bouncer.reload(never);
+    assert.equal(await limitAfter(600), '0');
+  });
+
+  it("is lifted again at once after the proxy's own RELOAD", async () => {
+    await sleep(600, never);
+    await bouncer.reload(never);
+    await outage.afterReload(bouncer, never);
+    assert.deepEqual(bouncer.commands.slice(-3), [
+      'RELOAD',
+      "SET query_wait_timeout='0'",
+      "SET client_login_timeout='0'",
+    ]);
+  });
+
+  it('is lifted although another PgBouncer hangs, which is logged once', async () => {
+    other.freeze();
+    assert.equal(await limitAfter(600), '0');
+    await sleep(10_000, never);
+    assert.deepEqual(
+      log.of(events.pgbouncerError).map((line) => line['bouncer']),
+      ['other'],
+    );
+  });
 });

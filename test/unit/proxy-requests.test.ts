@@ -1,19 +1,25 @@
 import assert from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { LOGIN_RETRY_WHILE_PAUSED } from '../../src/domain/routing/bouncer.js';
+import type { Endpoint } from '../../src/domain/routing/endpoints.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
-import type { RouteProbe } from '../../src/domain/routing/route-probe.js';
+import type { ProbeFinding, RouteProbe } from '../../src/domain/routing/route-probe.js';
 import type { PauseRequest, ProxyState } from '../../src/domain/cluster/switchover.js';
-import { proxyDaemon, type ProxyDaemon } from '../../src/daemons/proxy/daemon.js';
+import { proxyDaemon, type ProxyDaemon, type ProxyParts } from '../../src/daemons/proxy/daemon.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
+import { sleep } from '../../src/util/time/deadline.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeConfig } from '../fakes/bouncer-config.js';
 import { FakeLog } from '../fakes/log.js';
+import { FakeOutput } from '../fakes/output.js';
 import { FakePauseRequests } from '../fakes/pause-requests.js';
 import { FakeProxyRegistry } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
-import { FakeTopologies } from '../fakes/topologies.js';
+import { FakeTopologies, topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -53,7 +59,7 @@ describe('a proxy during a switchover', () => {
     ...parts,
   });
   const state = (): ProxyState | undefined => written.at(-1);
-  const start = (): void => {
+  const start = (parts: Partial<ProxyParts> = {}): void => {
     stop = new AbortController();
     const own = registry.registration('app01');
     daemon = proxyDaemon({
@@ -83,11 +89,12 @@ describe('a proxy during a switchover', () => {
       timeout: 1_000,
       retryInterval: 20,
       firstReadTimeout: 100,
+      ...parts,
     });
     running = runServices(daemon.services, stop.signal);
   };
-  const started = async (): Promise<void> => {
-    start();
+  const started = async (parts?: Partial<ProxyParts>): Promise<void> => {
+    start(parts);
     await eventually(() => state()?.route?.revision === first);
   };
   const acknowledged = (id = 'a'): Promise<void> =>
@@ -402,5 +409,246 @@ describe('a proxy during a switchover', () => {
     requests.put(request({ phase: 'release', release: first }));
     for (let turn = 0; turn < 10; turn += 1) await new Promise((resolve) => setImmediate(resolve));
     assert.equal(bouncer.paused, false);
+  });
+
+  describe('with its other parts', () => {
+    const lost = topologyOf('pg01', {
+      primary: { state: 'lost', name: 'pg01', since: '2026-01-01T00:00:00Z' },
+    });
+    const stuck = {
+      database: 'app',
+      user: 'app',
+      servers: 0,
+      poolMode: undefined,
+      clientsWaiting: 1,
+      longestWait: 1,
+    };
+    let topologies: FakeTopologies;
+    let finding: ProbeFinding;
+    let probes: number;
+    let cuts: string[];
+    let second: FakeBouncer;
+
+    beforeEach(() => {
+      topologies = new FakeTopologies(routes);
+      topologies.put(topologyOf());
+      finding = { kind: 'writes' };
+      probes = 0;
+      cuts = [];
+      second = new FakeBouncer([], 'two');
+      for (const one of [bouncer, second]) one.fileSettings.set('client_login_timeout', '60');
+    });
+
+    const wait = (ms = 5): Promise<unknown> => sleep(ms, stop.signal);
+    const settings = (name: string): Promise<string[]> =>
+      Promise.all([bouncer, second].map((one) => one.setting(name, stop.signal)));
+
+    function endpoint(name: Endpoint['name']): Endpoint {
+      const file = new FakeConfig();
+      second.file = file.read;
+      return {
+        name,
+        bouncer: second,
+        config: {
+          name,
+          isCurrent: (view) => Promise.resolve(file.isCurrent(view)),
+          write: (view) => file.write(view),
+        },
+      };
+    }
+
+    async function startedWith(timeout: number | 'auto', parts?: Partial<ProxyParts>): Promise<void> {
+      const find = (): Promise<ProbeFinding> => {
+        probes += 1;
+        return Promise.resolve(finding);
+      };
+      const cut = (address: string): Promise<void> => Promise.resolve(void cuts.push(address));
+      start({
+        topologies,
+        hold: { probe: { find }, interval: 60_000, timeout, cut },
+        endpoints: parts?.endpoints ?? { readOnly: endpoint('read-only') },
+        ...parts,
+      });
+      await wait();
+    }
+
+    async function lose(topology = lost): Promise<void> {
+      finding = { kind: 'gone', why: 'refused' };
+      topologies.put(topology);
+      await wait();
+    }
+
+    for (const [timeout, cluster, expected] of [
+      ['auto', {}, 30_000],
+      ['auto', { silenceTimeout: 10_000 }, 39_500],
+      ['auto', { silenceTimeout: 10_000, replacedWithin: 45_000 }, 45_000],
+      [7_000, { replacedWithin: 45_000 }, 7_000],
+    ] as const) {
+      it(`holds clients for ${expected} ms with hold-timeout ${timeout} in the cluster ${JSON.stringify(cluster)}`, async () => {
+        await startedWith(timeout);
+        const now = performance.now();
+        await lose({ ...lost, ...cluster });
+        assert.deepEqual([bouncer.paused, daemon.pauses.endsAt], [true, now + expected]);
+      });
+    }
+
+    it('does not probe the primary if hold-timeout is 0', async () => {
+      await startedWith(0);
+      await lose();
+      assert.deepEqual([bouncer.paused, probes], [false, 0]);
+    });
+
+    it('holds clients until PgBouncer has the new route, even if the lost primary accepts logins', async () => {
+      await startedWith('auto');
+      await lose();
+      finding = { kind: 'accepts' };
+      await wait(600);
+      assert.deepEqual([bouncer.paused, state()?.hold.kind], [true, 'held']);
+      routes.put(NEW);
+      await wait();
+      assert.deepEqual(bouncer.commands.filter((command) => /^(PAUSE|RE)/.test(command)).slice(-3), [
+        'PAUSE app',
+        'RELOAD',
+        'RESUME',
+      ]);
+      assert.deepEqual(cuts, [OLD]);
+    });
+
+    it('ends the waits on every endpoint after hold-timeout', async () => {
+      await startedWith(300);
+      bouncer.waiting = second.waiting = [stuck];
+      await lose();
+      assert.deepEqual(await settings('query_wait_timeout'), ['120', '120']);
+      await wait(310);
+      assert.deepEqual([bouncer.paused, await settings('query_wait_timeout')], [false, ['0.5', '0.5']]);
+    });
+
+    it('in an outage, pauses the readers too, lifts the limits, and reconnects at the end', async (t) => {
+      const reconnect = t.mock.fn(() => Promise.resolve());
+      Object.assign(bouncer, { connections: { reconnect } });
+      await startedWith(0);
+      requests.put(request({ isOutage: true }));
+      await wait(600);
+      const release = routes.put(NEW);
+      await wait();
+      assert.deepEqual([second.paused, await settings('query_wait_timeout')], [true, ['0', '0']]);
+      requests.put(request({ phase: 'release', release }));
+      await wait();
+      assert.deepEqual([bouncer.paused, second.paused, reconnect.mock.callCount()], [false, false, 1]);
+    });
+
+    it('holds, reports and closes the sessions of the session endpoint', async (t) => {
+      const done = (): Promise<undefined> => Promise.resolve(undefined);
+      const control = {
+        hold: (signal: AbortSignal) => second.hold('all', signal),
+        sessions: () => Promise.resolve([41]),
+        beginClosing: t.mock.fn(done),
+        continueClosing: () => Promise.resolve(false),
+        fullAt: done,
+        endClosing: done,
+        closeOutdated: done,
+      };
+      await startedWith(0, { endpoints: { session: { ...endpoint('session'), control } } });
+      requests.put(request({ closeSessions: true }));
+      await acknowledged();
+      await wait();
+      assert.deepEqual([second.paused, control.beginClosing.mock.callCount()], [true, 1]);
+      assert.deepEqual(state()?.backends, { pooled: [], sessions: [41] });
+      assert.deepEqual(state()?.endpoints, [{ name: 'session', error: '' }]);
+    });
+
+    it('gives a new route to the outputs, and lets PgBouncer retry its logins soon', async () => {
+      const output = new FakeOutput();
+      await startedWith(0, { outputs: [output] });
+      routes.put(NEW);
+      await eventually(() => output.applied.at(-1)?.startsWith(NEW) === true);
+      await wait();
+      assert.ok(daemon.outputs[0]?.value);
+      assert.equal(await bouncer.setting('server_login_retry', stop.signal), LOGIN_RETRY_WHILE_PAUSED);
+    });
+
+    it('closes the connections of readers to a standby that falls silent', async () => {
+      const standby = '10.77.0.12';
+      let silent = '';
+      routes.put('10.77.0.11');
+      bouncer.file = () => [...config.read(), { name: 'reports', host: standby, port: 5432, paused: false }];
+      bouncer.waiting = [{ ...stuck, database: 'reports' }];
+      await startedWith(0, {
+        probeStandby: (address) => Promise.resolve(address === silent ? 'silent' : 'answers'),
+      });
+      await wait(1_100);
+      silent = standby;
+      await wait(1_100);
+      assert.deepEqual(cuts, [standby]);
+    });
+
+    it('watches the pools and rehearses, but not while clients wait', async () => {
+      routes.put('10.77.0.11');
+      const looks = new Set<string>();
+      const look =
+        <T>(name: string, answer: T) =>
+        (): Promise<T> => {
+          looks.add(name);
+          return Promise.resolve(answer);
+        };
+      const limits = {
+        default_pool_size: 20,
+        min_pool_size: 0,
+        server_idle_timeout: 600,
+        server_lifetime: 3_600,
+        max_db_connections: 40,
+        max_user_connections: 40,
+      };
+      for (const one of [bouncer, second]) {
+        const read = look(one.name, { settings: limits, pools: [] });
+        Object.assign(one, { poolReader: { read, countServers: look(one.name, 0) } });
+      }
+      const server = { pid: 7, user: 'app', database: 'app', application: '', isLinked: false };
+      const unused = (): Promise<never> => Promise.reject(new Error('not used'));
+      await startedWith(0, {
+        connections: [{ servers: look('servers', [server]), reconnect: unused }],
+        trials: {
+          ways: look('rehearsal', []),
+          own: look('rehearsal', []),
+          knock: unused,
+          login: undefined,
+          proxies: () => Promise.resolve(1),
+        },
+      });
+      await wait(1_100);
+      requests.put(request());
+      await acknowledged();
+      assert.deepEqual([state()?.backends?.pooled, state()?.mostPooled], [[7], 20]);
+      looks.clear();
+      await wait(4_000);
+      assert.equal(looks.size, 0);
+      requests.put(request({ phase: 'abort', rehearsal: 'r1' }));
+      await wait(2_000);
+      assert.deepEqual([...looks].sort(), ['one', 'rehearsal', 'servers', 'two']);
+      assert.equal(state()?.rehearsal?.answers, 'r1');
+    });
+
+    it('reloads for new passwords only when the primary is back', async () => {
+      const folder = await mkdtemp(join(tmpdir(), 'pgcm-clients-'));
+      try {
+        const ask = () => Promise.resolve([{ name: 'app', secret: 'new' }]);
+        const clients = { file: join(folder, 'users'), admin: { name: 'pgcm', secret: 'x' }, ask };
+        // A change of the standbys would cause a RELOAD of its own.
+        topologies.put(undefined);
+        await startedWith(5_500, { clients });
+        await lose({ ...lost, members: [] });
+        const reloads = bouncer.count('RELOAD');
+        // The roles are copied every 5 s: once during the hold, and once after hold-timeout.
+        await wait(10_500);
+        assert.equal(bouncer.count('RELOAD'), reloads);
+        finding = { kind: 'writes' };
+        daemon.hold.probeNow();
+        await wait(5_000);
+        assert.equal(bouncer.count('RELOAD'), reloads + 1);
+        assert.deepEqual(await settings('server_login_retry'), [LOGIN_RETRY_WHILE_PAUSED, '15']);
+      } finally {
+        await rm(folder, { recursive: true });
+      }
+    });
   });
 });

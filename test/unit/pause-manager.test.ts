@@ -528,6 +528,17 @@ describe('the pause manager', () => {
     await stays(() => bouncers[0].paused, 50);
   });
 
+  it('does not let a pause whose RESUME has failed outlast the next pause', async () => {
+    await hold('request:a');
+    bouncers[1].stop();
+    await assert.rejects(pauses.release('request:a', never));
+    bouncers[1].thaw();
+    await hold('request:b');
+    assert.deepEqual(pauses.status.value.reasons, ['request:b']);
+    assert.equal(await pauses.release('request:b', never), 'running');
+    assert.deepEqual(paused(), [false, false]);
+  });
+
   describe('once it has started', () => {
     const wait = (ms = 1): Promise<unknown> => sleep(ms, never);
     const holdNow = (signal = never): Promise<void> =>

@@ -200,6 +200,9 @@ export class PauseManager implements Service {
         throw await this.#undo(pause, error);
       }
       pause.complete = true;
+      // A pause whose RESUME has failed now leaves the status, so nobody would release it again.
+      for (const other of this.#active.reasons)
+        if (this.#active.get(other)?.complete === false) this.#active.delete(other);
       if (before?.complete !== true) this.begun.add(kindOfPause(reason));
       this.#log.info(events.pgbouncerPaused, { reason, expiry: describeEnd(limits.endsAt) });
       this.#publish();

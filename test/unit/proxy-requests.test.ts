@@ -492,6 +492,17 @@ describe('a proxy during a switchover', () => {
       });
     }
 
+    it('releases held clients even if the automatic hold-timeout has become shorter meanwhile', async () => {
+      await startedWith('auto');
+      await lose({ ...lost, replacedWithin: 20_000 });
+      await lose({ ...lost, replacedWithin: 200 });
+      await wait(400);
+      routes.put(NEW);
+      finding = { kind: 'writes' };
+      await wait();
+      assert.equal(bouncer.paused, false);
+    });
+
     it('does not probe the primary if hold-timeout is 0', async () => {
       await startedWith(0);
       await lose();

@@ -85,6 +85,8 @@ export class HoldWatch implements Service {
    * and this field is reset to undefined.
    */
   #lost: Route | undefined;
+  /** hold-timeout when the hold began. With `auto`, the option can change, but the end of the pause does not. */
+  #timeout: Milliseconds = 0;
   /**
    * The route that was probed last. This field is not updated while a switchover or the failover API has paused the
    * clients.
@@ -159,7 +161,7 @@ export class HoldWatch implements Service {
     const isAfterSwitchover = await this.#follow(route, signal);
     const { value: state } = this.state;
     // When hold-timeout expires, the pause manager resumes PgBouncer by itself. So only record the timeout here.
-    if (state.kind === 'held' && monotonic() >= state.since + this.#options.timeout)
+    if (state.kind === 'held' && monotonic() >= state.since + this.#timeout)
       this.#onTimeout(state.since, state.why);
     const finding = await this.#probe(route, isAfterSwitchover ? FIRST_PROBE_DELAY : 0, signal);
     // Ignore the result if the route changed or a switchover began during the probe.
@@ -195,7 +197,7 @@ export class HoldWatch implements Service {
       latest.onNext(() => changed.abort()),
     );
     const { value: state } = this.state;
-    const left = state.kind === 'held' ? state.since + this.#options.timeout - monotonic() : undefined;
+    const left = state.kind === 'held' ? state.since + this.#timeout - monotonic() : undefined;
     const timer =
       left === undefined ? undefined : setTimeout(() => changed.abort(), timerSpan(Math.max(0, left)));
     try {
@@ -220,6 +222,7 @@ export class HoldWatch implements Service {
     const since =
       this.#pausedByOthers?.revision === route.revision ? this.#pausedByOthers.since : monotonic();
     this.#lost = route;
+    this.#timeout = timeout;
     if (monotonic() >= since + timeout) {
       this.#onTimeout(since, why);
       return;
@@ -307,7 +310,7 @@ export class HoldWatch implements Service {
     this.counts.add('over');
     this.#log.error(
       events.holdEnd,
-      { outcome: 'over', address: this.#lost?.address, why, elapsed: formatDuration(this.#options.timeout) },
+      { outcome: 'over', address: this.#lost?.address, why, elapsed: formatDuration(this.#timeout) },
       'no primary accepted clients within hold-timeout. From now on, clients get errors from PgBouncer instead of ' +
         'waiting. To find out why there is no primary, run pgcm status',
     );

@@ -376,6 +376,13 @@ describe('the handler of pause requests', () => {
       assert.deepEqual([bouncer.count('hold sessions'), bouncer.count('close sessions')], [1, 1]);
     });
 
+    it('does not confirm a pause that has expired while the sessions were being held', async () => {
+      sessionDelay = 300;
+      await ask({ duration: 200 });
+      await wait(300);
+      assert.equal(state(), 'work, failed');
+    });
+
     it('closes nothing if there is no session, or after an abort', async () => {
       await ask({ closeSessions: true });
       sessions.set([41]);

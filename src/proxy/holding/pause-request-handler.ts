@@ -196,6 +196,7 @@ export class PauseRequestHandler implements Service {
       if (isOutage === true) this.#options.outage?.isOn.set(true);
       await pauses.hold(reasonOf(id), { timeout, endsAt: seen.endsAt }, undefined, signal);
       await this.#options.sessions?.untilHeld(signal);
+      if (!this.#isHeld(id)) throw new PgcmError('refused', EXPIRED);
       this.pause.set({ kind: 'paused', ...answer });
       seen.isDecided = true;
     } catch (thrown) {

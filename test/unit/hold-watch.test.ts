@@ -646,6 +646,11 @@ describe('a proxy that watches for the loss of the primary', () => {
       assert.deepEqual(Object.fromEntries(watch.counts), { route: 0, recovered: 0, over: 1 });
     });
 
+    it('keeps the connections to a primary that answers, also after hold-timeout', async () => {
+      await finds({ kind: 'read-only', why: 'in recovery' }, 3_000);
+      assert.deepEqual([watch.state.value.kind, cuts], ['over', []]);
+    });
+
     it('holds nobody if hold-timeout is 0', async () => {
       await restart(0);
       await wait();

@@ -205,7 +205,9 @@ describe('the pause manager', () => {
 
   it('ends a pause that expires while PAUSE still waits for transactions', async () => {
     bouncers[1].openTransactions = 1;
+    const began = performance.now();
     await assert.rejects(pause(60_000, 50), (error) => hasCode(error, 'timed-out'));
+    assert.equal(performance.now() - began, 50);
     assert.deepEqual(paused(), [false, false]);
     assert.equal(pauses.paused, false);
     assert.equal(
@@ -675,7 +677,7 @@ describe('the pause manager', () => {
       ['a hold', () => holdNow()],
     ] as const) {
       it(`does not let ${what} wait for the transactions of a restarted PgBouncer`, async () => {
-        await pause(1_000, 1_000);
+        await pause(1_000, what === 'the expiry' ? 1_000 : 'never');
         bouncers[1].start();
         bouncers[1].openTransactions = 1;
         await wait(300);
@@ -766,6 +768,13 @@ describe('the pause manager', () => {
         );
       });
     }
+
+    it('waits for the paused databases to move even if it does not know the old primary', async () => {
+      scope = ['app'];
+      await point(...leading(old), { name: 'direct', host: target, port: 5432, paused: false });
+      await pauses.pause({ timeout: 1_000, expiry: 'never' }, undefined, never);
+      await assert.rejects(pauses.resume(target, 0, never), /database app/);
+    });
 
     it('logs each restart of a paused PgBouncer', async () => {
       scope = ['app'];

@@ -318,6 +318,14 @@ describe('the handler of pause requests', () => {
     });
   }
 
+  it('needs no session endpoint for a request to close sessions', async () => {
+    const found = new FakePauseRequests();
+    found.put(requestOf({ closeSessions: true }));
+    const plain = new PauseRequestHandler({ ...options, requests: found, sessions: undefined });
+    await plain.run(AbortSignal.timeout(10));
+    assert.deepEqual(plain.pause.value, { kind: 'paused', request: 'a' });
+  });
+
   it('fails if it cannot follow the requests', async () => {
     requests.follow = () => Promise.reject(new Error('broken'));
     await assert.rejects(new PauseRequestHandler(options).run(never), /broken/);

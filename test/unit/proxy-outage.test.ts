@@ -70,6 +70,7 @@ describe("PgBouncer's limit for a wait", () => {
     assert.deepEqual([await limitAfter(4_900), await limitAfter(200)], ['0', '120']);
     await outage.afterReload(bouncer, never);
     assert.equal(await limitAfter(1), '120');
+    assert.equal(bouncer.commands.filter((command) => command.startsWith('SET')).length, 4);
   });
 
   it('stays lifted if the next outage follows soon', async () => {
@@ -102,4 +103,14 @@ describe("PgBouncer's limit for a wait", () => {
       ['other'],
     );
   });
+});
+
+it('waits for the RECONNECT, so that the RESUME cannot overtake it', async () => {
+  let isDone = false;
+  const reconnect = async (_: undefined, signal: AbortSignal): Promise<void> => {
+    isDone = (await sleep(50, signal)) === 'elapsed';
+  };
+  const bouncer = Object.assign(new FakeBouncer(), { connections: { reconnect } });
+  await new Outage(() => [bouncer], new FakeLog()).forgetServers();
+  assert.equal(isDone, true);
 });

@@ -541,6 +541,17 @@ describe('the pause manager', () => {
     assert.deepEqual(paused(), [false, false]);
   });
 
+  it('lets a pause expire although a transaction that made a second pause fail is still open', async () => {
+    await hold('request:a', 1_000);
+    bouncers[0].openTransactions = 1;
+    // Meanwhile a regular check becomes due, and the failure adds another.
+    await assert.rejects(pause(400, 'never'));
+    await sleep(610, never);
+    const afterExpiry = paused();
+    bouncers[0].endTransaction();
+    assert.deepEqual(afterExpiry, [false, false]);
+  });
+
   describe('once it has started', () => {
     const wait = (ms = 1): Promise<unknown> => sleep(ms, never);
     const holdNow = (signal = never): Promise<void> =>

@@ -379,8 +379,9 @@ export class PauseManager implements Service {
   }
 
   async #check(): Promise<void> {
-    const checking = new AbortController();
-    this.#checking = checking;
+    // An earlier check may still be running, and one interruption must reach both.
+    if (this.#checking.signal.aborted) this.#checking = new AbortController();
+    const checking = this.#checking;
     await this.#enqueue(async () => {
       if (checking.signal.aborted) return;
       if (!this.paused) await this.#executor.resumeRemaining(checking.signal);

@@ -683,6 +683,7 @@ describe('the pause manager', () => {
 
     for (const [what, end] of [
       ['a resume', resume],
+      ['a release', () => pauses.release('api', never)],
       ['the expiry', () => wait(710)],
       ['a shutdown', shutDown],
       ['a hold', () => holdNow()],

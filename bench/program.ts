@@ -54,10 +54,10 @@ export function readArguments<const C extends ParseArgsConfig>(
   }
 }
 
-/** @throws UsageError unless the text is a whole number >= `least` */
-export function wholeNumber(option: string, text: string, least: number): number {
-  if (/^\d{1,6}$/.test(text) && Number(text) >= least) return Number(text);
-  throw new UsageError(`--${option}: '${text}' is not a whole number of at least ${least}`);
+/** @throws UsageError unless the text is a whole number from `least` to `most` */
+export function wholeNumber(option: string, text: string, least: number, most = 999_999): number {
+  if (/^\d+$/.test(text) && Number(text) >= least && Number(text) <= most) return Number(text);
+  throw new UsageError(`--${option}: '${text}' is not a whole number from ${least} to ${most}`);
 }
 
 /** Reads a time such as `2ms` or `0.5ms`. @throws UsageError unless it is more than 0 and less than 1000 ms */

@@ -163,7 +163,7 @@ function isCommand(word: string): word is CommandName {
 
 function wholeNumber(option: string, text: string): number {
   if (/^\d{1,6}$/.test(text)) return Number(text);
-  throw wrong(`--${option}: '${text}' is not a whole number`);
+  throw wrong(`--${option}: '${text}' is ${/^\d+$/.test(text) ? 'too large' : 'not a whole number'}`);
 }
 
 function oneOf<T extends string>(option: string, text: string, names: readonly T[]): T {

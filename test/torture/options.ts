@@ -1,11 +1,12 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { UsageError } from '../../bench/program.js';
+import { UsageError, wholeNumber } from '../../bench/program.js';
 import { repository } from '../../playground/paths.js';
 import type { AgentName } from '../../playground/plan.js';
 import { clusters, kindsWith, openers, type FaultKind, type TortureCluster } from './kinds.js';
 import { mistakeKinds, type MistakeKind } from './mistake-schedule.js';
 import { plants } from './plants.js';
+import { HIGHEST_SEED } from './random.js';
 
 export const help = `Usage: npm run torture -- [OPTIONS]
 
@@ -106,8 +107,9 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
   return {
     ...{ opener, mistakes, cluster, agent, plant, out, name, keep },
     fencing: cluster === 'pacemaker' && values.fencing === 'on',
-    minutes: wholeNumber('minutes', values.minutes),
-    seed: values.seed === undefined ? Date.now() % 1_000_000 : wholeNumber('seed', values.seed),
+    minutes: wholeNumber('minutes', values.minutes, 0),
+    seed:
+      values.seed === undefined ? Date.now() % 1_000_000 : wholeNumber('seed', values.seed, 0, HIGHEST_SEED),
   };
 }
 
@@ -125,9 +127,4 @@ function parseMistakes(text: string): readonly MistakeKind[] {
   if (unknown !== undefined)
     throw new UsageError(`--mistakes: '${unknown}' is not all, none, or one of ${mistakeKinds.join(', ')}`);
   return mistakeKinds.filter((kind) => names.includes(kind));
-}
-
-function wholeNumber(option: string, text: string): number {
-  if (/^\d{1,6}$/.test(text)) return Number(text);
-  throw new UsageError(`--${option}: '${text}' is not a whole number from 0 to 999999`);
 }

@@ -1,3 +1,6 @@
+/** The generator has 32 bits, so a higher seed would repeat a lower one. */
+export const HIGHEST_SEED = 2 ** 32 - 1;
+
 /** A random number generator (mulberry32). Unlike Math.random, it takes a seed, so its numbers are reproducible. */
 export class Random {
   #state: number;

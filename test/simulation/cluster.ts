@@ -9,6 +9,7 @@ import { operationRecord } from '../../src/adapters/etcd/stores/operations/opera
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { Ledger, writeDirectly, writeThrough } from './clients.js';
 import { create, moveForOperation, started, type Started } from './commands.js';
+import { API_PORT } from './fakes/api.js';
 import { FakeEtcd } from './fakes/etcd.js';
 import { BOUNCER_PORT, Pooler } from './fakes/pgbouncer.js';
 import { Installation } from './fakes/postgres-server.js';
@@ -45,6 +46,9 @@ export class Cluster {
     this.config = {
       ...defaults,
       'etcd-endpoints': this.etcd.endpoints,
+      'bind-address': `:${API_PORT}`,
+      'postgres-data-dir': '/data',
+      'agent-state-dir': '/state',
       'sync-mode': world.chance(0.2) ? 'strict' : 'async',
       'sync-standbys': world.chance(0.25) ? 2 : 1,
     };

@@ -1,16 +1,7 @@
-// `pgcm create`, `pgcm failover` and the request of an operation, assembled as in src/cli/.
+// `pgcm create`, `pgcm failover` and the request of an operation, with fake adapters.
 import { randomBytes, randomUUID } from 'node:crypto';
-import { switchoverOptions } from '../../src/cli/switchover/failover.js';
-import {
-  apiEndpoints,
-  coordinationStore,
-  entitlementStore,
-  etcdOptions,
-  pauseRequests,
-  proxyRegistry,
-  routeStore,
-  topologyStore,
-} from '../../src/daemons/parts.js';
+import { wireSwitchover } from '../../src/cli/switchover/wiring.js';
+import { apiEndpoints, coordinationStore, entitlementStore, etcdOptions } from '../../src/daemons/parts.js';
 import type { Config } from '../../src/config/options.js';
 import type { Log } from '../../src/domain/log.js';
 import {
@@ -21,11 +12,9 @@ import {
 } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, type Spec } from '../../src/domain/operations/spec.js';
 import type { SwitchoverPlan, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
-import { etcdAlarms } from '../../src/adapters/etcd/alarms.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { EtcdHistoryStore } from '../../src/adapters/etcd/stores/switchover/history-store.js';
 import { EtcdLockView } from '../../src/adapters/etcd/stores/switchover/lock-view.js';
-import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { createCluster } from '../../src/member/act/create.js';
 import {
@@ -33,11 +22,10 @@ import {
   idInAttempt,
   resultOfAttempt,
 } from '../../src/operations/switchover/attempt-of-operation.js';
-import { newContext, type SwitchoverContext } from '../../src/operations/switchover/context.js';
+import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { switchOverOrBack } from '../../src/operations/switchover/way-back.js';
-import { probeHost } from '../../src/util/net/probe-host.js';
 import { nodeApi } from './fakes/api.js';
 import { connectEtcd } from './fakes/etcd-client.js';
 import { FakeServer, type Installation } from './fakes/postgres-server.js';
@@ -109,27 +97,9 @@ export async function moveForOperation(
 
 async function contextOf(command: Started, to: string, id: string): Promise<SwitchoverContext> {
   const { config, process, etcd, log, signal } = command;
-  const masterKey = config['etcd-postgres-master-key'];
-  const followed = { ...config, 'etcd-stream-poll-interval': 2_000 };
-  return newContext(
-    {
-      apis: (await apiEndpoints(config, etcd, log, signal)).map((endpoint) =>
-        nodeApi(process.world, endpoint),
-      ),
-      ...{ probeHost, log, ofCaller: [] },
-      lock: new EtcdFailoverLock(etcd, masterKey, log),
-      lockView: new EtcdLockView(etcd, masterKey),
-      routes: routeStore(etcd, followed, log),
-      requests: pauseRequests(etcd, followed, log),
-      proxies: proxyRegistry(etcd, followed, log),
-      topology: topologyStore(etcd, followed, log),
-      history: new EtcdHistoryStore(etcd),
-      coordination: coordinationStore(etcd, config, log),
-      alarms: etcdAlarms(etcd),
-    },
-    switchoverOptions({ ...config, to }),
-    { id, host: process.host.name, pid: 1, since: new Date().toISOString() },
-  );
+  const endpoints = await apiEndpoints(config, etcd, log, signal);
+  const apis = endpoints.map((endpoint) => nodeApi(process.world, endpoint));
+  return wireSwitchover({ ...config, to }, { etcd, apis, log, ofCaller: [] }, { id, pid: 1 });
 }
 
 export type Wish = Pick<Request, 'kind' | 'summary' | 'flags'> & { readonly change?: (spec: Spec) => Spec };

@@ -1,19 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import { hostname } from 'node:os';
 import { env, pid } from 'node:process';
 import type { ConfigOf } from '../../config/options.js';
 import { forbids, notice } from '../../checks/findings/finding.js';
-import { managerName } from '../../checks/observe.js';
-import { patienceOf } from '../../checks/slow-node.js';
 import { events } from '../../domain/events.js';
-import { managerLog } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Finding, SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { PauseState } from '../../domain/operations/upgrade.js';
-import { etcdAlarms } from '../../adapters/etcd/alarms.js';
-import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
-import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
-import { EtcdFailoverLock } from '../../adapters/etcd/stores/switchover/lock.js';
 import { scrubHistory } from '../../adapters/etcd/stores/scrub.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import {
@@ -21,11 +13,7 @@ import {
   idInAttempt,
   resultOfAttempt,
 } from '../../operations/switchover/attempt-of-operation.js';
-import {
-  newContext,
-  type SwitchoverContext,
-  type SwitchoverOptions,
-} from '../../operations/switchover/context.js';
+import type { SwitchoverContext } from '../../operations/switchover/context.js';
 import { describeDryRun, dryRun } from '../../operations/switchover/dry-run.js';
 import type { Interrupt } from '../../operations/switchover/outcome.js';
 import type { SwitchoverStep } from '../../operations/switchover/pipeline.js';
@@ -36,25 +24,10 @@ import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-
 import { planJson } from '../text/json.js';
 import { withTimeout } from '../../util/time/deadline.js';
 import { Interrupted } from '../../util/tasks/interrupt.js';
-import { probeHost } from '../../util/net/probe-host.js';
 import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
-import {
-  apiEndpoints,
-  apiIdentity,
-  coordinationStore,
-  openEtcd,
-  pauseRequests,
-  proxyRegistry,
-  routeStore,
-  topologyStore,
-} from '../../daemons/parts.js';
-
-/**
- * How often `pgcm failover` polls its watched etcd keys, in milliseconds. Polling is a fallback in case a watch
- * silently stops reporting changes.
- */
-const POLL_INTERVAL = 2_000;
+import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
+import { wireSwitchover, withFastPolls } from './wiring.js';
 
 export const run: Command<'failover'> = async (context) => {
   const { at, 'dry-run': isDryRun } = context.config;
@@ -75,36 +48,18 @@ export async function runFailover(
     log.info(events.clientConnecting, { endpoint });
     return nodeApi(endpoint, identity);
   });
-  const masterKey = config['etcd-postgres-master-key'];
-  const followed = { ...config, 'etcd-stream-poll-interval': POLL_INTERVAL };
   const [job, attempt] = env[ATTEMPT_VARIABLE]?.split(' ') ?? [];
   const id = attempt === undefined ? randomUUID() : idInAttempt(attempt, randomUUID().slice(0, 8));
-  const lockView = new EtcdLockView(etcd, masterKey);
-  const history = new EtcdHistoryStore(etcd);
-  const context: SwitchoverContext = newContext(
-    {
-      apis,
-      probeHost,
-      ofCaller: await callerFindings(config, apis, signal),
-      log: managerLog(log, () => context.facts && managerName(context.facts)),
-      lock: new EtcdFailoverLock(etcd, masterKey, log),
-      lockView,
-      routes: routeStore(etcd, followed, log),
-      requests: pauseRequests(etcd, followed, log),
-      proxies: proxyRegistry(etcd, followed, log),
-      topology: topologyStore(etcd, followed, log),
-      history,
-      coordination: coordinationStore(etcd, config, log),
-      alarms: etcdAlarms(etcd),
-    },
-    switchoverOptions(config),
-    { id, host: hostname(), pid, since: new Date().toISOString() },
-  );
+  const ofCaller = await callerFindings(config, apis, signal);
+  const context = wireSwitchover(config, { etcd, apis, ofCaller, log }, { id, pid });
   try {
     if (config['for-upgrade'] !== '') {
       const { holdPause, tryPause } = await import('../../operations/switchover/upgrade-pause.js');
       const say = (state: PauseState): void => stdout.write(`${JSON.stringify(state)}\n`);
-      const upgrade = { id: config['for-upgrade'], coordination: coordinationStore(etcd, followed, log) };
+      const upgrade = {
+        id: config['for-upgrade'],
+        coordination: coordinationStore(etcd, withFastPolls(config), log),
+      };
       const onPaused = (elapsed: number): void => say({ kind: 'paused', elapsed });
       say(
         await (config['dry-run'] ? tryPause(context, signal) : holdPause(context, upgrade, onPaused, signal)),
@@ -121,7 +76,7 @@ export async function runFailover(
     const report =
       attempt === undefined
         ? await begin()
-        : await resultOfAttempt({ lockView, history }, attempt, job === 'move' ? begin : undefined, signal);
+        : await resultOfAttempt(context, attempt, job === 'move' ? begin : undefined, signal);
     if (report === undefined) return 0;
     stdout.write(config.json ? `${switchoverReport.serialise(report)}\n` : describeReport(report));
     // Not every cluster runs `pgcm upkeep`, which does this too. If it fails, the next switchover tries again.
@@ -150,30 +105,4 @@ function interruptOf(reason: unknown): Interrupt {
   return reason instanceof Interrupted
     ? { name: reason.signalName, status: reason.exitStatus }
     : { name: 'interrupted', status: 1 };
-}
-
-export function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
-  const expiry = config['pause-expiry'];
-  return {
-    healthCheckTimeout: config['health-check-timeout'],
-    patience: patienceOf('command'),
-    lockTimeout: config['lock-timeout'],
-    checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
-    quietTimeout: config['quiet-timeout'],
-    catchUpTimeout: config['catch-up-timeout'],
-    handoverTimeout: config['handover-timeout'],
-    pauseTimeout: config['pause-timeout'],
-    // A pause-expiry of 0 means that the pause never expires. pgcm accepts 0 only if allow-endless-pause is set.
-    pauseExpiry: expiry === 0 ? 'never' : expiry,
-    resumeTimeout: config['resume-timeout'],
-    moveTimeout: config['pacemaker-timeout'],
-    promoteTimeout: config['promote-timeout'],
-    rejoinTimeout: config['no-rejoin'] ? 'skip' : config['rejoin-timeout'],
-    etcdTimeout: config['etcd-timeout'],
-    to: config.to === '' ? undefined : config.to,
-    force: config.force,
-    terminateBlockers: config['terminate-blockers'] === 0 ? undefined : config['terminate-blockers'],
-    maxLag: config['max-lag'],
-    isOutage: config['for-upgrade'] !== '',
-  };
 }

@@ -1,11 +1,4 @@
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { memberRegistration } from '../../adapters/etcd/stores/cluster/coordination-store.js';
-import { EtcdSortOrderStore } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
-import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
-import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
-import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
-import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
-import { reachesMostVoters } from '../../adapters/etcd/voters.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { listen } from '../../adapters/grpc/listen.js';
 import { isOwnArchive } from '../../adapters/postgres/archive/backup-archive.js';
@@ -35,40 +28,26 @@ import { storedSettings } from '../../adapters/postgres/settings/spec-files.js';
 import { askStandby } from '../../adapters/postgres/wal/primary-wal.js';
 import type { ConfigOf } from '../../config/options.js';
 import { replicationOptions } from '../local-postgres.js';
-import { backupStoreOf, coordinationStore, entitlementStore } from '../parts.js';
 import type { MemberRecovery } from './recovery.js';
 import { serverOptions, thisMember } from './this-member.js';
 import { memberTrials } from '../trials.js';
-import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Log } from '../../domain/log.js';
 import type { LocalParts } from '../../managers/registry.js';
-import { Removals } from '../../member/duties/removals.js';
 import type { LocalBackups } from '../../operations/backup/local.js';
 import type { PresenceParts } from '../../operations/backup/presence.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
 import { places } from '../../setup/places.js';
-import { hostStore } from '../../setup/programs/roster.js';
 import { markFormat, requireKnownFormat } from '../../util/files/state-format.js';
-import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
+import type { Vitals } from '../../util/tasks/vitals.js';
 import { buildId } from '../../util/version.js';
+import type { MemberOptions } from '../../member/options.js';
+import { wireMember } from './member-wiring.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
-/** The timeout for a request to `pgcm supervise` on another member. */
-const MEMBER_TIMEOUT = 1_000;
-
 /** For a piece of a file. */
 const TRANSFER_TIMEOUT = 30_000;
-
-/** How long a single member of etcd may take to answer. */
-const ETCD_MEMBER_TIMEOUT = 500;
-
-/**
- * The time allowed for one iteration of the loop that manages PostgreSQL. It must be long enough for a clean shutdown
- * of PostgreSQL.
- */
-const LONGEST_ITERATION = 120_000;
 
 interface NativeAdapters {
   readonly identity: ClientIdentity;
@@ -90,7 +69,6 @@ export async function nativeOptions(
   const options = serverOptions(config);
   const stateDirectory = config['agent-state-dir'];
   const local = replicationOptions(config, tls);
-  const lock = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
   // Keep the connections to the other members open. Before a standby is promoted, it queries the other members. If it
   // had to connect first, clients would wait longer.
   const apis = new Map<string, NodeApi>();
@@ -100,15 +78,11 @@ export async function nativeOptions(
     return api;
   };
   const server = new PostgresServer(options, log);
-  const coordination = coordinationStore(etcd, config, log, (kvs) => recovery?.keeper?.see(kvs));
-  const recall = seenRecord(stateDirectory, config['postgres-timeout']);
-  const record = entitlementStore(etcd, config, log);
-  const backupStore = backupStoreOf(etcd);
   let backups: Promise<LocalBackups> | undefined;
   const loadBackups = async (): Promise<LocalBackups> =>
     new (await import('../../operations/backup/local.js')).LocalBackups(options, {
-      store: backupStore,
-      record,
+      store: member.backups.store,
+      record: member.record,
     });
   let presence: Promise<PresenceParts> | undefined;
   const loadPresence = async (): Promise<PresenceParts> =>
@@ -120,10 +94,12 @@ export async function nativeOptions(
       log,
       readPart: async (api, part, signal) => apiOf(api).upgradeFile?.(part, TRANSFER_TIMEOUT, signal),
     });
-  return {
+  const member: MemberOptions = wireMember(config, {
+    etcd,
+    vitals,
+    apiOf,
     self,
-    listen,
-    askStandby: (member, signal) => askStandby(options, member, signal),
+    build: await buildId(),
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
     prepare: async (work, signal) =>
@@ -134,7 +110,7 @@ export async function nativeOptions(
       state: stateDirectory,
       etcd: places.etcdData,
     }),
-    sorting: { collations: new PostgresCollations(options), store: new EtcdSortOrderStore(etcd) },
+    collations: new PostgresCollations(options),
     probes: new PostgresLoginProbes(local),
     trials: memberTrials(
       options,
@@ -147,54 +123,22 @@ export async function nativeOptions(
     clients: new PostgresClients(local, self.address, options.standbyUser),
     lastKnown: new LastKnownFile(stateDirectory, config['postgres-timeout']),
     replication: new PostgresReplication(local),
-    record,
-    coordination,
-    removals: new Removals({
-      self,
-      server,
-      coordination,
-      stateDirectory,
-      log,
-      hosts: hostStore({ etcd, log }),
-      wasMember: async (signal) => (await recall(signal)) !== undefined,
-      disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),
-    }),
-    registration: memberRegistration(etcd, self.name, await buildId(), log),
+    disconnect: (standbys, signal) => disconnectStandbys(local, standbys, signal),
+    onKeys: (kvs) => recovery?.keeper?.see(kvs),
     memory: {
-      read: recall,
+      read: seenRecord(stateDirectory, config['postgres-timeout']),
       write: (seen) => storeSeenRecord(stateDirectory, seen).finally(() => recovery?.keeper?.wake()),
     },
     clearance: recovery?.clearance,
-    heardAt: () => etcd.heardAt,
-    chooseEtcdMember: (primary, signal) => etcd.chooseMember(primary, signal),
-    reachesEtcd: (signal) => reachesMostVoters(etcd, signal),
-    silentEtcdMembers: (signal) => etcd.silentMembers(ETCD_MEMBER_TIMEOUT, signal),
-    // Do not change the etcd leader while `pgcm failover` holds its lock. If that command is killed, the proxies
-    // notice it only when the lock's lease expires. A new etcd leader restarts the countdown of every lease, so
-    // clients could stay paused for longer. Clusters that share an etcd would push its leader back and forth.
-    moveLeader: async (signal, wish) =>
-      clusterIn(config['etcd-namespace']) === undefined && (await lock.owner(signal)) === undefined
-        ? etcd.moveLeader(signal, wish)
-        : undefined,
-    dataDirectory: config['postgres-data-dir'],
-    ask: ({ api }, signal) => apiOf(api).recordSeen(MEMBER_TIMEOUT, signal),
-    etcdEndpoints: config['etcd-endpoints'],
-    silence: config['silence-timeout'],
-    hang: config['hang-timeout'],
-    isolation: config['isolation-timeout'],
-    readers: { count: (signal) => countReaders(local, signal), timeout: config['drain-timeout'] },
-    strict: config['sync-mode'] === 'strict',
+    countReaders: (signal) => countReaders(local, signal),
     operations: {
-      store: new EtcdOperationStore(etcd),
-      journal: new EtcdJournal(etcd),
-      hosts: new EtcdHostReports(etcd),
       switchover: async (job, flags) =>
         (await import('../../cli/switchover/switchover-child.js')).runSwitchover(job, flags),
       pauser: async () => new (await import('../../cli/switchover/pause-child.js')).ChildPauser(),
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
-    backups: { store: backupStore, local: () => (backups ??= loadBackups()) },
+    backups: () => (backups ??= loadBackups()),
     presence: {
       wasOn: async () => isOwnArchive(options, (await storedSettings(options))?.settings['archive_command']),
       parts: () => (presence ??= loadPresence()),
@@ -203,7 +147,7 @@ export async function nativeOptions(
       local: () => (upgrade ??= loadUpgrade()),
       mark: { read: () => upgradeMark(options), write: (mark) => markUpgrade(options, mark) },
     },
-    onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
     log,
-  };
+  });
+  return { ...member, listen, askStandby: (standby, signal) => askStandby(options, standby, signal) };
 }

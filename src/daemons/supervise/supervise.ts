@@ -1,8 +1,6 @@
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { nodeRegistration } from '../../adapters/etcd/stores/cluster/node-registration.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
-import { EtcdLockView, EtcdMandateCheck } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import type { ApiAccess } from '../../adapters/grpc/access.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
 import { apiServer } from '../../adapters/grpc/server.js';
@@ -11,27 +9,23 @@ import { LocalPostgres } from '../../adapters/postgres/client/postgres.js';
 import { PostgresReplication } from '../../adapters/postgres/replication/replication.js';
 import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import type { Command, CommandContext } from '../../cli/context.js';
-import { allowedBy } from '../../config/network-kinds.js';
 import type { ConfigOf } from '../../config/options.js';
 import { evidenceReader, postgresOptions, replicationOptions } from '../local-postgres.js';
 import {
   bouncersOf,
   certificates,
   coordinationStore,
-  entitlementStore,
   isOwnEtcd,
   openEtcd,
   postgresTls,
-  routeStore,
   runDaemon,
-  topologyStore,
 } from '../parts.js';
-import { superviseDaemon, type Deciders } from './daemon.js';
+import type { Deciders } from './daemon.js';
 import { localDoctor, remoteDoctor } from './doctor.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './http.js';
 import { nativeOptions } from './native.js';
 import { memberNotices, memberRecovery, type MemberRecovery } from './recovery.js';
-import { remoteDaemon, type RemoteDaemon, type RemoteDaemonParts } from './remote-daemon.js';
+import { remoteDaemon, type RemoteDaemon } from './remote-daemon.js';
 import { webPage } from './web-page.js';
 import type { Address } from '../../domain/address.js';
 import type { ClusterManager, RemoteMembers } from '../../domain/cluster/cluster.js';
@@ -50,8 +44,8 @@ import type { Certificates } from '../../util/crypto/certificates.js';
 import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { buildId, version } from '../../util/version.js';
-import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
+import { commonParts, wireSupervise } from './wiring.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -75,19 +69,7 @@ export const run: Command<'supervise'> = async (given) => {
   const deciders = await decidersOf(config, log, () =>
     nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log }),
   );
-  const masterKey = config['etcd-postgres-master-key'];
-  const common: Common = {
-    routes: routeStore(etcd, config, log),
-    topologies: topologyStore(etcd, config, log),
-    lock: new EtcdLockView(etcd, masterKey),
-    mandates: new EtcdMandateCheck(etcd, masterKey),
-    log,
-    vitals,
-    allows: allowedBy(config['route-allow']),
-    retryInterval: config['host-key-update-retry-interval'],
-    etcdTimeout: MOST_STRETCH * config['etcd-timeout'],
-  };
-  const opened = { context, etcd, common, toPostgres, apiTls, etcdTls, deciders, recovery };
+  const opened = { context, etcd, vitals, toPostgres, apiTls, etcdTls, deciders, recovery };
   try {
     const { manager } = deciders;
     return await (manager?.remote === undefined
@@ -118,12 +100,10 @@ async function createMember(options: MemberOptions): Promise<Member> {
   return new (await import('../../member/member.js')).Member(options);
 }
 
-type Common = Omit<RemoteDaemonParts, 'manager' | 'members' | 'sql' | 'doctor'>;
-
 interface Opened {
   readonly context: CommandContext<'supervise'>;
   readonly etcd: Etcd;
-  readonly common: Common;
+  readonly vitals: Vitals;
   readonly toPostgres: PostgresTls | undefined;
   readonly apiTls: Certificates | undefined;
   readonly etcdTls: Certificates | undefined;
@@ -137,13 +117,11 @@ const certificatesOf = ({ apiTls, etcdTls }: Opened): readonly Certificates[] =>
 
 /** Runs `pgcm supervise` on the same host as PostgreSQL. See src/daemons/supervise/daemon.ts. */
 async function besidePostgres(opened: Opened): Promise<number> {
-  const { context, etcd, common, deciders, toPostgres } = opened;
+  const { context, etcd, vitals, deciders, toPostgres } = opened;
   const { config, log, signal } = context;
   const postgres = new LocalPostgres(postgresOptions(config, toPostgres), () => daemon.monitor.now());
   const proxy = nodeApi(`unix:${config['proxy-socket']}`);
   const bouncers = bouncersOf(config);
-  const history = new EtcdHistoryStore(etcd);
-  const { vitals } = common;
   const recordSeen = seenRecord(config['agent-state-dir'], config['postgres-timeout']);
   const doctor = localDoctor(
     { config, tls: toPostgres, build: await buildId() },
@@ -154,25 +132,19 @@ async function besidePostgres(opened: Opened): Promise<number> {
     const own = await daemon.localName(on);
     return (await coordination.read(on)).reports.find(({ name }) => name === own);
   };
-  const daemon = superviseDaemon({
-    ...common,
+  const { daemon, history, registration } = wireSupervise(config, {
+    etcd,
+    vitals,
+    log,
     deciders,
     postgres,
     bouncers,
     proxy,
-    history,
     recordSeen,
     doctor,
-    entitlement: {
-      store: entitlementStore(etcd, config, log),
-      replication: new PostgresReplication(replicationOptions(config, toPostgres)),
-      wanted: config['sync-standbys'],
-      strict: config['sync-mode'] === 'strict',
-    },
+    replication: new PostgresReplication(replicationOptions(config, toPostgres)),
     evidence: evidenceReader(config, toPostgres),
-    dataDirectory: config['postgres-data-dir'],
-    postgresTimeout: config['postgres-timeout'],
-    bouncerTimeout: config['pgbouncer-timeout'],
+    version: await version(signal),
   });
   const http = superviseHttp({
     config,
@@ -187,13 +159,6 @@ async function besidePostgres(opened: Opened): Promise<number> {
     web: webPage(config, await buildId(), log),
     version: await version(signal),
     certificates: certificatesOf(opened),
-  });
-  const registration = nodeRegistration(etcd, {
-    localName: daemon.localName,
-    addressOf: (member) => daemon.cluster.known(member),
-    bindAddress: config['bind-address'],
-    version: await version(signal),
-    log,
   });
   try {
     const { answer, services = [] } = opened.recovery ?? {};
@@ -219,7 +184,7 @@ async function forRemoteMembers(
   manager: ClusterManager,
   members: RemoteMembers,
 ): Promise<number> {
-  const { context, etcd, common, toPostgres } = opened;
+  const { context, etcd, vitals, toPostgres } = opened;
   const { config, log, signal } = context;
   const options = postgresOptions(config, toPostgres);
   const sql = (address: Address, port: number): Sql =>
@@ -229,7 +194,7 @@ async function forRemoteMembers(
   const canLogIn = config['postgres-password'] !== '';
   const given = { config, tls: toPostgres, build: await buildId() };
   const daemon = remoteDaemon({
-    ...common,
+    ...commonParts(config, { etcd, vitals, log }),
     manager,
     members,
     sql: canLogIn ? sql : undefined,
@@ -240,7 +205,7 @@ async function forRemoteMembers(
     etcd,
     log,
     daemon,
-    vitals: common.vitals,
+    vitals,
     history: new EtcdHistoryStore(etcd),
     web: webPage(config, given.build, log),
     version: await version(signal),
@@ -258,7 +223,7 @@ async function serve(
 ): Promise<number> {
   const {
     context: { config, log, signal, env },
-    common: { vitals },
+    vitals,
     apiTls,
     etcdTls,
   } = opened;

@@ -1,0 +1,120 @@
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { allowedBy } from '../../config/network-kinds.js';
+import type { ConfigOf } from '../../config/options.js';
+import type { Milliseconds } from '../../domain/time.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { proxyRegistration } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
+import { proxyDaemon, type ProxyDaemon, type ProxyParts } from './daemon.js';
+import { PatientProbe } from '../../proxy/holding/patient-probe.js';
+import { HEALTH_POLL_INTERVAL } from '../../proxy/proxy-answers.js';
+import { sleep } from '../../util/time/deadline.js';
+import { probeHost } from '../../util/net/probe-host.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
+import { pauseRequests, routeStore, topologyStore } from '../parts.js';
+
+/** For the probe that decides whether an abandoned pause may end. */
+const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
+
+/** A standby whose host has not answered for this long loses its readers, unless silence-timeout is longer. */
+const STANDBY_SILENCE: Milliseconds = 2_000;
+
+type PassedOn =
+  | 'certificateExpires'
+  | 'bouncers'
+  | 'connections'
+  | 'config'
+  | 'endpoints'
+  | 'trials'
+  | 'outputs'
+  | 'clients'
+  | 'log';
+
+/** A proxy's access to PgBouncer, PostgreSQL and its files. The simulation passes fakes. */
+interface ProxyAdapters extends Pick<ProxyParts, PassedOn> {
+  readonly etcd: Etcd;
+  readonly vitals: Vitals;
+  readonly version: string;
+  readonly routeProbe: (timeout: Milliseconds) => ProxyParts['probe'];
+  readonly primaryProbe: ProxyParts['hold']['probe'];
+  readonly cut: ProxyParts['hold']['cut'];
+}
+
+interface Wired {
+  readonly daemon: ProxyDaemon;
+  /** Chooses the member of etcd. */
+  readonly choosing: Service;
+  /** The cluster's silence-timeout, or 0 if it is unknown. */
+  readonly silence: () => Milliseconds;
+}
+
+/** Creates `pgcm proxy`, except for its control socket and its HTTP server. */
+export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): Wired {
+  const { etcd, vitals, version, routeProbe, primaryProbe, cut, log, ...rest } = adapters;
+  const host = hostname();
+  const id = config['proxy-id'] || host;
+  const silence = (): Milliseconds => daemon.topology.value?.silenceTimeout ?? 0;
+  const patient = new PatientProbe({
+    postgres: primaryProbe,
+    host: probeHost,
+    silence,
+    port: config['probe-port'],
+    // Database hosts usually run etcd, so their firewalls admit the proxies on its port.
+    otherPorts: config['etcd-endpoints'].flatMap(
+      (endpoint) => /:(\d+)\/?$/.exec(endpoint)?.slice(1).map(Number) ?? [],
+    ),
+  });
+  const daemon: ProxyDaemon = proxyDaemon({
+    ...rest,
+    identity: { id, host, instance: randomUUID(), version },
+    // When an etcd member fails, probe the primary at once. The etcd member may have failed because its host is down,
+    // and the primary may be on that host too.
+    routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
+    topologies: topologyStore(etcd, config, log),
+    requests: pauseRequests(etcd, config, log),
+    registration: proxyRegistration(etcd, { id, host, member: config['member-name'] || undefined }, log),
+    replicas: {
+      maxLag: config['max-replica-lag'],
+      fallback: config['replica-fallback'],
+      allows: allowedBy(config['route-allow']),
+    },
+    probe: routeProbe(PAUSED_PROBE_TIMEOUT),
+    probeStandby: (standby, on) =>
+      probeHost({ host: standby, ports: [config['probe-port']] }, Math.max(STANDBY_SILENCE, silence()), on),
+    hold: {
+      probe: patient,
+      isHostSilent: (address, on) => patient.isHostSilent(address, on),
+      interval: config['probe-interval'],
+      timeout: config['hold-timeout'],
+      cut,
+    },
+    log,
+    timeout: config['pgbouncer-timeout'],
+    retryInterval: config['pgbouncer-retry-interval'],
+    firstReadTimeout: config['etcd-get-timeout'],
+    lookInterval: config['http-address'] === 'off' ? undefined : HEALTH_POLL_INTERVAL,
+    onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout']),
+  });
+  return { daemon, choosing: choosingEtcdMember(etcd, daemon), silence };
+}
+
+/**
+ * The proxy chooses which etcd member to send its requests to. It chooses again periodically, and after each route
+ * change. A route change usually means that a switchover is running, which keeps clients and etcd busy. To avoid adding
+ * load at that moment, the proxy waits for ETCD_CHOICE_DELAY before each choice.
+ */
+const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
+const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;
+
+function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
+  return {
+    name: 'choosing an etcd member',
+    async run(signal) {
+      while ((await sleep(ETCD_CHOICE_DELAY, signal)) === 'elapsed') {
+        await etcd.chooseMember(verified.value?.route.address, signal);
+        await verified.changed(ETCD_CHOICE_INTERVAL, signal);
+      }
+    },
+  };
+}

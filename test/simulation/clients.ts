@@ -8,12 +8,28 @@ import type { Process } from './world/world.js';
 
 const STATEMENT_TIMEOUT = 15_000;
 
+/** How the clients write. */
+export interface Workload {
+  /** Divides their pauses. Clients that are always fast would cost too much CPU time. */
+  speed: number;
+  /** The share of the pooled commits that wait for a standby. */
+  synchronous: number;
+}
+
+export const USUAL_WORKLOAD: Readonly<Workload> = { speed: 1, synchronous: 0.7 };
+
+interface Clients {
+  readonly ledger: Ledger;
+  readonly workload: Workload;
+}
+
 /** What the clients have seen. */
 export class Ledger {
   /** The acknowledged commit with the highest position. All others are in the WAL before it. */
   newest: WalRecord | undefined;
   /** The commits of each pooled client, even those that have not waited for a standby. */
   readonly pooled = new Map<Pooler, WalRecord[]>();
+  readonly onAcknowledged = new Set<(record: WalRecord) => void>();
   commits = 0;
   errors = 0;
   /** Set when two acknowledged commits cannot both be in one WAL. */
@@ -21,6 +37,7 @@ export class Ledger {
 
   acknowledge(record: WalRecord, data: Data): void {
     this.commits += 1;
+    for (const listener of this.onAcknowledged) listener(record);
     const { newest = record } = this;
     let ancestor: WalRecord | undefined = newest;
     while (ancestor !== undefined && ancestor.end > record.end) ancestor = ancestor.previous;
@@ -48,13 +65,17 @@ function commit(
 }
 
 /** Writes to one member whatever its role, so that even a replaced primary gets commits to acknowledge. */
-export async function writeDirectly(process: Process, address: string, ledger: Ledger): Promise<never> {
+export async function writeDirectly(
+  process: Process,
+  address: string,
+  { ledger, workload }: Clients,
+): Promise<never> {
   const { world } = process;
   for (const signal = never(); ;) {
-    await process.sleep(world.span(100, 1_000));
+    await process.sleep(world.span(100, 1_000) / workload.speed);
     const session = new Session({ world, address, timeout: STATEMENT_TIMEOUT });
     while (await commit(session, ledger, true, signal).catch(() => false))
-      await process.sleep(world.span(5, 300));
+      await process.sleep(world.span(5, 300) / workload.speed);
   }
 }
 
@@ -63,11 +84,11 @@ export async function writeThrough(
   pooler: Pooler,
   bouncer: FakeBouncer,
   process: Process,
-  ledger: Ledger,
+  { ledger, workload }: Clients,
 ): Promise<never> {
   const [{ world }, signal] = [process, never()];
   for (let lastError = ''; ;) {
-    await process.sleep(world.span(20, 400));
+    await process.sleep(world.span(20, 400) / workload.speed);
     const { host: address } = (await bouncer.databases(signal))[0] ?? {};
     // The fake records each command, which only unit tests need.
     bouncer.commands.length = 0;
@@ -78,7 +99,7 @@ export async function writeThrough(
       pooler.server = { address, session: new Session({ world, address, timeout: STATEMENT_TIMEOUT }) };
     bouncer.openTransactions += 1;
     try {
-      const record = await commit(pooler.server.session, ledger, world.chance(0.7), signal);
+      const record = await commit(pooler.server.session, ledger, world.chance(workload.synchronous), signal);
       if (ledger.pooled.get(pooler)?.push(record) === undefined) ledger.pooled.set(pooler, [record]);
       lastError = '';
     } catch (error) {

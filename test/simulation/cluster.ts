@@ -7,7 +7,7 @@ import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-
 import { keys, operationKeys } from '../../src/adapters/etcd/stores/keys.js';
 import { operationRecord } from '../../src/adapters/etcd/stores/operations/operation-records.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
-import { Ledger, writeDirectly, writeThrough } from './clients.js';
+import { Ledger, writeDirectly, writeThrough, USUAL_WORKLOAD, type Workload } from './clients.js';
 import { create, moveForOperation, started, type Started } from './commands.js';
 import { API_PORT } from './fakes/api.js';
 import { FakeEtcd } from './fakes/etcd.js';
@@ -17,6 +17,12 @@ import { runSupervise } from './member.js';
 import { runProxy } from './proxy.js';
 import { Unit, type Main } from './world/unit.js';
 import { Process, type Host, type World } from './world/world.js';
+
+/** What a scenario does not leave to the seed. */
+export interface Shape {
+  readonly members?: 2 | 3;
+  readonly options?: Partial<Config>;
+}
 
 /** Two or three database hosts and an application host. The seed chooses the size and the options. */
 export class Cluster {
@@ -28,15 +34,16 @@ export class Cluster {
   readonly etcd: FakeEtcd;
   readonly units: Unit[] = [];
   readonly ledger = new Ledger();
+  readonly workload: Workload = { ...USUAL_WORKLOAD };
   /** The running commands, each with its Ctrl-C. */
   readonly commands = new Map<Process, AbortController>();
   /** What etcd has stored. */
   record: Entitlement | undefined;
   readonly operations = new Map<string, Operation>();
 
-  constructor(world: World, defaults: Config) {
+  constructor(world: World, defaults: Config, shape: Shape = {}) {
     this.world = world;
-    const names = world.chance(0.25) ? ['pg01', 'pg02'] : ['pg01', 'pg02', 'pg03'];
+    const names = ['pg01', 'pg02', 'pg03'].slice(0, shape.members ?? (world.chance(0.25) ? 2 : 3));
     this.members = names.map((name) => new Installation(world.addHost(name)));
     const app = world.addHost('app01');
     this.hosts = [...this.members.map(({ host }) => host), app];
@@ -51,6 +58,7 @@ export class Cluster {
       'agent-state-dir': '/state',
       'sync-mode': world.chance(0.2) ? 'strict' : 'async',
       'sync-standbys': world.chance(0.25) ? 2 : 1,
+      ...shape.options,
     };
     world.note(
       `${names.length} members, sync-mode ${this.config['sync-mode']}, sync-standbys ${this.config['sync-standbys']}`,
@@ -65,6 +73,20 @@ export class Cluster {
 
   get route(): string | undefined {
     return this.etcd.keys.value(this.config['etcd-postgres-master-key'])?.toString();
+  }
+
+  unit(host: Host, name: string): Unit | undefined {
+    return this.units.find((unit) => unit.host === host && unit.name === name);
+  }
+
+  /** Calls `listener` with each value that etcd stores below `prefix`. */
+  onPut(prefix: string, listener: (value: Buffer, key: string) => void): void {
+    this.etcd.keys.onWrite.add((events) => {
+      for (const { type, kv } of events) {
+        const key = kv.key.toString();
+        if (type === 'PUT' && key.startsWith(prefix)) listener(kv.value, key);
+      }
+    });
   }
 
   /** Switches the host on, and starts each of its services that does not run. */
@@ -110,7 +132,7 @@ export class Cluster {
   }
 
   #install(): void {
-    const { world, config, ledger } = this;
+    const { world, config } = this;
     const add = (host: Host, name: string, main: Main): Unit => {
       const unit = new Unit(world, host, name, main);
       this.units.push(unit);
@@ -131,12 +153,10 @@ export class Cluster {
       };
       add(own.host, 'supervise', (process, signal) => runSupervise(site, process, signal));
       // This client is on the member's own host, so it also reaches a primary that is cut off.
-      add(own.host, 'client', (process) => writeDirectly(process, own.host.address, ledger));
+      add(own.host, 'client', (process) => writeDirectly(process, own.host.address, this));
     }
     for (const pooler of this.poolers) {
-      add(pooler.host, 'pgbouncer', (process) =>
-        writeThrough(pooler, pooler.start(process), process, ledger),
-      );
+      add(pooler.host, 'pgbouncer', (process) => writeThrough(pooler, pooler.start(process), process, this));
       const proxy = add(pooler.host, 'proxy', (process, signal) => runProxy(config, pooler, process, signal));
       // It could not resume the clients of a PgBouncer that is down or frozen.
       proxy.mayFailToStop = () => pooler.host.listeners.get(BOUNCER_PORT)?.process.state !== 'running';

@@ -73,6 +73,7 @@ export async function switchOver(
   to: string,
   id: string = randomUUID(),
 ): Promise<SwitchoverReport> {
+  command.process.note(`begins switchover ${id}`);
   const interruption = { signal: command.signal, of: () => ({ name: 'SIGINT', status: 130 }) };
   return switchOverOrBack(await contextOf(command, to, id), interruption, switchoverSteps);
 }

@@ -1,5 +1,5 @@
 // `pgcm supervise` with fake adapters.
-import { etcdOptions, runDaemon } from '../../src/daemons/parts.js';
+import { backupStoreOf, etcdOptions, runDaemon } from '../../src/daemons/parts.js';
 import { Member } from '../../src/member/member.js';
 import type { Config } from '../../src/config/options.js';
 import type { SeenRecord } from '../../src/domain/replication/entitlement.js';
@@ -103,7 +103,7 @@ function nativeOptions(
       configurator: configuratorOf(own, login),
       memory: own.file(world, 'order'),
     },
-    backups: absent('backups'),
+    backups: { store: backupStoreOf(etcd), local: absent('backups') },
     upgrades: { local: absent('pgcm upgrade'), mark: own.file(world, 'upgrade') },
   });
 }

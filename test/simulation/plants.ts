@@ -1,5 +1,6 @@
 // Bugs that the simulation must find. They show that each of its checks can fail.
 import { plants as ofTorture, type Edit } from '../torture/plants.js';
+import type { ScenarioName } from './scenarios/names.js';
 
 const edit = (file: string, find: string, replace: string): Edit => ({
   file: `dist/src/${file}.js`,
@@ -7,70 +8,119 @@ const edit = (file: string, find: string, replace: string): Edit => ({
   replace,
 });
 
-const shared = ['entitled-before-proof', 'degraded-before-record'];
+export interface Plant {
+  /** The scenario that finds the bug most often. */
+  readonly scenario: ScenarioName;
+  readonly edits: readonly Edit[];
+}
 
-export const plants: ReadonlyMap<string, readonly Edit[]> = new Map([
-  ...ofTorture.filter(({ name }) => shared.includes(name)).map(({ name, edits }) => [name, edits] as const),
+const plant = (name: string, scenario: ScenarioName, ...edits: readonly Edit[]): [string, Plant] => [
+  name,
+  { scenario, edits },
+];
+
+const shared = (name: string, scenario: ScenarioName): [string, Plant] =>
+  plant(name, scenario, ...(ofTorture.find((one) => one.name === name)?.edits ?? []));
+
+export const plants: ReadonlyMap<string, Plant> = new Map([
+  shared('entitled-before-proof', 'distant-standby'),
+  shared('degraded-before-record', 'cut-off-primary'),
+  // A standby is entitled while its WAL is still on the way.
+  plant(
+    'sent-as-flushed',
+    'distant-standby',
+    edit('member/replication/proof', 'least(one.sent, one.flushed)', 'one.sent'),
+  ),
+  // A promotion reuses the timeline of one that has failed.
+  plant(
+    'timeline-reused',
+    'failed-promotion',
+    edit('member/act/promotion', 'record.highest + 1', 'record.timeline + 1'),
+  ),
+  // A switchover moves the primary although a proxy has resumed its clients.
+  plant(
+    'moved-without-pause',
+    'pause-ends-early',
+    edit('operations/switchover/steps/migrate', 'await requireStillPaused(context, signal);', ''),
+  ),
+  // A new proxy resumes its clients before it has read the pause request.
+  plant('resumed-at-start', 'proxy-dies-in-pause', edit('daemons/proxy/daemon', 'await ready(signal);', '')),
+  // A move is requested before the target has all WAL.
+  plant(
+    'handover-without-drain',
+    'stalled-stream',
+    edit('member/act/handover', 'await postgres.drain(to, signal, primary);', ''),
+  ),
+  // A promotion ignores `pgcm config set sync-mode=strict`.
+  plant(
+    'strict-spec-ignored',
+    'strict-mode',
+    edit('member/parts/deciding', 'shared.syncPolicy.strict ?? options.strict', 'options.strict'),
+  ),
   // A proxy resumes its clients before it has the route to the new primary.
-  [
+  plant(
     'resumed-before-route',
-    [edit('proxy/holding/pause-request-handler', 'return release === undefined || (', 'return true || (')],
-  ],
+    'long-transaction',
+    edit('proxy/holding/pause-request-handler', 'return release === undefined || (', 'return true || ('),
+  ),
   // A proxy resumes its clients as soon as the switchover has died.
-  [
+  plant(
     'resumed-without-probe',
-    [edit('proxy/holding/pause-request-handler', '!(await this.#acceptsWrites(signal))', 'false')],
-  ],
+    'killed-command',
+    edit('proxy/holding/pause-request-handler', '!(await this.#acceptsWrites(signal))', 'false'),
+  ),
   // A proxy ends its hold whatever the probe finds.
-  [
+  plant(
     'hold-ended-early',
-    [
-      edit(
-        'proxy/holding/hold-watch',
-        "if ('why' in finding) {",
-        "if ('why' in finding && this.#lost === undefined) {",
-      ),
-    ],
-  ],
+    'long-outage',
+    edit(
+      'proxy/holding/hold-watch',
+      "if ('why' in finding) {",
+      "if ('why' in finding && this.#lost === undefined) {",
+    ),
+  ),
   // A pause outlasts its time limit.
-  [
+  plant(
     'pause-never-expires',
-    [edit('adapters/pgbouncer/pausing/pause-manager', 'void this.#expire(pause)', 'void pause')],
-  ],
+    'long-outage',
+    edit('adapters/pgbouncer/pausing/pause-manager', 'void this.#expire(pause)', 'void pause'),
+  ),
   // A member publishes the primary of an outdated view.
-  [
+  plant(
     'route-from-old-view',
-    [
-      edit(
-        'member/publish/publisher',
-        'const expected = revisionOf(before);',
-        'const expected = revisionOf(this.published ?? before);',
-      ),
-      edit(
-        'adapters/etcd/stores/cluster/topology-store',
-        'const why = refusalOf(next, before) ??',
-        'const why = undefined ??',
-      ),
-    ],
-  ],
+    'outdated-view',
+    edit(
+      'member/publish/publisher',
+      'const expected = revisionOf(before);',
+      'const expected = revisionOf(this.published ?? before);',
+    ),
+    edit(
+      'adapters/etcd/stores/cluster/topology-store',
+      'const why = refusalOf(next, before) ??',
+      'const why = undefined ??',
+    ),
+  ),
   // Nobody removes the request of a switchover that has died.
-  ['move-left-behind', [edit('daemons/supervise/daemon', 'janitor,\n        ...rejoining', '...rejoining')]],
+  plant(
+    'move-left-behind',
+    'killed-command',
+    edit('daemons/supervise/daemon', 'janitor,\n        ...rejoining', '...rejoining'),
+  ),
   // A new primary confirms its promotion although it has been taken out of the record meanwhile.
-  [
+  plant(
     'confirmed-without-claim',
-    [
-      edit(
-        'member/act/promotion',
-        'if (record.claim?.member !== member ||',
-        'if (false && (record.claim?.member !== member ||',
-      ),
-      edit(
-        'member/act/promotion',
-        'timeline ||\n            !record.entitled.has(member)) {',
-        'timeline)) {',
-      ),
-    ],
-  ],
+    'rival-promotion',
+    edit(
+      'member/act/promotion',
+      'if (record.claim?.member !== member ||',
+      'if (false && (record.claim?.member !== member ||',
+    ),
+    edit('member/act/promotion', 'timeline ||\n            !record.entitled.has(member)) {', 'timeline)) {'),
+  ),
   // An old primary is never repaired.
-  ['never-rewound', [edit('member/observe/stream-check', "? 'differs' : 'fits'", "? 'fits' : 'fits'")]],
+  plant(
+    'never-rewound',
+    'cut-off-primary',
+    edit('member/observe/stream-check', "? 'differs' : 'fits'", "? 'fits' : 'fits'"),
+  ),
 ]);

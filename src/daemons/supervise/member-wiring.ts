@@ -9,9 +9,8 @@ import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { reachesMostVoters } from '../../adapters/etcd/voters.js';
-import { countReaders } from '../../adapters/postgres/process/readers.js';
 import type { ConfigOf } from '../../config/options.js';
-import { backupStoreOf, coordinationStore, entitlementStore } from '../parts.js';
+import { coordinationStore, entitlementStore } from '../parts.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import { Removals, type RemovalsOptions } from '../../member/duties/removals.js';
@@ -46,6 +45,7 @@ type PassedOn =
   | 'replication'
   | 'memory'
   | 'clearance'
+  | 'backups'
   | 'presence'
   | 'upgrades'
   | 'log';
@@ -61,7 +61,6 @@ export interface MemberAdapters extends Pick<MemberOptions, PassedOn> {
   readonly disconnect: RemovalsOptions['disconnect'];
   readonly onKeys?: CoordinationStoreOptions['onKeys'];
   readonly operations: Omit<MemberOptions['operations'], 'store' | 'journal' | 'hosts'>;
-  readonly backups: MemberOptions['backups']['local'];
 }
 
 /** Adds the configuration and the stores in etcd to the adapters of a member. */
@@ -111,7 +110,6 @@ export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapte
       hosts: new EtcdHostReports(etcd),
       ...rest.operations,
     },
-    backups: { store: backupStoreOf(etcd), local: rest.backups },
     onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
   };
 }

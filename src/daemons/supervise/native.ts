@@ -28,6 +28,7 @@ import { storedSettings } from '../../adapters/postgres/settings/spec-files.js';
 import { askStandby } from '../../adapters/postgres/wal/primary-wal.js';
 import type { ConfigOf } from '../../config/options.js';
 import { replicationOptions } from '../local-postgres.js';
+import { backupStoreOf } from '../parts.js';
 import type { MemberRecovery } from './recovery.js';
 import { serverOptions, thisMember } from './this-member.js';
 import { memberTrials } from '../trials.js';
@@ -78,10 +79,11 @@ export async function nativeOptions(
     return api;
   };
   const server = new PostgresServer(options, log);
+  const backupStore = backupStoreOf(etcd);
   let backups: Promise<LocalBackups> | undefined;
   const loadBackups = async (): Promise<LocalBackups> =>
     new (await import('../../operations/backup/local.js')).LocalBackups(options, {
-      store: member.backups.store,
+      store: backupStore,
       record: member.record,
     });
   let presence: Promise<PresenceParts> | undefined;
@@ -138,7 +140,7 @@ export async function nativeOptions(
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },
     },
-    backups: () => (backups ??= loadBackups()),
+    backups: { store: backupStore, local: () => (backups ??= loadBackups()) },
     presence: {
       wasOn: async () => isOwnArchive(options, (await storedSettings(options))?.settings['archive_command']),
       parts: () => (presence ??= loadPresence()),

@@ -18,6 +18,8 @@ export class FakeEtcd {
   readonly hosts: readonly Host[];
   /** The share of the writes that are applied seconds late, and of those whose answer is lost. */
   readonly trouble = { late: 0, unanswered: 0 };
+  /** For a client's host, the keys whose watches get their events late. Watches have no order among each other. */
+  readonly lateWatches = new Map<Host, readonly string[]>();
   leader: Host | undefined;
   term = 1;
   readonly #world: World;
@@ -110,6 +112,7 @@ export class EtcdMember {
   #applied: number;
   #ledAt: number;
   #watches = 0;
+  #hasLateWatch = false;
 
   constructor(etcd: FakeEtcd, process: Process) {
     this.process = process;
@@ -181,7 +184,10 @@ export class EtcdMember {
     } else if (cancel !== undefined) {
       watches.delete(cancel.watch_id);
       this.#tell(stream, { watch_id: cancel.watch_id, canceled: true });
-    } else this.#tell(stream, { watch_id: '-1' });
+    } else if (!this.#hasLateWatch || !this.#etcd.lateWatches.has(stream.wire.client.host)) {
+      if (this.#hasLateWatch) this.#sendEvents();
+      this.#tell(stream, { watch_id: '-1' });
+    }
   }
 
   catchUpSoon(): void {
@@ -192,7 +198,7 @@ export class EtcdMember {
     const { world, host } = this.process;
     if (this.#etcd.hasLeader(host)) {
       this.#ledAt = world.now;
-      if (this.#applied === this.#etcd.keys.revision) return;
+      if (this.#applied === this.#etcd.keys.revision && !this.#hasLateWatch) return;
       this.#applied = this.#etcd.keys.revision;
       this.#sendEvents();
     } else if (world.now - this.#ledAt > 4 * ELECTION) {
@@ -206,8 +212,14 @@ export class EtcdMember {
   }
 
   #sendEvents(): void {
+    this.#hasLateWatch = false;
     for (const [stream, watches] of this.#streams) {
+      const late = this.#etcd.lateWatches.get(stream.wire.client.host);
       for (const [id, watch] of watches) {
+        if (late?.includes(watch.range.key.toString()) === true) {
+          this.#hasLateWatch = true;
+          continue;
+        }
         const all = this.#etcd.keys.history.slice(watch.next, this.#applied + 1).flat();
         const events = all.filter(({ kv }) => isIn(watch.range, kv.key));
         watch.next = Math.max(watch.next, this.#applied + 1);

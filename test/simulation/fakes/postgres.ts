@@ -281,6 +281,7 @@ export class Postmaster {
   #checkStreams(): void {
     const { now } = this.process.world;
     this.effort += 1;
+    this.#sendWal();
     if (this.receiver && now - this.receiver.heardAt > WAL_TIMEOUT) this.#disconnect(RETRY_INTERVAL);
     this.#reply();
     for (const sender of this.senders) {
@@ -321,6 +322,7 @@ export class Postmaster {
   }
 
   #sendWal(): void {
+    if (this.host.withholdsWal) return;
     const { wal } = this.data;
     for (const sender of this.senders) {
       if (sender.state !== 'streaming' || sender.hasDiverged || sender.sent === wal.length) continue;

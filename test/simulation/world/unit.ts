@@ -14,6 +14,7 @@ export class Unit {
   readonly #world: World;
   readonly #main: Main;
   #run: { readonly process: Process; readonly stop: AbortController } | undefined;
+  #restarts = true;
 
   constructor(world: World, host: Host, name: string, main: Main) {
     this.host = host;
@@ -34,6 +35,7 @@ export class Unit {
   mayFailToStop = (): boolean => false;
 
   start(): void {
+    this.#restarts = true;
     if (!this.host.isUp || this.process !== undefined) return;
     const [process, stop] = [new Process(this.#world, this.host, this.name), new AbortController()];
     setMaxListeners(0, stop.signal);
@@ -43,13 +45,19 @@ export class Unit {
       if (!stop.signal.aborted || (status !== 0 && !this.mayFailToStop()))
         throw new Error(`${this.name} on ${this.host.name} has ended with the exit status ${status}`);
       process.kill();
-      this.start();
+      if (this.#restarts) this.start();
     };
     process.after(this.#world.span(20, 800), () => void this.#main(process, stop.signal).then(onExit));
   }
 
   /** Sends SIGTERM, and starts the service again when it has ended. */
   restart(): void {
+    this.stop();
+    this.#restarts = true;
+  }
+
+  stop(): void {
+    this.#restarts = false;
     const run = this.#run;
     run?.process.after(0, () => run.stop.abort(new Interrupted('SIGTERM')));
   }

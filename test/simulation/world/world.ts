@@ -29,6 +29,8 @@ export class Host {
   flush = 0;
   /** How long a promotion replays WAL. If PostgreSQL is stopped meanwhile, the next one begins again. */
   replay = 0;
+  /** Whether the walsenders on this host send no WAL, although they stay connected. */
+  withholdsWal = false;
   /** How far the wall clock is wrong. */
   clockError = 0;
   isUp = true;
@@ -62,6 +64,8 @@ export class Process {
   /** These run in the process that ends this one. */
   readonly onExit = new Set<() => void>();
   state: 'running' | 'frozen' | 'dead' = 'running';
+  /** When the process was started, or last thawed. */
+  runningSince: number;
   #overdue: Timer[] = [];
   #unread: Timer[] = [];
 
@@ -69,6 +73,7 @@ export class Process {
     this.world = world;
     this.host = host;
     this.name = name;
+    this.runningSince = world.now;
     host.processes.add(this);
   }
 
@@ -123,6 +128,7 @@ export class Process {
   thaw(): void {
     if (this.state !== 'frozen') return;
     this.state = 'running';
+    this.runningSince = this.world.now;
     for (const timer of [...this.#overdue, ...this.#unread]) this.world.agenda.add(timer, this.world.now);
     [this.#overdue, this.#unread] = [[], []];
   }
@@ -139,6 +145,8 @@ export class World {
   readonly random: Random;
   readonly agenda = new Agenda();
   readonly log: string[] = [];
+  /** These run in the process that writes the line. */
+  readonly onNote = new Set<(text: string) => void>();
   readonly hosts = new Map<string, Host>();
   /** Moves packets, causes the faults and runs the checks. Nothing disturbs this process. */
   readonly fate: Process;
@@ -167,6 +175,24 @@ export class World {
 
   note(text: string): void {
     this.log.push(`${this.seconds.toFixed(4).padStart(9)} ${text}`);
+    for (const listener of this.onNote) listener(text);
+  }
+
+  /**
+   * Lets the process `fate` wait for a line of the log, and continue at the same instant.
+   * @returns the process that has written the line, or undefined after `limit`
+   */
+  nextLine(pattern: RegExp, limit: number): Promise<Process | undefined> {
+    return new Promise((resolve) => {
+      const end = (writer?: Process): void => {
+        if (this.onNote.delete(listener)) this.fate.after(0, () => resolve(writer));
+      };
+      const listener = (text: string): void => {
+        if (pattern.test(text)) end(this.current);
+      };
+      this.onNote.add(listener);
+      this.fate.after(limit, end);
+    });
   }
 
   chance(share: number): boolean {

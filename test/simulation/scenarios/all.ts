@@ -1,0 +1,39 @@
+import type { Shape } from '../cluster.js';
+import * as failovers from './failovers.js';
+import { scenarioNameOf, type ScenarioName } from './names.js';
+import type { Stage } from './stage.js';
+import { ambush, slowHardware, storm } from './storms.js';
+import * as switchovers from './switchovers.js';
+
+interface Scenario {
+  readonly shape?: Shape;
+  /** Begins with a whole cluster, which must heal afterwards. */
+  readonly play: (stage: Stage) => Promise<void>;
+}
+
+const notStrict: Shape = { options: { 'sync-mode': 'async' } };
+
+const scenarios: Readonly<Record<ScenarioName, Scenario>> = {
+  'long-transaction': { play: switchovers.longTransaction },
+  'proxy-dies-in-pause': { play: switchovers.proxyDiesInPause },
+  'pause-ends-early': { play: switchovers.pauseEndsEarly },
+  'stalled-stream': { play: switchovers.stalledStream },
+  'killed-command': { play: switchovers.killedCommand },
+  'lost-target': { play: switchovers.lostTarget },
+  'outdated-view': { play: switchovers.outdatedView, shape: { members: 3 } },
+  'strict-mode': { play: failovers.strictMode, shape: { ...notStrict, members: 2 } },
+  'failed-promotion': { play: failovers.failedPromotion },
+  'rival-promotion': { play: failovers.rivalPromotion },
+  'distant-standby': { play: failovers.distantStandby, shape: notStrict },
+  'cut-off-primary': { play: failovers.cutOffPrimary, shape: notStrict },
+  'long-outage': { play: failovers.longOutage },
+  'proxy-dies-in-hold': { play: failovers.proxyDiesInHold },
+  'slow-hardware': { play: slowHardware },
+  ambush: { play: ambush },
+  storm: { play: storm },
+};
+
+export function scenarioOf(seed: number): Scenario & { readonly name: ScenarioName } {
+  const name = scenarioNameOf(seed);
+  return { name, ...scenarios[name] };
+}

@@ -1,0 +1,18 @@
+// Which seed plays which scenario. This file imports nothing of pgcm, so that a bug can still be planted afterwards.
+import { HIGHEST_SEED } from '../../torture/random.js';
+
+/** Consecutive seeds take turns. */
+export const ROTATION = [
+ 'long-transaction', 'proxy-dies-in-pause', 'pause-ends-early', 'stalled-stream', 'strict-mode', 'failed-promotion', 'distant-standby', 'cut-off-primary', 'rival-promotion', 'killed-command', 'lost-target', 'outdated-view', 'long-outage', 'proxy-dies-in-hold', 'slow-hardware', 'ambush', 'storm', 'ambush', 'storm', 'storm',
+] as const;
+
+export type ScenarioName = (typeof ROTATION)[number];
+
+export const scenarioNames: readonly ScenarioName[] = [...new Set(ROTATION)];
+
+export const scenarioNameOf = (seed: number): ScenarioName => ROTATION[seed % ROTATION.length] ?? 'storm';
+
+export function nextSeed(last: number, only: ScenarioName | undefined): number {
+  const seed = last === HIGHEST_SEED ? 0 : last + 1;
+  return only === undefined || scenarioNameOf(seed) === only ? seed : nextSeed(seed, only);
+}

@@ -242,6 +242,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     addressOf: (name) => cluster.known(name),
     couldTakeOver: member && ((name) => member.couldTakeOver(name)),
     policy: member?.observing.syncPolicy,
+    knowsPolicy: member && (() => member.shared.isComplete),
     replies: member?.observing.replies,
     patience: member && (() => member.observing.disk.patience()),
     isClaimRenewed: member && (() => member.shared.isClaimRenewed),

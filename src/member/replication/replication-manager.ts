@@ -44,6 +44,8 @@ export interface ReplicationManagerOptions {
   readonly strict: boolean;
   readonly serving?: EntitlementUpdaterOptions['serving'];
   readonly policy?: EntitlementUpdaterOptions['policy'];
+  /** False until the spec has been read. Acting on `strict` alone could release commits that must wait. */
+  readonly knowsPolicy?: (() => boolean) | undefined;
   readonly replies?: EntitlementUpdaterOptions['replies'];
   readonly patience?: EntitlementUpdaterOptions['patience'];
   /** Whether the promotion that the record announces is known to advance. */
@@ -172,7 +174,8 @@ export class ReplicationManager implements Service {
     for (let failures = 0; !aborted();) {
       this.#options.onTurn?.();
       try {
-        if (await this.#isRecordedPrimary(signal)) await this.#manage(signal, () => (failures = 0));
+        const isDue = (await this.#isRecordedPrimary(signal)) && this.#options.knowsPolicy?.() !== false;
+        if (isDue) await this.#manage(signal, () => (failures = 0));
         else await this.#known.changed(this.#checkInterval(), signal);
       } catch (error) {
         if (aborted()) return;

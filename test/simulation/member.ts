@@ -89,6 +89,8 @@ function nativeOptions(
       },
       close: () => undefined,
     },
+    // A real member asks its peers first, while the rest of the daemon already runs.
+    clearance: () => world.current.sleep(world.span(5, 300)),
     probes: loginProbes(login),
     admission: admissionProbes(login),
     clients: localClients(login),

@@ -57,6 +57,12 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
     'strict-mode',
     edit('member/parts/deciding', 'shared.syncPolicy.strict ?? options.strict', 'options.strict'),
   ),
+  // So does a new process, until it has read the spec.
+  plant(
+    'strict-spec-unread',
+    'strict-mode',
+    edit('daemons/supervise/daemon', 'member.shared.isComplete', 'true'),
+  ),
   // A proxy resumes its clients before it has the route to the new primary.
   plant(
     'resumed-before-route',

@@ -19,7 +19,11 @@ export function onSwitchoverLine({ world }: Cluster, pattern: RegExp, listener: 
   });
 }
 
-export function reportsPause({ etcd }: Cluster, { host }: Pooler, { id, attempt = 1 }: PauseRequest): boolean {
+export function reportsPause(
+  { etcd }: Cluster,
+  { host }: Pooler,
+  { id, attempt = 1 }: PauseRequest,
+): boolean {
   const key = keys.proxies + host.name;
   const value = etcd.keys.value(key);
   const pause = value && proxyState.parse(value, key).pause;
@@ -43,11 +47,15 @@ export function watchMoves(cluster: Cluster, fail: (why: string) => void): void 
   onSwitchoverLine(cluster, /begins switchover/, (id) => begunAt.set(id, etcd.keys.revision));
   cluster.onPut(keys.request, (value, key) => {
     const request = pauseRequest.parse(value, key);
-    const isOld = attempt?.request.id === request.id && (request.attempt ?? 1) <= (attempt.request.attempt ?? 1);
+    const isOld =
+      attempt?.request.id === request.id && (request.attempt ?? 1) <= (attempt.request.attempt ?? 1);
     if (request.phase !== 'pause' || isOld) return;
     // The switchover may not have heard of a proxy that has registered after its start.
     const known = poolers.filter(({ host }) =>
-      etcd.keys.range({ key: Buffer.from(keys.proxies + host.name) }).some((kv) => Number(kv.create_revision) <= (begunAt.get(request.id) ?? 0)));
+      etcd.keys
+        .range({ key: Buffer.from(keys.proxies + host.name) })
+        .some((kv) => Number(kv.create_revision) <= (begunAt.get(request.id) ?? 0)),
+    );
     attempt = { request, known };
     paused.delete(request.id);
     look();

@@ -25,15 +25,18 @@ export interface Writers {
 
 /** No PgBouncer stays paused for too long, or is resumed towards a host that takes no writes. */
 export class Pauses {
-readonly #cluster: Cluster;
-readonly #writers: Writers;
+  readonly #cluster: Cluster;
+  readonly #writers: Writers;
   readonly #pauses = new Map<Pooler, Pause>();
   /** The last pause of each PgBouncer, if it was long enough to expire. */
   readonly #expired = new Map<Pooler, Pause & { readonly end: number }>();
   /** When a fault last hit the proxy or the PgBouncer of a host. */
   readonly #disturbedAt = new Map<Host, number>();
 
-constructor(cluster: Cluster, writers: Writers) { this.#cluster = cluster; this.#writers = writers; }
+  constructor(cluster: Cluster, writers: Writers) {
+    this.#cluster = cluster;
+    this.#writers = writers;
+  }
 
   check(): string | undefined {
     const { world, poolers, config } = this.#cluster;
@@ -79,7 +82,6 @@ constructor(cluster: Cluster, writers: Writers) { this.#cluster = cluster; this.
   #timelineOf({ config }: Pooler): number {
     return this.#writers.timelines.get(config.host ?? '') ?? 0;
   }
-
 }
 
 /** A proxy that is stopped resumes its PgBouncer. A new one may not know the reason of a pause, or have old news. See also valid-pauses.ts. */
@@ -88,4 +90,3 @@ function isDisturbed(host: Host, { units }: Cluster): boolean {
   const isStopping = units.some((unit) => unit.host === host && unit.name === 'proxy' && unit.isStopping);
   return isStopping || !runs(PROXY_PORT) || !runs(BOUNCER_PORT);
 }
-

@@ -15,7 +15,10 @@ export function watchSwitchovers(cluster: Cluster, fail: (why: string) => void):
   const lost = new Map<string, WalRecord | undefined>();
   onSwitchoverLine(cluster, REQUESTS_MOVE, (id) => {
     const last = [...cluster.ledger.pooled.values()].flatMap((records) => records.slice(-1));
-    toKeep.set(id, last.filter((record) => cluster.primary?.data?.has(record)));
+    toKeep.set(
+      id,
+      last.filter((record) => cluster.primary?.data?.has(record)),
+    );
   });
   cluster.onPut(memberKeys.moves, (value, key) => {
     targets.set(key.slice(memberKeys.moves.length), moveRequest.parse(value, key).to);
@@ -23,7 +26,11 @@ export function watchSwitchovers(cluster: Cluster, fail: (why: string) => void):
   cluster.onPut(keys.entitlement, () => {
     const { host, data } = cluster.primary ?? {};
     for (const [id, target] of targets)
-      if (target === host?.name && !lost.has(id)) lost.set(id, toKeep.get(id)?.find((record) => data?.has(record) !== true));
+      if (target === host?.name && !lost.has(id))
+        lost.set(
+          id,
+          toKeep.get(id)?.find((record) => data?.has(record) !== true),
+        );
   });
   cluster.onPut(keys.history, (value, key) => {
     const { id, status } = switchoverReport.parse(value, key);

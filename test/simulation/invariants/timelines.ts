@@ -11,11 +11,13 @@ export function watchTimelines(cluster: Cluster, fail: (why: string) => void): v
     const [before, record] = [last, cluster.record];
     last = record;
     if (before === undefined || record === undefined) return;
-    const stood = (member: string, timeline: number): boolean => before.claim?.member === member && before.claim.timeline === timeline;
+    const stood = (member: string, timeline: number): boolean =>
+      before.claim?.member === member && before.claim.timeline === timeline;
     const { claim, primary, timeline } = record;
     if (claim !== undefined && !stood(claim.member, claim.timeline)) {
       if (claimedBy.has(claim.timeline)) fail(`timeline ${claim.timeline} was claimed twice`);
-      if (!before.entitled.has(claim.member)) fail(`${claim.member} has claimed a timeline, but is not entitled`);
+      if (!before.entitled.has(claim.member))
+        fail(`${claim.member} has claimed a timeline, but is not entitled`);
       claimedBy.set(claim.timeline, claim.member);
     }
     const isNew = primary !== before.primary || timeline !== before.timeline;

@@ -34,12 +34,16 @@ export class ValidPauses {
       const request = pauseRequest.parse(value, key);
       const name = `${request.id} ${request.attempt ?? 1}`;
       const proxies = new Map(poolers.map((one) => [one, one.host.listeners.get(PROXY_PORT)?.process]));
-      this.#asked = request.phase === 'pause' && !seen.has(name) ? { request, since: world.now, proxies, reported: new Set() } : undefined;
+      this.#asked =
+        request.phase === 'pause' && !seen.has(name)
+          ? { request, since: world.now, proxies, reported: new Set() }
+          : undefined;
       seen.add(name);
     });
     cluster.onPut(keys.proxies, () => {
       for (const pooler of poolers)
-        if (this.#asked && reportsPause(cluster, pooler, this.#asked.request)) this.#asked.reported.add(pooler);
+        if (this.#asked && reportsPause(cluster, pooler, this.#asked.request))
+          this.#asked.reported.add(pooler);
     });
   }
 
@@ -56,7 +60,11 @@ export class ValidPauses {
 
   #stands({ request, since }: Asked): boolean {
     const { world, config, etcd } = this.#cluster;
-    return etcd.keys.value(keys.request) !== undefined && this.#routeRevision < (request.next ?? Infinity) && world.now - since < config['pause-expiry'] - REACTION;
+    return (
+      etcd.keys.value(keys.request) !== undefined &&
+      this.#routeRevision < (request.next ?? Infinity) &&
+      world.now - since < config['pause-expiry'] - REACTION
+    );
   }
 
   #isExcused(pooler: Pooler, { proxies, since }: Asked): boolean {
@@ -67,7 +75,8 @@ export class ValidPauses {
     if (this.#cluster.unit(host, 'proxy')?.isStopping === true) return true;
     // A new `pgcm supervise` resumes a PgBouncer for which it finds no proxy.
     const supervise = this.#cluster.unit(host, 'supervise')?.process;
-    if (proxy === undefined && supervise !== undefined && world.now - supervise.runningSince < REACTION) return true;
+    if (proxy === undefined && supervise !== undefined && world.now - supervise.runningSince < REACTION)
+      return true;
     if (proxy === undefined || proxy === proxies.get(pooler)) return false;
     // A new proxy gives up if etcd is silent, or if its own PAUSE takes too long.
     return proxy.state === 'frozen' || world.now - since >= config['etcd-get-timeout'];

@@ -1,4 +1,5 @@
 import type { Shape } from '../cluster.js';
+import { maintenance, rollingRestart } from './administration.js';
 import * as failovers from './failovers.js';
 import { scenarioNameOf, type ScenarioName } from './names.js';
 import type { Stage } from './stage.js';
@@ -28,6 +29,9 @@ const scenarios: Readonly<Record<ScenarioName, Scenario>> = {
   'cut-off-primary': { play: failovers.cutOffPrimary, shape: notStrict },
   'long-outage': { play: failovers.longOutage },
   'proxy-dies-in-hold': { play: failovers.proxyDiesInHold },
+  'hung-primary': { play: failovers.hungPrimary },
+  maintenance: { play: maintenance },
+  'rolling-restart': { play: rollingRestart, shape: notStrict },
   'slow-hardware': { play: slowHardware },
   ambush: { play: ambush },
   storm: { play: storm },

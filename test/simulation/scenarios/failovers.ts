@@ -74,9 +74,20 @@ export async function cutOffPrimary(stage: Stage): Promise<void> {
   const { cluster, primary } = stage;
   const old = cluster.primary?.postmaster;
   stage.fault(`cut cable: ${primary.name}`);
-  cut(primary, cluster.hosts.filter((host) => host !== primary));
+  cut(
+    primary,
+    cluster.hosts.filter((host) => host !== primary),
+  );
   await stage.until(() => cluster.route !== primary.address, 'a standby takes over', 30_000);
   await stage.until(() => old?.takesWrites === false, 'the old primary stops', 30_000);
+  stage.endFaults();
+}
+
+export async function hungPrimary(stage: Stage): Promise<void> {
+  const { cluster, primary } = stage;
+  const timeline = cluster.record?.timeline;
+  stage.strike('freeze', primary, 'postgres');
+  await stage.until(() => cluster.ledger.newest?.timeline !== timeline, 'a new primary acknowledges commits');
   stage.endFaults();
 }
 
@@ -101,5 +112,9 @@ export async function proxyDiesInHold(stage: Stage): Promise<void> {
 
 async function loseAndHold(stage: Stage): Promise<void> {
   stage.powerOff(stage.primary);
-  await stage.until(() => stage.cluster.poolers.every(({ bouncer }) => bouncer?.paused !== false), 'all clients are held', 8_000);
+  await stage.until(
+    () => stage.cluster.poolers.every(({ bouncer }) => bouncer?.paused !== false),
+    'all clients are held',
+    8_000,
+  );
 }

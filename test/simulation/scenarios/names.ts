@@ -3,7 +3,31 @@ import { HIGHEST_SEED } from '../../torture/random.js';
 
 /** Consecutive seeds take turns. */
 export const ROTATION = [
- 'long-transaction', 'proxy-dies-in-pause', 'pause-ends-early', 'stalled-stream', 'strict-mode', 'failed-promotion', 'distant-standby', 'cut-off-primary', 'rival-promotion', 'killed-command', 'lost-target', 'outdated-view', 'long-outage', 'proxy-dies-in-hold', 'slow-hardware', 'ambush', 'storm', 'ambush', 'storm', 'storm',
+  'long-transaction',
+  'proxy-dies-in-pause',
+  'pause-ends-early',
+  'stalled-stream',
+  'strict-mode',
+  'failed-promotion',
+  'distant-standby',
+  'cut-off-primary',
+  'rival-promotion',
+  'killed-command',
+  'lost-target',
+  'outdated-view',
+  'long-outage',
+  'proxy-dies-in-hold',
+  'hung-primary',
+  'maintenance',
+  'rolling-restart',
+  'slow-hardware',
+  'ambush',
+  'storm',
+  'ambush',
+  'storm',
+  'ambush',
+  'storm',
+  'storm',
 ] as const;
 
 export type ScenarioName = (typeof ROTATION)[number];

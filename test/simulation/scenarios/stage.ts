@@ -94,16 +94,29 @@ export class Stage {
   async switchOver(to = '', host = this.world.oneOf(this.cluster.members).host): Promise<number | undefined> {
     this.world.note(`COMMAND on ${host.name}: pgcm failover${to && ` --to ${to}`}`);
     let ended: { readonly status: number | undefined } | undefined;
-    void this.cluster.command(host, 'failover', (command) => switchOver(command, to)).then((report) => (ended = { status: report?.status }));
+    void this.cluster
+      .command(host, 'failover', (command) => switchOver(command, to))
+      .then((report) => (ended = { status: report?.status }));
     await this.until(() => ended !== undefined, 'the switchover ends', 6 * PATIENCE);
     return ended?.status;
   }
 
-  async setStrict(): Promise<void> {
-    const wish: Wish = { kind: 'configure', summary: 'config set sync-mode=strict', flags: ['for:'], change: (spec) => ({ ...spec, syncMode: 'strict' }) };
+  setStrict(): Promise<void> {
+    return this.operate({
+      kind: 'configure',
+      summary: 'config set sync-mode=strict',
+      flags: ['for:'],
+      change: (spec) => ({ ...spec, syncMode: 'strict' }),
+    });
+  }
+
+  async operate(wish: Wish): Promise<void> {
     this.world.note(`COMMAND: pgcm ${wish.summary}`);
     const id = await this.cluster.command(this.primary, 'request', (command) => request(command, wish));
     await heal(this.cluster, 1_000);
-    expect(this.cluster.operations.get(id ?? '')?.outcome?.result === 'done', 'sync-mode can be set');
+    expect(
+      this.cluster.operations.get(id ?? '')?.outcome?.result === 'done',
+      `pgcm ${wish.summary} succeeds`,
+    );
   }
 }

@@ -18,8 +18,14 @@ export async function longTransaction(stage: Stage): Promise<void> {
   const first = stage.switchOver();
   const command = await stage.moment(/pause\.retry/);
   const isInterrupted = world.chance(0.6);
-  if (isInterrupted) command.after(world.span(200, 1_000), () => cluster.commands.get(command)?.abort(new Interrupted('SIGINT')));
-  expect((await first) === (isInterrupted ? 130 : exitStatus['rolled-back']), 'the switchover is rolled back');
+  if (isInterrupted)
+    command.after(world.span(200, 1_000), () =>
+      cluster.commands.get(command)?.abort(new Interrupted('SIGINT')),
+    );
+  expect(
+    (await first) === (isInterrupted ? 130 : exitStatus['rolled-back']),
+    'the switchover is rolled back',
+  );
   await untilResumed(stage, 1_000);
   expect(stage.primary === primary && cluster.ledger.errors === errors, 'the clients notice nothing');
   void stage.moment(/pause\.retry/).then(() => bouncer.endTransaction());
@@ -122,5 +128,9 @@ export async function outdatedView(stage: Stage): Promise<void> {
 }
 
 function untilResumed(stage: Stage, limit: number): Promise<void> {
-  return stage.until(() => stage.cluster.poolers.every(({ bouncer }) => bouncer?.paused === false), 'all clients are resumed', limit);
+  return stage.until(
+    () => stage.cluster.poolers.every(({ bouncer }) => bouncer?.paused === false),
+    'all clients are resumed',
+    limit,
+  );
 }

@@ -73,6 +73,8 @@ export class ValidPauses {
     const proxy = host.listeners.get(PROXY_PORT)?.process;
     if (host.listeners.get(BOUNCER_PORT)?.process.state !== 'running') return true;
     if (this.#cluster.unit(host, 'proxy')?.isStopping === true) return true;
+    // Without a proxy, the switchover pauses and resumes through `pgcm supervise`.
+    if (proxies.get(pooler) === undefined) return true;
     // A new `pgcm supervise` resumes a PgBouncer for which it finds no proxy.
     const supervise = this.#cluster.unit(host, 'supervise')?.process;
     if (proxy === undefined && supervise !== undefined && world.now - supervise.runningSince < REACTION)

@@ -53,8 +53,10 @@ export class Stage {
   }
 
   async until(holds: () => boolean, what: string, limit = PATIENCE): Promise<void> {
-    for (const end = this.world.now + limit; !holds(); await this.sleep(50))
+    for (const end = this.world.now + limit; !holds();) {
       expect(this.world.now < end, `${what} within ${limit / 1_000} s`);
+      await this.sleep(50);
+    }
   }
 
   fault(text: string): void {

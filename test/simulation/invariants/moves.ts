@@ -45,16 +45,24 @@ export function watchMoves(cluster: Cluster, fail: (why: string) => void): void 
     if (known.every((pooler) => reportsPause(cluster, pooler, request))) paused.add(request.id);
   };
   onSwitchoverLine(cluster, /begins switchover/, (id) => begunAt.set(id, etcd.keys.revision));
+  // A switchover does not wait for the proxy of a host that it has reported as down.
+  const down = new Set<string>();
+  for (const { host } of poolers)
+    onSwitchoverLine(cluster, new RegExp(`kind=host-down \\S+ ${host.name}:`), (id) =>
+      down.add(`${id} ${host.name}`),
+    );
   cluster.onPut(keys.request, (value, key) => {
     const request = pauseRequest.parse(value, key);
     const isOld =
       attempt?.request.id === request.id && (request.attempt ?? 1) <= (attempt.request.attempt ?? 1);
     if (request.phase !== 'pause' || isOld) return;
     // The switchover may not have heard of a proxy that has registered after its start.
-    const known = poolers.filter(({ host }) =>
-      etcd.keys
-        .range({ key: Buffer.from(keys.proxies + host.name) })
-        .some((kv) => Number(kv.create_revision) <= (begunAt.get(request.id) ?? 0)),
+    const known = poolers.filter(
+      ({ host }) =>
+        !down.has(`${request.id} ${host.name}`) &&
+        etcd.keys
+          .range({ key: Buffer.from(keys.proxies + host.name) })
+          .some((kv) => Number(kv.create_revision) <= (begunAt.get(request.id) ?? 0)),
     );
     attempt = { request, known };
     paused.delete(request.id);

@@ -95,6 +95,7 @@ export async function hungPrimary(stage: Stage): Promise<void> {
 export async function longOutage(stage: Stage): Promise<void> {
   stage.slowPromotions(36_000, 40_000);
   await loseAndHold(stage);
+  expect((await stage.world.nextLine(/hold\.end/, 20_000)) === undefined, 'the holds last');
   await stage.moment(/^route: /);
   stage.endFaults();
 }

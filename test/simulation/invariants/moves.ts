@@ -45,24 +45,28 @@ export function watchMoves(cluster: Cluster, fail: (why: string) => void): void 
     if (known.every((pooler) => reportsPause(cluster, pooler, request))) paused.add(request.id);
   };
   onSwitchoverLine(cluster, /begins switchover/, (id) => begunAt.set(id, etcd.keys.revision));
-  // A switchover does not wait for the proxy of a host that it has reported as down.
-  const down = new Set<string>();
-  for (const { host } of poolers)
-    onSwitchoverLine(cluster, new RegExp(`kind=host-down \\S+ ${host.name}:`), (id) =>
-      down.add(`${id} ${host.name}`),
-    );
+  // A switchover does not wait for the proxy of a host that seems to be down.
+  const awayAt = new Map<Pooler, number>();
+  cluster.world.fate.every(100, () => {
+    for (const pooler of poolers) {
+      const { host } = pooler;
+      if (cluster.hosts.some((other) => other.isUp && (!host.reaches(other) || other.delay > 0)))
+        awayAt.set(pooler, etcd.keys.revision);
+    }
+  });
   cluster.onPut(keys.request, (value, key) => {
     const request = pauseRequest.parse(value, key);
     const isOld =
       attempt?.request.id === request.id && (request.attempt ?? 1) <= (attempt.request.attempt ?? 1);
     if (request.phase !== 'pause' || isOld) return;
     // The switchover may not have heard of a proxy that has registered after its start.
+    const begun = begunAt.get(request.id) ?? 0;
     const known = poolers.filter(
-      ({ host }) =>
-        !down.has(`${request.id} ${host.name}`) &&
+      (pooler) =>
+        (awayAt.get(pooler) ?? 0) < begun &&
         etcd.keys
-          .range({ key: Buffer.from(keys.proxies + host.name) })
-          .some((kv) => Number(kv.create_revision) <= (begunAt.get(request.id) ?? 0)),
+          .range({ key: Buffer.from(keys.proxies + pooler.host.name) })
+          .some((kv) => Number(kv.create_revision) <= begun),
     );
     attempt = { request, known };
     paused.delete(request.id);

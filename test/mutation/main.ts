@@ -10,12 +10,11 @@ import {
 import { repository } from '../../playground/paths.js';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { FileRunner } from '../../scripts/test/runner/file-runner.js';
+import { FIXED_SEEDS } from '../simulation/fixed-seeds.js';
 import { Random } from '../torture/random.js';
 import { likeliestFirst, simulation, unitTests } from './checks.js';
 import { core, mutate, type Mutant } from './mutants.js';
 import { Sandbox } from './sandbox.js';
-
-const FIXED_SEEDS = [1, 2, 3, 4, 40];
 
 const help = `Usage: npm run mutate -- [PATTERN] [--seed S] [--sample N] [--tests PATTERN] [--simulations N] [--jobs N] [--unreached]
 

@@ -158,6 +158,48 @@ describe('a proxy during a switchover', () => {
     await stays(() => !bouncer.paused, 50);
   });
 
+  for (const phase of ['abort', 'release'] as const) {
+    for (const fault of ['gone', 'read-only', 'hanging'] as const) {
+      it(`holds the clients at the ${phase} if the primary is ${fault} since the pause, until it works again`, async () => {
+        let works = true;
+        const find = async (_address: string, signal: AbortSignal): Promise<ProbeFinding> => {
+          if (works) return { kind: 'writes' };
+          if (fault !== 'hanging') return { kind: fault, why: fault };
+          if ((await sleep(4_000, signal)) === 'aborted') throw new PgcmError('aborted', 'the probe');
+          return { kind: 'silent', why: fault };
+        };
+        await started({
+          hold: { probe: { find }, interval: 100, timeout: 20_000, cut: () => Promise.resolve() },
+        });
+        requests.put(request());
+        await acknowledged();
+        works = false;
+        const resumes = (): number => bouncer.commands.filter((one) => one.startsWith('RESUME')).length;
+        const before = resumes();
+        requests.put(request({ phase, release: phase === 'release' ? first : undefined }));
+        await sleep(1_500, stop.signal);
+        assert.deepEqual([bouncer.paused, resumes(), state()?.pause.kind], [true, before, 'running']);
+        works = true;
+        await eventually(() => !bouncer.paused);
+      });
+    }
+  }
+
+  for (const [what, timeout, isMoved] of [
+    ['towards a new primary', 20_000, true],
+    ['if hold-timeout is 0', 0, false],
+  ] as const) {
+    it(`resumes without waiting for a probe ${what}`, async () => {
+      const find = (_address: string, signal: AbortSignal): Promise<ProbeFinding> =>
+        sleep(900, signal).then(() => ({ kind: 'writes' }));
+      await started({ hold: { probe: { find }, interval: 100, timeout, cut: () => Promise.resolve() } });
+      requests.put(request());
+      await acknowledged();
+      requests.put(request({ phase: 'release', release: isMoved ? routes.put(NEW) : first }));
+      await eventually(() => !bouncer.paused, { limit: 200 });
+    });
+  }
+
   it('does not invite another attempt if PgBouncer hangs', async () => {
     await started();
     bouncer.freeze();

@@ -192,6 +192,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pauses,
     verified,
     probe: parts.probe,
+    holdIfLost: (): Promise<void> => hold.holdIfLost(),
     sessions: others.session,
     outage,
     log,

@@ -9,7 +9,7 @@ import type { ProxyPause } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic, timerSpan } from '../../util/time/clock.js';
-import { sleep, withEither } from '../../util/time/deadline.js';
+import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -55,6 +55,9 @@ const PROBE_INTERVAL_IN_HOLD: Milliseconds = 100;
 
 /** After a switchover, the first probe waits this long, so that its login does not compete with the waiting clients. */
 const FIRST_PROBE_DELAY: Milliseconds = 500;
+
+/** If the primary needs longer at the end of a pause, its clients wait on in a hold until it answers. */
+const LAST_PROBE_TIMEOUT: Milliseconds = 1_000;
 
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 
@@ -122,6 +125,23 @@ export class HoldWatch implements Service {
     if (address !== this.#followed?.address) return;
     this.#hasHungUp.set(true);
     this.#trouble.now();
+  }
+
+  /**
+   * Call this before a switchover lets its clients continue. If the primary is still the same, it may have been lost
+   * during the pause, in which nobody probes it. Then a hold takes over without a gap.
+   */
+  async holdIfLost(): Promise<void> {
+    const { verified, probe, timeout } = this.#options;
+    const route = this.#followed;
+    const isSame = (): boolean => verified.value?.route.revision === route?.revision;
+    if (route === undefined || timeout === 0 || !isSame()) return;
+    const { signal } = new AbortController();
+    const finding = await runWithDeadline(`probing ${route.address}`, LAST_PROBE_TIMEOUT, signal, (on) =>
+      probe.find(route.address, on),
+    ).catch((error: unknown): ProbeFinding => ({ kind: 'silent', why: describeError(error) }));
+    if (this.#probeCheck.see(route.address, finding) && 'why' in finding && isSame())
+      await this.#onFailure(route, finding.why, signal);
   }
 
   async run(signal: AbortSignal): Promise<void> {

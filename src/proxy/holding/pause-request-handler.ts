@@ -34,6 +34,8 @@ export interface PauseRequestHandlerOptions {
    * as soon as this check succeeds. If `probe` is undefined, the clients wait until the pause expires.
    */
   readonly probe: RouteProbe | undefined;
+  /** See `HoldWatch.holdIfLost`. */
+  readonly holdIfLost?: () => Promise<void>;
   readonly sessions?: Pick<SessionEndpoint, 'sessions' | 'untilHeld' | 'close'> | undefined;
   readonly outage?: Pick<Outage, 'isOn' | 'forgetServers'>;
   readonly log: Log;
@@ -311,6 +313,7 @@ export class PauseRequestHandler implements Service {
     const seen = this.#seen.get(id);
     if (seen !== undefined) seen.isLetGo = seen.isDecided = true;
     if (this.#options.outage?.isOn.value === true) await this.#options.outage.forgetServers();
+    else if (this.#isHeld(id)) await this.#options.holdIfLost?.();
     for (;;) {
       try {
         // Pass a signal that never aborts, because a RESUME must not be interrupted.

@@ -11,7 +11,7 @@ import { repository } from '../../playground/paths.js';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { FileRunner } from '../../scripts/test/runner/file-runner.js';
 import { FIXED_SEEDS } from '../simulation/fixed-seeds.js';
-import { Random } from '../torture/random.js';
+import { HIGHEST_SEED, Random } from '../torture/random.js';
 import { likeliestFirst, simulation, unitTests } from './checks.js';
 import { core, mutate, type Mutant } from './mutants.js';
 import { Sandbox } from './sandbox.js';
@@ -48,7 +48,10 @@ async function main(signal: AbortSignal): Promise<number> {
   if (positionals.length > 1)
     throw new UsageError(`'${positionals.join(' ')}' is more than one pattern (see --help)`);
   const [places, tests] = [regularExpression(positionals[0] ?? ''), regularExpression(values.tests)];
-  const [seed, size] = [wholeNumber('seed', values.seed, 0), wholeNumber('sample', values.sample, 1)];
+  const [seed, size] = [
+    wholeNumber('seed', values.seed, 0, HIGHEST_SEED),
+    wholeNumber('sample', values.sample, 1),
+  ];
   const [simulations, jobs] = [
     wholeNumber('simulations', values.simulations, 0),
     wholeNumber('jobs', values.jobs, 1),

@@ -106,6 +106,15 @@ describe('slow files', () => {
 describe('the release gate', () => {
   useVirtualTime({ limit: Infinity });
 
+  it('knows which files boot installed hosts', () => {
+    const installed = ids(files.filter(({ isInstalled }) => isInstalled));
+    const names = ['readme', 'lost-hosts', 'move-in', 'torture'];
+    assert.deepEqual(
+      names.filter((name) => installed.includes(`acceptance: ${name}`)),
+      names.slice(0, 3),
+    );
+  });
+
   it('fits into 70 minutes on two processors by the recorded durations, whoever has the turn', async () => {
     const all = plan({ parts }, files, checkout, {
       records: readRecords(checkout.root),

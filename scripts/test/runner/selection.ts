@@ -69,6 +69,8 @@ const processors = {
 /** Among the inputs of a slow file: its own code and data, and the pages whose commands it runs. */
 const ofTests = /^test\/(?!drivers\/|surface\/)|\.md$/;
 
+const bootsHosts = /\b(Hosts\.create|bootReadmeHosts)\(/;
+
 export function select(
   wanted: Wanted,
   stages: readonly Stage[],
@@ -115,7 +117,9 @@ export function select(
       subject,
       isQuick: isQuick(stage, source),
       isInGate,
-      isInstalled: stage.kind === 'acceptance' && imported.has('playground/hosts/hosts.ts'),
+      isInstalled:
+        stage.kind === 'acceptance' &&
+        [...imported].some((file) => file.startsWith('test/') && bootsHosts.test(checkout.text(file))),
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only: only ?? stage.tests?.[name],
       isWhole: only === undefined,

@@ -52,11 +52,12 @@ export async function targetOf(hosts: Hosts, on: ReadmeHost): Promise<ReadmeHost
 }
 
 /** Runs `pgcm failover` on the host `on`, and checks that the application host then uses another primary. */
-export async function switchOver(hosts: Hosts, on: ReadmeHost): Promise<void> {
+export async function switchOver(hosts: Hosts, on: ReadmeHost, to?: ReadmeHost): Promise<void> {
   await untilWell(hosts, on);
   const old = await primaryOf(hosts);
   const [failover = ''] = commandsOf('docs/operations.md', 'Move the primary');
-  await hosts.check(on, `${patiently} ${failover}`, { timeoutMs: 120_000 });
+  const target = to === undefined ? '' : `PGCM_TO=${to} `;
+  await hosts.check(on, `${target}${patiently} ${failover}`, { timeoutMs: 120_000 });
   assert.notEqual(await primaryOf(hosts), old);
 }
 

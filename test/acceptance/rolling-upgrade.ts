@@ -101,9 +101,9 @@ export function rollingUpgrade(
     assert.equal(now.servers, before.servers);
   }
 
-  async function switchOverUnderLoad(on: ReadmeHost): Promise<void> {
+  async function switchOverUnderLoad(on: ReadmeHost, to?: ReadmeHost): Promise<void> {
     await writers.untilAllWrite();
-    await switchOver(cluster(), on);
+    await switchOver(cluster(), on, to);
   }
 
   it('a switchover works before the upgrade', () => switchOverUnderLoad('pg01'));
@@ -111,7 +111,8 @@ export function rollingUpgrade(
   it('after the upgrade of a standby, the primary moves to the new build, and back to the old one', async () => {
     const standby = await targetOf(cluster(), 'pg01');
     await upgrade(standby);
-    await switchOverUnderLoad(oldHost());
+    // While its supervise restarted, the other standby may have become the synchronous one.
+    await switchOverUnderLoad(oldHost(), standby);
     assert.equal(await primaryOf(cluster()), standby);
     await switchOverUnderLoad(standby);
   });

@@ -204,6 +204,8 @@ export class Postmaster {
     for (let done = 0; done < this.host.replay; done += 1_000) await this.process.sleep(1_000);
     await this.process.flush(FLUSHES.promotion);
     if (this.state !== 'running') return;
+    // It may have got a new source meanwhile. PostgreSQL ends its WAL receiver before it begins a timeline.
+    this.#disconnect(Infinity);
     this.inRecovery = false;
     this.write(timeline);
     this.process.note(`is the primary of timeline ${timeline}`);

@@ -74,6 +74,8 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
     'resumed-without-probe',
     'killed-command',
     edit('proxy/holding/pause-request-handler', '!(await this.#acceptsWrites(signal))', 'false'),
+    // Otherwise a hold takes over, and the bug does no harm.
+    edit('proxy/holding/pause-request-handler', 'await this.#options.holdIfLost?.()', 'void 0'),
   ),
   // A proxy ends its hold whatever the probe finds.
   plant(

@@ -36,7 +36,7 @@ export async function useFiles(
   for (const name of optionNames.filter((candidate) => declaration(candidate).commands.includes(command))) {
     const file = draft.values[name];
     if (typeof file !== 'string' || file === '') continue;
-    const { secretFor, pem } = declaration(name);
+    const { secretFor, isWholeText, pem } = declaration(name);
     const warn = (text: string): void => void warnings.push(`${name}: ${text}`);
     try {
       const damage = pem && (await readPemFile(file, pem, signal)).damage;
@@ -44,7 +44,9 @@ export async function useFiles(
       if (pem === 'private key' && (await isWorldReadable(file)))
         warnings.push(worldReadableWarning(name, file));
       if (secretFor !== undefined && isOptionName(secretFor) && winsOver(draft, name, secretFor)) {
-        draft.values[secretFor] = await readSecret(file, secretFor, warn, signal);
+        draft.values[secretFor] = isWholeText
+          ? await readUserText(file, { limit: SMALL_FILE, signal })
+          : await readSecret(file, secretFor, warn, signal);
         if (await isWorldReadable(file)) warnings.push(worldReadableWarning(name, file));
       }
     } catch (error) {

@@ -6,6 +6,7 @@ import { after, beforeEach, describe, it } from 'node:test';
 import { hasCode } from '../../src/domain/errors.js';
 import { newAuthority } from '../../src/setup/certificates/certificates.js';
 import { isFrom, parseToken, Tokens } from '../../src/setup/join/tokens.js';
+import { useFiles } from '../../src/config/files.js';
 
 const hour = 3_600_000;
 const { signal } = new AbortController();
@@ -98,6 +99,31 @@ describe('tokens for new hosts', async () => {
   it('the secret of a token is not stored in the token file', async () => {
     const { id, secret } = parseToken(await tokens.create(cert, { kind: 'database', hosts: 5 }, 0));
     assert.ok(!readFileSync(join(folder, id), 'utf8').includes(secret));
+  });
+
+  it('finds the token in a file as people save it, and does not choose between two', async () => {
+    const create = (): Promise<string> => tokens.create(cert, { kind: 'database', hosts: 5 }, 0);
+    const [token, other] = [await create(), await create()];
+    const command = `pgcm join ${'h'.repeat(token.length)} --token ${token} --app`;
+    const read = async (text: string): Promise<unknown> => {
+      const values = { token: '', 'token-file': join(folder, 'saved') };
+      writeFileSync(values['token-file'], text, { mode: 0o600 });
+      assert.deepEqual(await useFiles({ values, origins: new Map() }, 'join', signal), {
+        problems: [],
+        warnings: [],
+      });
+      return parseToken(values.token);
+    };
+    for (const text of [
+      `${token} \r\n`,
+      `\n\t"${token}"`,
+      `${command}\n`,
+      `# expired: ${other}\n${token}`,
+      `${token}\n${other}`,
+      JSON.stringify({ token, command }),
+    ])
+      assert.deepEqual(await read(text), parseToken(token), text);
+    await assert.rejects(read(`${command}\npgcm join pg01 --token ${other}`), /several tokens/);
   });
 
   it('a token identifies its cluster, and a truncated token is refused', async () => {

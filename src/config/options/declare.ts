@@ -19,6 +19,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly pem?: 'certificate' | 'private key';
   /** Only for a password-file option: the name of the password option that receives the file's first line. */
   readonly secretFor?: string;
+  /** That option receives the whole text instead, and its command finds the secret in it. */
+  readonly isWholeText?: true;
   /**
    * Turns off the warning that pgcm prints when a secret is given as a flag. Set this field if pgcm's own instructions
    * tell users to give the secret as a flag.

@@ -37,7 +37,11 @@ export const generalOptions = {
     usuallyAsFlag: true,
     explain: 'The token from pgcm init, token or move-in. It allows this host to join.',
   }),
-  'token-file': passwordFile('token', ['join', 'move-in']),
+  'token-file': option({
+    ...passwordFile('token', ['join', 'move-in']),
+    isWholeText: true,
+    explain: 'A file with the token, or with the output of pgcm token.',
+  }),
   app: option({
     kind: boolean(),
     default: false,

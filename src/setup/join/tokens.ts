@@ -51,15 +51,31 @@ const stored = z.looseObject({
 
 type Stored = z.infer<typeof stored>;
 
-/** @throws PgcmError with the code `usage` if `text` is not a token */
+const TOKEN_LENGTH = Math.ceil(((ID_BYTES + SECRET_BYTES + FINGERPRINT_BYTES) * 8) / 6);
+
+/** From the surest place to the least sure: the start of the text, after the flag, and any word. */
+const PLACES = [/^[\w-]+/g, /(?<=--token[\s="'\\]+)[\w-]+/g, /\w[\w-]+/g];
+
+/**
+ * Finds the token in a text, such as the command that `pgcm token` prints. Comments do not count.
+ * @throws PgcmError with the code `usage` if there is none, or if it is not clear which one is meant
+ */
 export function parseToken(text: string): Token {
-  const bytes = Buffer.from(text, 'base64url');
-  if (!/^[\w-]+$/.test(text) || bytes.length !== ID_BYTES + SECRET_BYTES + FINGERPRINT_BYTES) {
+  const plain = text.replace(/^[ \t]*#.*|\p{Cf}/gmu, '');
+  const [token, other] = new Set(
+    PLACES.map((place) => (plain.match(place) ?? []).filter(({ length }) => length === TOKEN_LENGTH)).find(
+      ({ length }) => length > 0,
+    ),
+  );
+  if (other !== undefined)
+    throw new PgcmError('usage', 'there are several tokens. Keep only the line for this kind of host');
+  if (token === undefined) {
     throw new PgcmError(
       'usage',
       'this is not a complete token. For a new token, run on a database host: pgcm token',
     );
   }
+  const bytes = Buffer.from(token, 'base64url');
   return {
     id: bytes.subarray(0, ID_BYTES).toString('hex'),
     secret: bytes.subarray(ID_BYTES, ID_BYTES + SECRET_BYTES).toString('hex'),

@@ -4,7 +4,9 @@ import type { PublishedMember } from '../domain/cluster/published-topology.js';
 import type { Finding } from '../domain/cluster/switchover.js';
 import { forbids } from './findings/finding.js';
 import type { NodeFacts } from './node-facts.js';
-import { isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';
+import { checkupOf, isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';
+import type { Milliseconds } from '../domain/time.js';
+import { roundedSize } from '../util/text/sizes.js';
 
 export interface MemberStatus {
   readonly name: string;
@@ -25,12 +27,21 @@ export interface MemberStatus {
   /** Whether a standby receives WAL. Undefined for a primary, or if the node does not report this. */
   readonly streaming: boolean | undefined;
   readonly lag: number | undefined;
+  /** The WAL that readers do not see yet: its bytes, and its age. Absent if the primary does not tell. */
+  readonly replayLag?: number | undefined;
+  readonly replayDelay?: Milliseconds | undefined;
   readonly timeline: number | undefined;
 }
 
 /** Whether the member's own PostgreSQL has just answered as a primary. The cluster manager notices a loss only later. */
 export function answersAsPrimary({ timeline, streaming }: MemberStatus): boolean {
   return timeline !== undefined && streaming === undefined;
+}
+
+/** Such as `107 MB (31 s)`. Less than a second is left out. */
+export function describeLag({ lag, replayLag = lag, replayDelay = 0 }: MemberStatus): string | undefined {
+  if (replayLag === undefined) return undefined;
+  return roundedSize(replayLag) + (replayDelay < 1_000 ? '' : ` (${Math.round(replayDelay / 1_000)} s)`);
 }
 
 /** All members that are named by the cluster manager, by the published topology, or by a node's failover API. */
@@ -40,6 +51,7 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
   const published = new Map(publishedMembers(facts).map((member) => [member.name, member]));
   const nodes = new Map(facts.nodes.map((node) => [node.name, node]));
   const senders = writers(facts).flatMap(({ inspection }) => valueOf(inspection)?.postgres?.senders ?? []);
+  const replays = writers(facts).flatMap((node) => checkupOf(node)?.server?.replays ?? []);
   const names = new Set([...managed.keys(), ...published.keys(), ...nodes.keys()]);
   names.delete('');
   return [...names].sort().map((name) => {
@@ -51,6 +63,8 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
     // Find the WAL sender that serves this member. A WAL sender is named after the standby's application_name, which
     // may differ from the member name. So a matching address counts too.
     const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
+    const lag = role === 'primary' ? undefined : sender?.lag;
+    const replay = replays.find((one) => one.name === sender?.name && one.address === (sender.address ?? ''));
     return {
       name,
       address,
@@ -59,7 +73,13 @@ export function membersOf(facts: Facts): readonly MemberStatus[] {
       syncState: role === 'primary' ? 'unknown' : (sender?.syncState ?? member?.syncState ?? 'unknown'),
       online: topology && (member?.online ?? false),
       streaming: postgres?.inRecovery === true ? postgres.receiving : undefined,
-      lag: role === 'primary' ? undefined : sender?.lag,
+      lag,
+      // PostgreSQL keeps showing the last delay for a while after the standby has caught up.
+      ...(lag !== undefined &&
+        replay && {
+          replayLag: lag + replay.backlog,
+          replayDelay: lag + replay.backlog > 0 ? replay.delay : 0,
+        }),
       timeline: postgres?.timeline,
     };
   });

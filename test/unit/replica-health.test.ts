@@ -34,6 +34,12 @@ describe('a standby', () => {
     assert.equal(see({ lag: 2 * MAX }), false);
   });
 
+  it('is judged by its replay, unless an earlier primary has measured that', () => {
+    const { timeline } = topologyOf('pg01');
+    assert.equal(see({ lag: 0, replay: { timeline, lag: 2 * MAX } }), false);
+    assert.equal(see({ lag: 0, replay: { timeline: timeline - 1, lag: 2 * MAX } }), true);
+  });
+
   it('recovers from too much lag only when its lag has fallen to half of the limit', () => {
     assert.equal(see({ lag: 2 * MAX }), false);
     const flapping = [16, 32, 16, 32, 16].map((megabytes) => see({ lag: megabytes * MB }));

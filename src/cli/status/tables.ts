@@ -1,8 +1,8 @@
-import type { MemberStatus } from '../../checks/members.js';
+import { describeLag, type MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Line, Tone } from '../terminal/lines.js';
-import { bytes, columns } from '../text/format.js';
+import { columns } from '../text/format.js';
 
 export interface TableRow {
   readonly cells: readonly string[];
@@ -27,14 +27,14 @@ export function memberTable({ members }: ClusterStatus, verbose: boolean): reado
 }
 
 function memberCells(member: MemberStatus): readonly string[] {
-  const { name, address, online, role, syncState, streaming, lag, timeline, api } = member;
+  const { name, address, online, role, syncState, streaming, timeline, api } = member;
   return [
     name,
     address || '-',
     online === false ? 'offline' : role,
     role === 'standby' ? syncState : '-',
     streaming === undefined ? '-' : streaming ? 'streaming' : 'none',
-    bytes(lag),
+    describeLag(member) ?? '-',
     timeline === undefined ? '-' : String(timeline),
     api || '-',
   ];

@@ -1,5 +1,4 @@
 import { oneLine } from '../../domain/one-line.js';
-import { roundedSize } from '../../util/text/sizes.js';
 import { formatShortAge } from '../../domain/spans.js';
 
 /** Aligns rows in columns. */
@@ -30,11 +29,6 @@ export function plainUpTo(most: number, text: string): string {
 /** Formats a number with its noun, such as `2 problems`. */
 export function counted(count: number, one: string, many: string = `${one}s`): string {
   return `${count} ${count === 1 ? one : many}`;
-}
-
-/** Formats a size, such as `16 MB`. Returns a dash if the number is not known. */
-export function bytes(count: number | undefined): string {
-  return count === undefined ? '-' : roundedSize(count);
 }
 
 /**

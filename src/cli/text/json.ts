@@ -18,6 +18,7 @@ import {
   list,
   object,
   revision,
+  sparse,
   text,
 } from '../../adapters/etcd/stores/json-record.js';
 import { lockHolder } from '../../adapters/etcd/stores/switchover/lock-key.js';
@@ -26,25 +27,33 @@ import { pauseRequest } from '../../adapters/etcd/stores/switchover/pause-reques
 import { proxyState, seenProxy } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js';
 
-const member = object({
-  name: text(256, 'The name of the member in the cluster manager.'),
-  address: text(64, 'The address at which clients reach this member. Empty if not known.'),
-  api: text(256, 'host:port of the failover API of this member. Empty if not known.'),
-  role: choice(
-    ['primary', 'standby', 'stopped', 'unknown'],
-    'The role of this member according to the cluster manager.',
-  ),
-  sync_state: choice(
-    ['sync', 'quorum', 'potential', 'async', 'unknown'],
-    'Whether commits wait for this standby. The value comes from the primary, or from the cluster manager if the primary does not answer.',
-  ),
-  online: flag('Whether the cluster manager reaches this member. Missing if not known.').optional(),
-  streaming: flag('Whether this standby receives WAL. Missing for a primary, or if not known.').optional(),
-  lag_bytes: count(
-    'How much WAL this standby has not flushed yet. Missing for a primary, or if not known.',
-  ).optional(),
-  timeline: count('The timeline that PostgreSQL on this member reports. Missing if not known.').optional(),
-});
+const member = sparse(
+  object({
+    name: text(256, 'The name of the member in the cluster manager.'),
+    address: text(64, 'The address at which clients reach this member. Empty if not known.'),
+    api: text(256, 'host:port of the failover API of this member. Empty if not known.'),
+    role: choice(
+      ['primary', 'standby', 'stopped', 'unknown'],
+      'The role of this member according to the cluster manager.',
+    ),
+    sync_state: choice(
+      ['sync', 'quorum', 'potential', 'async', 'unknown'],
+      'Whether commits wait for this standby. The value comes from the primary, or from the cluster manager if the primary does not answer.',
+    ),
+    online: flag('Whether the cluster manager reaches this member. Missing if not known.').optional(),
+    streaming: flag('Whether this standby receives WAL. Missing for a primary, or if not known.').optional(),
+    lag_bytes: count(
+      'How much WAL this standby has not flushed yet. Missing for a primary, or if not known.',
+    ).optional(),
+    replay_lag_bytes: count(
+      'How much WAL this standby has not replayed yet. Missing for a primary, or if not known.',
+    ).optional(),
+    replay_delay_ms: duration('How old that WAL is. Missing in the same cases.').optional(),
+    timeline: count('The timeline that PostgreSQL on this member reports. Missing if not known.').optional(),
+  }),
+  'replayLag',
+  'replayDelay',
+);
 
 const obstacle = object({
   kind: text(

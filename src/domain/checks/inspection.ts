@@ -17,6 +17,8 @@ export interface WalSender {
   readonly syncState: 'sync' | 'quorum' | 'potential' | 'async';
   /** Bytes of WAL that the standby has not flushed yet. Undefined until the standby reports its position. */
   readonly lag: number | undefined;
+  /** Bytes of WAL that the standby has not replayed yet. Only `Postgres.senders` gives it. */
+  readonly replayLag?: number | undefined;
   /**
    * Why the replication connection seems dead, or undefined if it seems alive. A dead connection delays the shutdown of
    * PostgreSQL, even in fast mode.

@@ -22,9 +22,19 @@ export interface PublishedMember {
   readonly syncState: 'sync' | 'potential' | 'async' | 'unknown';
   /** The replication lag in bytes, if known. It is rounded, so that the record in etcd rarely changes. */
   readonly lag: number | undefined;
+  /** Present if the replay lags more than that. Read it with `replayLagOf`. */
+  readonly replay?: { readonly timeline: number; readonly lag: number } | undefined;
   readonly up: boolean;
   /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */
   readonly draining?: boolean | undefined;
   /** True if this member must get no read-only clients at all. Its role is then `unknown`. */
   readonly closed?: boolean | undefined;
+}
+
+/**
+ * How many bytes of WAL the readers of this member do not see yet. A primary with an earlier release keeps the `replay`
+ * of its predecessor forever, so it counts only on the timeline on which it was measured.
+ */
+export function replayLagOf({ lag, replay }: PublishedMember, timeline: number): number | undefined {
+  return replay?.timeline === timeline ? replay.lag : lag;
 }

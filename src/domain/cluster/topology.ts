@@ -20,6 +20,8 @@ export interface TopologyMember {
   readonly unclean: boolean;
   /** Bytes of WAL that a standby has not received yet. Undefined if the cluster manager does not report it. */
   readonly lag?: number | undefined;
+  /** The same for the WAL that it has not replayed yet. */
+  readonly replayLag?: number | undefined;
   /** The reason why the cluster manager never promotes this member. Undefined if the member can be promoted. */
   readonly barred?: string | undefined;
   /** True if this standby is about to be stopped or promoted, so that read-only clients should leave it. */

@@ -1,4 +1,4 @@
-import type { PublishedMember, PublishedTopology } from '../cluster/published-topology.js';
+import { replayLagOf, type PublishedMember, type PublishedTopology } from '../cluster/published-topology.js';
 import type { Milliseconds } from '../time.js';
 
 /** The latest decision of `nextHealth` about one standby. Only a healthy standby may serve read-only clients. */
@@ -29,7 +29,7 @@ const SILENCE_ALLOWED: Milliseconds = 30_000;
  * time, a healthy standby with an unknown lag stays healthy, because only the standbys can still serve reads.
  */
 export function nextHealth(
-  { members, primary }: PublishedTopology,
+  { members, primary, timeline }: PublishedTopology,
   before: ReplicaHealth,
   maxLag: number,
   now: Milliseconds,
@@ -37,20 +37,23 @@ export function nextHealth(
   const judged = members.map((member): readonly [string, StandbyHealth] => {
     const known = before.get(member.name);
     const prior = known?.address === member.address ? known : undefined;
-    return [member.name, judge(member, { prior, isLost: primary.state === 'lost', maxLag, now })];
+    const lag = replayLagOf(member, timeline);
+    return [member.name, judge(member, { lag, prior, isLost: primary.state === 'lost', maxLag, now })];
   });
   return new Map(judged);
 }
 
 interface Circumstances {
+  /** The lag of the replay. */
+  readonly lag: number | undefined;
   readonly prior: StandbyHealth | undefined;
   readonly isLost: boolean;
   readonly maxLag: number;
   readonly now: Milliseconds;
 }
 
-function judge(member: PublishedMember, { prior, isLost, maxLag, now }: Circumstances): StandbyHealth {
-  const { address, lag } = member;
+function judge(member: PublishedMember, { lag, prior, isLost, maxLag, now }: Circumstances): StandbyHealth {
+  const { address } = member;
   const state = (healthy: boolean, silentSince?: Milliseconds): StandbyHealth => ({
     address,
     healthy,

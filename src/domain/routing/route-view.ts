@@ -1,7 +1,7 @@
 import { parseAddress, quote, type Address } from '../address.js';
 import { PgcmError } from '../errors.js';
 import type { ReplicaHealth } from '../replication/replica-health.js';
-import type { PublishedMember, PublishedTopology } from '../cluster/published-topology.js';
+import { replayLagOf, type PublishedMember, type PublishedTopology } from '../cluster/published-topology.js';
 import type { Milliseconds } from '../time.js';
 
 /**
@@ -93,7 +93,9 @@ export function routeView(
     healthy.filter((member) => !draining.includes(member)),
     fallback === 'primary' ? [primary] : [],
     healthy,
-    where(streamsWithoutPgcm).filter((member) => member !== primary),
+    where((member) => streamsWithoutPgcm(member, topology?.timeline ?? 0)).filter(
+      (member) => member !== primary,
+    ),
   ];
   return {
     host,
@@ -111,9 +113,10 @@ export function routeView(
   };
 }
 
-/** True while pgcm is being restarted on a standby: its role is unknown, but the primary still sends it all WAL. */
-function streamsWithoutPgcm({ role, up, lag, closed }: PublishedMember): boolean {
-  return role === 'unknown' && !up && lag === 0 && closed !== true;
+/** True while pgcm is being restarted on a standby: its role is unknown, but it still replays all WAL. */
+function streamsWithoutPgcm(member: PublishedMember, timeline: number): boolean {
+  const { role, up, closed } = member;
+  return role === 'unknown' && !up && replayLagOf(member, timeline) === 0 && closed !== true;
 }
 
 /** @throws PgcmError with the code `bad-address` if the name or address is not safe to write to a configuration file */

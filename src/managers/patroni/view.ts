@@ -121,6 +121,7 @@ function memberOf(
     online: status !== undefined,
     unclean: false,
     lag: isThePrimary ? undefined : lagOf(status, ofPrimary),
+    replayLag: isThePrimary ? undefined : lagOf(status, ofPrimary, 'replayed_location'),
     barred: whyBarred(tags ?? {}),
   };
 }
@@ -133,16 +134,17 @@ function roleOf(status: PatroniStatus | undefined): Role {
 }
 
 /**
- * Bytes of WAL that the standby has not received. The members are not asked at exactly the same time, so the result is
+ * Bytes of WAL that the standby has not received, or replayed. The members are not asked at exactly the same time, so the result is
  * approximate.
  */
 export function lagOf(
   standby: PatroniStatus | undefined,
   primary: PatroniStatus | undefined,
+  position: 'received_location' | 'replayed_location' = 'received_location',
 ): number | undefined {
-  const received = standby?.xlog?.received_location;
+  const reached = standby?.xlog?.[position];
   const written = primary?.xlog?.location;
-  return received === undefined || written === undefined ? undefined : Math.max(0, written - received);
+  return reached === undefined || written === undefined ? undefined : Math.max(0, written - reached);
 }
 
 /**

@@ -37,14 +37,15 @@ export function viewOf(parts: ViewParts): PublishedTopology {
 }
 
 function viewOfMember(
-  { name, role, syncState, online, unclean, lag: knownLag, draining, closed }: Topology['members'][number],
-  { primary, addressOf, senders, previous }: ViewParts,
+  { name, role, syncState, online, unclean, draining, closed, ...known }: Topology['members'][number],
+  { primary, addressOf, senders, previous, timeline }: ViewParts,
 ): PublishedMember {
   // If this process does not know the member's address yet, keep the one that was last published.
   const address = addressOf(name) ?? previous?.members.find((one) => one.name === name)?.address ?? '';
   const sender = senders.find((one) => one.name === name || (address !== '' && one.address === address));
   const isPrimary = name === primary;
-  const lag = sender?.lag ?? knownLag;
+  const lag = sender?.lag ?? known.lag;
+  const replayLag = rounded(sender?.replayLag ?? known.replayLag ?? 0);
   // A standby keeps running while its pgcm is down.
   const staysClosed = !online && previous?.members.find((one) => one.name === name)?.closed === true;
   const isClosed = !isPrimary && (closed === true || staysClosed);
@@ -60,6 +61,7 @@ function viewOfMember(
         : role,
     syncState: isPrimary ? 'unknown' : syncState,
     lag: isPrimary || lag === undefined ? undefined : rounded(lag),
+    ...(!isPrimary && replayLag > rounded(lag ?? 0) && { replay: { timeline, lag: replayLag } }),
     up: online && !unclean,
     ...(isClosed ? { closed: true } : draining === true && !isPrimary ? { draining } : {}),
   };
@@ -85,6 +87,9 @@ export function compareTopologies(
   if (other === undefined) return 'more';
   if (JSON.stringify(one) === JSON.stringify(other)) return 'none';
   const withoutLag = (view: PublishedTopology): string =>
-    JSON.stringify({ ...view, members: view.members.map((member) => ({ ...member, lag: undefined })) });
+    JSON.stringify({
+      ...view,
+      members: view.members.map((member) => ({ ...member, lag: undefined, replay: undefined })),
+    });
   return withoutLag(one) === withoutLag(other) ? 'lag' : 'more';
 }

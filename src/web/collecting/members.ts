@@ -1,7 +1,6 @@
-import { answersAsPrimary, type MemberStatus } from '../../checks/members.js';
+import { answersAsPrimary, describeLag, type MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
 import { memberIn } from '../../domain/operations/spec.js';
-import { roundedSize } from '../../util/text/sizes.js';
 import type { Level, MemberView } from '../view.js';
 import type { Live } from './live.js';
 
@@ -10,7 +9,7 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
   const lost =
     topology?.primary.state === 'lost' && status.lock !== undefined ? topology.primary.name : undefined;
   return status.members.map((member) => {
-    const { name, address, timeline, lag } = member;
+    const { name, address, timeline } = member;
     const { zone, maintenance } = memberIn(coordination?.spec, name);
     const isLost = member.role === 'primary' && (name === lost || !answersAsPrimary(member));
     const role = member.online === false ? 'offline' : isLost ? 'unknown' : member.role;
@@ -26,7 +25,7 @@ export function membersView(status: ClusterStatus, { coordination, topology }: L
       link,
       timeline,
       maintenance,
-      lag: lag === undefined ? undefined : roundedSize(lag),
+      lag: describeLag(member),
       mayBePromoted: role === 'standby' && (status.entitled?.includes(name) ?? false),
       doing: level === 'well' || isLost ? '' : doing,
     };

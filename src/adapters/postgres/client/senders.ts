@@ -40,6 +40,7 @@ export const SENDERS = `
   SELECT s.pid, s.application_name, host(s.client_addr) AS address, s.state, s.sync_state,
          GREATEST(0, pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_receive_lsn()
                                           ELSE pg_current_wal_lsn() END, s.flush_lsn))::text AS lag,
+         GREATEST(0, pg_wal_lsn_diff(s.flush_lsn, s.replay_lsn))::float8 AS backlog,
          s.reply_time::text AS reply,
          (extract(epoch FROM s.flush_lag) * 1000)::float8 AS flush_ms,
          (extract(epoch FROM clock_timestamp() - COALESCE(s.reply_time, s.backend_start)) * 1000)::float8
@@ -167,7 +168,8 @@ async function querySenders(connection: Connection): Promise<readonly SenderRow[
 
 /** Converts a row of SENDERS. Does not check whether the walsender is stale. */
 export function toSender(row: Row): WalSender {
-  return toSenderRow(row).sender;
+  const { sender } = toSenderRow(row);
+  return { ...sender, replayLag: sender.lag === undefined ? undefined : sender.lag + Number(row['backlog']) };
 }
 
 function toSenderRow(row: Row): SenderRow {

@@ -25,22 +25,33 @@ import {
 import { fieldsOf, StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
 
-const storedMember = object({
-  name: text(256, 'The name of the member in the cluster manager.'),
-  address: text(64, 'The address that clients connect to. Empty if unknown.'),
-  role: openChoice(
-    ['primary', 'standby', 'draining', 'closed', 'stopped'],
-    'The role of the member. "draining" is a standby that read-only clients should leave, because it is about to be stopped or promoted. "closed" is one that they must not use, because it sorts text differently.',
-  ),
-  sync_state: openChoice(
-    ['sync', 'potential', 'async'],
-    'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
-  ),
-  lag_bytes: count(
-    'How much WAL the member has not flushed yet. Rounded, so that this record rarely changes. Omitted if unknown.',
-  ).optional(),
-  up: flag('Whether the cluster manager can reach the member.'),
-});
+const storedMember = sparse(
+  object({
+    name: text(256, 'The name of the member in the cluster manager.'),
+    address: text(64, 'The address that clients connect to. Empty if unknown.'),
+    role: openChoice(
+      ['primary', 'standby', 'draining', 'closed', 'stopped'],
+      'The role of the member. "draining" is a standby that read-only clients should leave, because it is about to be stopped or promoted. "closed" is one that they must not use, because it sorts text differently.',
+    ),
+    sync_state: openChoice(
+      ['sync', 'potential', 'async'],
+      'Whether commits wait for this standby. "sync" means that the standby has every acknowledged commit.',
+    ),
+    lag_bytes: count(
+      'How much WAL the member has not flushed yet. Rounded, so that this record rarely changes. Omitted if unknown.',
+    ).optional(),
+    replay: object({
+      timeline: count(
+        "The timeline of the measurement. It is outdated if this is not the topology's timeline.",
+      ),
+      lag_bytes: count('How much WAL the member has not replayed yet. Rounded.'),
+    })
+      .optional()
+      .meta({ description: 'Omitted unless the replay lags more than the flush.' }),
+    up: flag('Whether the cluster manager can reach the member.'),
+  }),
+  'replay',
+);
 
 /**
  * `draining` and `closed` are stored as roles. An earlier release takes an unknown role for no standby, so its proxies send their

@@ -39,6 +39,7 @@ export function addSystemFiles(root) {
     'package/sysusers.conf': 'usr/lib/sysusers.d/pgcm.conf',
     'package/lintian-overrides': 'usr/share/lintian/overrides/pgcm',
     'package/needrestart.conf': 'etc/needrestart/conf.d/pgcm.conf',
+    'package/logrotate.conf': 'etc/pgcm-logrotate.conf',
     monitoring: 'usr/share/pgcm/monitoring',
     'agent/postgresql': 'usr/lib/ocf/resource.d/pgcm/postgresql',
     ...Object.fromEntries(

@@ -24,7 +24,7 @@ describe('operations on installed hosts, while pooled clients work', () => {
     hosts.check(on, `pgcm ${words}`, { timeoutMs: 300_000 });
 
   it('an application host may look, but not change anything', async () => {
-    assert.match(await pgcm('config list', 'app1'), /^# Revision 0/);
+    assert.match(await pgcm('config list', 'app1'), /^# Revision 1/);
     await pgcm('history', 'app1');
     const { status, stdout } = await hosts.run('app1', 'pgcm config set work_mem=8MB');
     assert.equal(status, 3);

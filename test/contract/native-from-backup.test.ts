@@ -67,6 +67,7 @@ describe('a new cluster from the backups of an old one', () => {
     await old.isComplete();
     for (const role of ['shop', 'fired', 'visitor'])
       await primary.ask(`CREATE ROLE ${role} LOGIN PASSWORD 'x'`);
+    await pgcm(primary, 0, 'config', 'set', 'max_wal_size=900TB');
     await pgcm(primary, 0, 'backup', 'setup', repository, '--verify-every', '0');
     await pgcm(primary, 0, 'backup', 'now');
     writeFileSync(kit, await pgcm(primary, 0, 'backup', 'kit'));
@@ -127,6 +128,15 @@ describe('a new cluster from the backups of an old one', () => {
       const admitted = await Promise.all(['shop', 'fired', 'visitor'].map((user) => admits(member, user)));
       assert.deepEqual(admitted, [true, false, false]);
     }
+  });
+
+  it('lowers the settings that are too large for its host', async () => {
+    await loseOldCluster();
+    const said = await pgcm(first, 0, 'create', '--from-backup', kit, '--force');
+    const [, lowered] = /has lowered settings .*max_wal_size=(\w+)/.exec(said) ?? assert.fail(said);
+    first.start();
+    await eventually(async () => (await first.role()) === 'primary', { limit: 60_000 });
+    assert.equal(await first.ask('SHOW max_wal_size'), lowered);
   });
 
   it('admits no client if the rules are unknown, until it gets a rule', async () => {

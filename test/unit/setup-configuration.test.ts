@@ -15,6 +15,7 @@ import {
   withEndpoints,
 } from '../../src/setup/programs/configuration.js';
 import { packageFile } from '../../src/util/files/package-root.js';
+import { newSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 
 const { signal } = new AbortController();
 const host = { name: 'pg01', address: '10.0.0.1' };
@@ -66,6 +67,15 @@ describe('the files that pgcm init and pgcm join write', () => {
       assert.deepEqual(await valuesOf(config.replace(choice, '$1')), await valuesOf(config));
     });
   }
+
+  it('only the hosts of a new cluster send readers to the primary', () => {
+    const linesFor = (cluster: object): readonly unknown[] =>
+      [databaseHostConfig(host, place, {}, cluster), appHostConfig(host, 5432, {}, cluster)].flatMap((text) =>
+        text.match(/^#?replica-fallback.*/gm),
+      );
+    assert.deepEqual(linesFor(newSecrets('17', place)), Array(2).fill('replica-fallback = "primary"'));
+    assert.deepEqual(linesFor({}), Array(2).fill('#replica-fallback = "none"'));
+  });
 
   it('an update of etcd-endpoints leaves the rest of the configuration file unchanged', () => {
     const before = databaseHostConfig(host, place, etcdAccess(endpoints.slice(0, 1)));

@@ -105,7 +105,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'operations',
-    ['operations|native-operations(-faults)?'],
+    ['operations|native-operations(-faults)?|native-size'],
     src('cli/operations/ domain/operations/ adapters/etcd/stores/operations/ member/act/orders'),
     below('src/operations', 'plan phases runner restart-'),
     below('src/operations/kinds', 'configure maintain rebuild reload restart switchover'),

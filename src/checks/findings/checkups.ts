@@ -117,8 +117,15 @@ function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: b
     const wayOut = `on the primary, first run: pgcm failover; to restart a standby, ${how}`;
     yield { kind, endangers: 'never', text, wayOut };
   }
-  if (held.length > 0) {
-    const text = `the configured value of ${held.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
+  if (held.includes('shared_buffers')) {
+    const text =
+      'shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less';
+    const wayOut = 'add memory, or lower the value, as pgcm config tune does. Then restart this member';
+    yield { kind, endangers: 'never', text, wayOut };
+  }
+  const raised = held.filter((name) => name !== 'shared_buffers');
+  if (raised.length > 0) {
+    const text = `the configured value of ${raised.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
     const wayOut = 'see docs/settings.md';
     yield { kind, endangers: 'never', text, wayOut };
   }

@@ -8,11 +8,13 @@ import { clusterSpec, specVersion } from '../../adapters/etcd/stores/operations/
 import type { Command, CommandContext } from '../context.js';
 import { withEdited } from './editor.js';
 import { propose } from './propose.js';
-import { flagsOf, requireMembers, requireWords, withCluster, type Opened } from './request.js';
+import { flagsOf, requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
 import { specFrom, specText } from './spec-text.js';
 import { switchoverFlags } from '../switchover/switchover-flags.js';
 import { localTime } from '../../util/text/times.js';
+import { tuned, type HostSize } from '../../domain/operations/sizing.js';
+import { describeSize } from '../../adapters/postgres/settings/host-size.js';
 
 interface Given extends Opened {
   readonly context: CommandContext<'config'>;
@@ -25,6 +27,7 @@ const actions: Readonly<Record<string, ((given: Given) => Promise<number>) | und
   set,
   unset,
   edit,
+  tune,
   history,
   rollback,
 };
@@ -49,7 +52,13 @@ export const run: Command<'config'> = async (context) => {
 };
 
 /** @param names the settings that the command has named. With --restart, they count even if they are stored already. */
-function store(given: Given, spec: Spec, what: string, names: readonly string[] = []): Promise<number> {
+function store(
+  given: Given,
+  spec: Spec,
+  what: string,
+  names: readonly string[] = [],
+  asks = false,
+): Promise<number> {
   const { config, flags: typed } = given.context;
   const passed = switchoverFlags(
     config,
@@ -59,6 +68,7 @@ function store(given: Given, spec: Spec, what: string, names: readonly string[] 
   return propose(given.context, given, {
     spec,
     summary,
+    asks,
     flags: [...flagsOf(config, 'restart', 'force'), ...passed, ...restartFlags(config.restart ? names : [])],
   });
 }
@@ -118,6 +128,30 @@ function edit(given: Given): Promise<number> {
     );
   };
   return words[0] === undefined ? withEdited(textOf(given), context.stderr, use) : use(words[0]);
+}
+
+function tune(given: Given): Promise<number> {
+  const { context, known, spec } = given;
+  const { config, flags, stdout, stderr } = context;
+  requireWords(given.words, [0, 0], 'pgcm config tune');
+  const work = async (): Promise<number> => {
+    const hosts = new Map(known.members.map(({ name }) => [name, sizeOf(given, name)]));
+    const sizes = [...hosts].map(([name, size]) => `${name} has ${describeSize(size)}.\n`).join('');
+    const unset = `"not set" stands for the value in each member's own files.\n`;
+    (config.json ? stderr : stdout).write(sizes + unset);
+    const asks = !(config.yes && flags?.has('yes') === true);
+    return await store(given, tuned(spec, hosts), 'tune', ['shared_buffers', 'autovacuum_max_workers'], asks);
+  };
+  return unlessRefused(context, work());
+}
+
+function sizeOf({ known }: Given, member: string): HostSize {
+  const size = known.reports.find(({ name }) => name === member)?.size;
+  if (size !== undefined) return size;
+  throw new PgcmError(
+    'refused',
+    `${member} does not report its size, because its pgcm supervise is down or too old, or its disk hangs. See: pgcm status`,
+  );
 }
 
 /** The newest comes first. A version above the spec's revision was never stored. */

@@ -15,9 +15,10 @@ export const operationTexts = {
   config: {
     summary: "change PostgreSQL's settings and pg_hba rules on all members",
     about: [
-      'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; history; rollback [REVISION]. ' +
+      'ACTION is one of: list; set NAME=VALUE...; unset NAME...; edit [FILE]; tune; history; rollback [REVISION]. ' +
         "NAME is a setting of PostgreSQL, sync-mode, sync-standbys or silence-timeout. `set hba='RULE'` adds a rule to pg_hba.conf, and " +
         "`unset hba='RULE'` removes it. `pgcm config show` is another name for `pgcm show-config`.",
+      '`tune` proposes settings that suit the memory, processors and disks of the members, and asks before it applies them.',
       'PostgreSQL validates a change on every member, and the standbys try it before the primary. No connection is closed.',
       NATIVE,
     ],

@@ -5,16 +5,21 @@ import { EMPTY_SPEC, MEMBER_DEFAULTS, type Spec } from '../../domain/operations/
 import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { isDeepStrictEqual } from 'node:util';
 import { request, requireMembers, type Context, type Opened } from './request.js';
+import { requireYes } from '../confirm.js';
+
+interface Proposal {
+  readonly spec: Spec;
+  readonly summary: string;
+  readonly flags: readonly string[];
+  /** Whether the user must confirm the changes. */
+  readonly asks?: boolean;
+}
 
 /** Checks a changed spec, shows the changes, and asks the cluster to store it. @returns the exit status */
 export async function propose(
   context: Context,
   opened: Opened,
-  {
-    spec,
-    summary,
-    flags,
-  }: { readonly spec: Spec; readonly summary: string; readonly flags: readonly string[] },
+  { spec, summary, flags, asks = false }: Proposal,
 ): Promise<number> {
   const { known } = opened;
   const before = known.spec ?? EMPTY_SPEC;
@@ -41,6 +46,7 @@ export async function propose(
   output.write(
     changes.length === 0 ? 'This changes nothing.\n' : changes.map((line) => `  ${line}\n`).join(''),
   );
+  if (asks && changes.length > 0 && !context.config['dry-run']) await requireYes(context);
   const kind = 'configure';
   if (changes.length > 0) return request(context, opened, { kind, summary, flags, proposal });
   // Without a proposal, the members still confirm that the spec is in effect.

@@ -9,6 +9,8 @@ import { restore } from '../backup/create.js';
 import type { Command } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
+import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
+import { configurationOf } from '../../domain/operations/spec.js';
 
 export const run: Command<'create'> = async ({ config, log, signal, stdout, stderr }) => {
   const options = serverOptions(config);
@@ -29,6 +31,11 @@ export const run: Command<'create'> = async ({ config, log, signal, stdout, stde
           config['from-backup'] === ''
             ? undefined
             : (state, on) => restore({ config, etcd, options, say }, state, on),
+        configure: async (on) => {
+          const { spec } = await coordinationStore(etcd, config, log).read(on);
+          if (spec !== undefined && options.configFile === '')
+            await new PostgresConfigurator(options).apply(configurationOf(spec, options.member), on);
+        },
         say,
       },
       signal,

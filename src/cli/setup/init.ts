@@ -40,9 +40,10 @@ export const run: Command<'init'> = async (context) => {
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
   const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
-  const steps = [...(await initSteps(given, examined)), ...last];
+  let settings = '';
+  const steps = [...(await initSteps(given, examined, (text) => (settings = `${text}\n`))), ...last];
   stdout.write(
-    `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n`,
+    `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n${settings}`,
   );
   let warnings = '';
   if (examined !== undefined) {

@@ -174,7 +174,7 @@ export const operationOptions = {
   yes: option({
     kind: boolean(),
     default: false,
-    commands: ['restore', 'upgrade', 'rejoin'],
+    commands: ['config', 'restore', 'upgrade', 'rejoin'],
     explain: 'Does not ask for confirmation. It counts only as a flag.',
   }),
   'from-backup': option({

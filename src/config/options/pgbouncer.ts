@@ -90,11 +90,11 @@ export const pgbouncerOptions = {
     commands: [...daemons, 'show-uri'],
     explain:
       'The maximum lag of a standby that serves read-only clients. The lag is the WAL that the standby has ' +
-      'not flushed yet. In configuration templates, the variable Replicas lists the standbys within this ' +
+      'not replayed yet. In configuration templates, the variable Replicas lists the standbys within this ' +
       'limit. A standby that exceeds the limit is removed from Replicas until its lag drops to half of the ' +
       'limit. pgcm rounds the lag before it decides which standbys are in Replicas. A lag below 1 MB ' +
       'becomes 0, and a larger lag is rounded up to a power of two. pgcm supervise also uses this limit in ' +
-      'its HTTP health checks for standbys. These checks measure the replay lag, not the flush lag. To ' +
+      'its HTTP health checks for standbys. To ' +
       'override the limit for one health check, add ?lag= to its URL.',
   }),
   'replica-fallback': option({
@@ -103,7 +103,8 @@ export const pgbouncerOptions = {
     commands: ['proxy', 'show-uri'],
     explain:
       'What the template variable Replicas contains while no standby is healthy. With "none", Replicas is ' +
-      'empty, and the template decides what happens. With "primary", Replicas contains the primary.',
+      'empty, and the template decides what happens. With "primary", Replicas contains the primary. ' +
+      'The read-only endpoint follows Replicas. pgcm init chooses "primary" for the hosts of a new cluster.',
   }),
   'pgbouncer-timeout': option({
     kind: duration(),

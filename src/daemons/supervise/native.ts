@@ -44,6 +44,7 @@ import type { Vitals } from '../../util/tasks/vitals.js';
 import { buildId } from '../../util/version.js';
 import type { MemberOptions } from '../../member/options.js';
 import { wireMember } from './member-wiring.js';
+import { hostSize } from '../../adapters/postgres/settings/host-size.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
@@ -106,7 +107,11 @@ export async function nativeOptions(
     local: (onEnd) => new LocalRoleReader(local, onEnd),
     prepare: async (work, signal) =>
       (await import('../../adapters/postgres/preparation/prepare.js')).prepare(options, work, signal),
-    disks: { limits: (signal) => allLimits(options, signal), finish: () => finishExchange(options) },
+    disks: {
+      limits: (signal) => allLimits(options, signal),
+      size: () => hostSize(options.dataDirectory),
+      finish: () => finishExchange(options),
+    },
     diskProbe: new ForkingDiskProbe({
       data: options.dataDirectory,
       state: stateDirectory,

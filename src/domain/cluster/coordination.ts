@@ -10,6 +10,7 @@ import type { Admission } from '../checks/serving.js';
 import type { SortOrder } from '../checks/sort-order.js';
 import type { Turn } from '../operations/upkeep.js';
 import type { MoveRequest } from './move-request.js';
+import type { HostSize } from '../operations/sizing.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -104,6 +105,7 @@ export interface MemberReport {
   readonly answer?: Answer | undefined;
   /** Absent in the reports of earlier builds, and with another cluster manager. */
   readonly limits?: readonly LayoutLimit[] | undefined;
+  readonly size?: HostSize | undefined;
   /** The disks that are not quick, the worst first. Absent until they are measured, and in the reports of earlier builds. */
   readonly disks?: readonly DiskHealth[] | undefined;
   readonly job?: Job | undefined;

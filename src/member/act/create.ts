@@ -13,6 +13,8 @@ export interface CreateOptions {
   readonly local: (signal: AbortSignal) => Promise<LocalRole>;
   /** Takes the data from a backup. */
   readonly restore?: ((state: ServerState, signal: AbortSignal) => Promise<Data>) | undefined;
+  /** Writes the settings of the first spec. `supervise` may start PostgreSQL before it has read them from etcd. */
+  readonly configure?: (signal: AbortSignal) => Promise<void>;
   /** Prints one line. */
   readonly say: (text: string) => void;
 }
@@ -37,7 +39,9 @@ export async function createCluster(options: CreateOptions, signal: AbortSignal)
     );
   }
   requireNoRecordSeen(options);
-  const data = await ownData(options, signal);
+  const state = await options.server.look(signal);
+  const data = await ownData(options, state, signal);
+  if (state.kind !== 'running') await options.configure?.(signal);
   const record: Entitlement = {
     system: data.system,
     counter: 1,
@@ -75,9 +79,9 @@ function requireNoRecordSeen({ member, coordination }: CreateOptions): void {
 
 async function ownData(
   { server, local, dataDirectory, restore, say }: CreateOptions,
+  state: ServerState,
   signal: AbortSignal,
 ): Promise<Data> {
-  const state = await server.look(signal);
   if (restore !== undefined) return restore(state, signal);
   // An interrupted `pgcm create` may have left a complete but unused database behind. Reuse that database.
   if (state.kind === 'stopped' && state.isNew === true) {

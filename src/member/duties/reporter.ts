@@ -8,6 +8,7 @@ import type { Orders } from '../act/orders.js';
 import type { ReaderDrain } from '../act/reader-drain.js';
 import type { SecondOpinion } from '../observe/second-opinion.js';
 import type { SharedState } from '../shared.js';
+import type { HostLimits } from '../observe/layout-watch.js';
 
 export interface ReporterOptions {
   /** The name of this member. */
@@ -36,7 +37,7 @@ export class Reporter {
   #position = 0n;
   #missesPrimary = false;
   #job: Job | undefined;
-  #limits: MemberReport['limits'];
+  #limits: HostLimits = {};
   #rehearsal: MemberReport['rehearsal'];
 
   constructor(options: ReporterOptions) {
@@ -73,7 +74,7 @@ export class Reporter {
     this.publish();
   }
 
-  showLimits(limits: MemberReport['limits']): void {
+  showLimits(limits: HostLimits): void {
     this.#limits = limits;
     this.publish();
   }
@@ -113,7 +114,7 @@ export class Reporter {
       readers: readers.state,
       drain: readers.request,
       ...serving(),
-      ...(this.#limits && { limits: this.#limits }),
+      ...this.#limits,
       ...(this.#rehearsal && { rehearsal: this.#rehearsal }),
       ...(this.#job && { job: this.#job }),
     });

@@ -4,13 +4,18 @@ import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import type { HostSize } from '../../domain/operations/sizing.js';
+import type { MemberReport } from '../../domain/cluster/coordination.js';
 
 export interface Disks {
   /** What the member's disks and host rule out. */
   limits(signal: AbortSignal): Promise<readonly LayoutLimit[]>;
+  size?(): Promise<HostSize>;
   /** Finishes a replacement of the data that a crash has interrupted. */
   finish(): Promise<void>;
 }
+
+export type HostLimits = Pick<MemberReport, 'limits' | 'size'>;
 
 const INTERVAL: Milliseconds = 10_000;
 const LIMIT: Milliseconds = 10_000;
@@ -19,9 +24,9 @@ const LIMIT: Milliseconds = 10_000;
 export class LayoutWatch implements Service {
   readonly name = 'looking at the disks';
   readonly #disks: Disks;
-  readonly #onLimits: (limits: readonly LayoutLimit[]) => void;
+  readonly #onLimits: (found: HostLimits) => void;
 
-  constructor(disks: Disks, onLimits: (limits: readonly LayoutLimit[]) => void) {
+  constructor(disks: Disks, onLimits: (found: HostLimits) => void) {
     this.#disks = disks;
     this.#onLimits = onLimits;
   }
@@ -32,10 +37,17 @@ export class LayoutWatch implements Service {
 
   async look(signal: AbortSignal): Promise<void> {
     try {
-      this.#onLimits(await runWithDeadline(this.name, LIMIT, signal, (on) => this.#disks.limits(on)));
+      this.#onLimits(
+        await runWithDeadline(this.name, LIMIT, signal, async (on) => ({
+          limits: await this.#disks.limits(on),
+          size: await this.#disks.size?.(),
+        })),
+      );
     } catch (error) {
       if (!signal.aborted)
-        this.#onLimits([{ prevents: [], text: `pgcm could not look at the disks: ${describeError(error)}` }]);
+        this.#onLimits({
+          limits: [{ prevents: [], text: `pgcm could not look at the disks: ${describeError(error)}` }],
+        });
     }
   }
 }

@@ -6,6 +6,7 @@ import type { ControlLoopOptions } from '../act/control-loop.js';
 import type { MemberOptions } from '../options.js';
 import type { SharedState } from '../shared.js';
 import { Listeners } from '../../util/tasks/listeners.js';
+import type { HostLimits } from '../observe/layout-watch.js';
 
 /** What the parts of a member tell each other. */
 export class News {
@@ -16,7 +17,7 @@ export class News {
   /** A field of this member's report has changed. */
   readonly reportDue = new Listeners();
   readonly job = new Listeners<Job | undefined>();
-  readonly limits = new Listeners<MemberReport['limits']>();
+  readonly limits = new Listeners<HostLimits>();
   readonly rehearsed = new Listeners<MemberReport['rehearsal']>();
   /** The control loop has looked at PostgreSQL, and says what it does next. */
   readonly reported = new Listeners<Parameters<ControlLoopOptions['onReport']>>();

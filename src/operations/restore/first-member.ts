@@ -24,6 +24,8 @@ import { findRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
 import { STALL_LIMIT } from '../../util/time/advancing.js';
+import { assignments, loweredFor } from '../../domain/operations/sizing.js';
+import { describeSize, hostSize } from '../../adapters/postgres/settings/host-size.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -69,6 +71,7 @@ export async function restoreFirstMember(
       const notes = [
         ...(await configureFirst(options, folder, rules, signal)),
         ...syncNotes(site),
+        ...(await sizeNotes(options, folder)),
         ...warnings,
         keepNote(source.policy),
       ];
@@ -134,6 +137,16 @@ function syncNotes(site: Site | undefined): readonly string[] {
   ];
 }
 
+async function sizeNotes(options: ServerOptions, dataDirectory: string): Promise<readonly string[]> {
+  const { settings = {} } = (await storedSettings({ ...options, dataDirectory })) ?? {};
+  const size = await hostSize(dataDirectory);
+  const lowered = assignments(loweredFor(settings, size)).join(' ');
+  if (lowered === '') return [];
+  return [
+    `${options.member} has only ${describeSize(size)}, so pgcm has lowered settings of the old cluster: ${lowered}`,
+  ];
+}
+
 /** etcd is lost, but the settings and rules of the spec are in the member's files. */
 async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spec> {
   const { revision = 0, settings = {} } = (await storedSettings(options)) ?? {};
@@ -142,7 +155,7 @@ async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spe
   return {
     ...EMPTY_SPEC,
     revision: revision + 1,
-    settings: own,
+    settings: { ...own, ...loweredFor(own, await hostSize(options.dataDirectory)) },
     hba,
     backup: { ...backup, isOn: true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() },
   };

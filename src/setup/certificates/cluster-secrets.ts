@@ -41,6 +41,8 @@ export const clusterSecrets = z.looseObject({
     .optional(),
   /** Only after `pgcm init --from-backup`: the restrictions with which the template of a new database host begins. */
   bouncer: bouncerAccess.optional(),
+  /** The option replica-fallback of each new host. The clusters of earlier releases lack it. */
+  replicaFallback: z.enum(['none', 'primary']).optional(),
   passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
@@ -90,5 +92,10 @@ export type Takeover = NonNullable<ClusterSecrets['takeover']>;
 export const standbyUserOf = ({ takeover }: ClusterSecrets): string => takeover?.standbyUser ?? 'replicator';
 
 export function newSecrets(postgres: string, place: Place): ClusterSecrets {
-  return { postgres, place, passwords: { standby: newPassword(), proxy: newPassword(), app: newPassword() } };
+  return {
+    postgres,
+    place,
+    replicaFallback: 'primary',
+    passwords: { standby: newPassword(), proxy: newPassword(), app: newPassword() },
+  };
 }

@@ -29,14 +29,17 @@ import type { Existing } from '../takeover/inspect.js';
 import type { Examined } from '../takeover/obstacles.js';
 import type { InitOptions } from './init-options.js';
 import { requireVersions } from '../versions.js';
+import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
  * @param examined the server that pgcm takes over. Without it, pgcm creates a new data directory.
+ * @param tell receives the settings that pgcm chooses for a new database
  */
 export async function initSteps(
   given: InitOptions,
   examined: Examined | undefined,
+  tell?: (settings: string) => void,
 ): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
@@ -48,6 +51,14 @@ export async function initSteps(
   });
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
+  const { dataDirectory } = secrets.place;
+  // Data from a takeover or a backup keeps its settings, also if a second run lacks the flag.
+  const isNew =
+    existing === undefined &&
+    given.backup === undefined &&
+    !(await system.exists(`${dataDirectory}/PG_VERSION`));
+  const sized = isNew ? { name: host.name, size: await sizeOfService(system, dataDirectory) } : undefined;
+  if (sized !== undefined) tell?.(describeFirstSettings(sized));
   return [
     ...(externalEtcd === undefined ? [] : [checkKeys(externalEtcd.namespace, given)]),
     {
@@ -90,8 +101,9 @@ export async function initSteps(
         withEtcd(endpoints, given, async (etcd) => {
           if (existing !== undefined) await openExisting(system, existing, signal);
           const store = new EtcdEntitlementStore(etcd, reading, log);
-          if ((await store.read(signal)).kind === 'missing')
-            await createDatabase(system, secrets, given.backup);
+          if ((await store.read(signal)).kind !== 'missing') return;
+          if (sized !== undefined) await storeFirstSettings(etcd, sized, signal);
+          await createDatabase(system, secrets, given.backup);
         }),
     },
     {

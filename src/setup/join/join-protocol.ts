@@ -79,6 +79,7 @@ export const appAnswer = z.object({
   /** The port of PostgreSQL. */
   port: z.number().int(),
   passwords: clusterSecrets.shape.passwords.omit({ standby: true }),
+  replicaFallback: clusterSecrets.shape.replicaFallback,
   endpoints,
   namespace,
 });

@@ -149,6 +149,7 @@ async function admit(
     certificate,
     passwords: { proxy, app },
     port: secrets.place.port,
+    replicaFallback: secrets.replicaFallback,
     endpoints,
     namespace,
   };

@@ -24,6 +24,7 @@ import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { programOf } from '../programs/postmaster.js';
 import { requireVersions } from '../versions.js';
+import { fitSettings, sizeOfService } from '../programs/postgres-size.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -103,6 +104,15 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
           const advice = 'Run pgcm leave on this host, and then join again';
           throw new PgcmError('refused', `${host.name} was removed from the cluster. ${advice}`);
         });
+        // This can refuse the host, so it comes before etcd counts on its vote.
+        if (given.takeOver === undefined) {
+          const size = await sizeOfService(system, joined().secrets.place.dataDirectory);
+          note(
+            await withEtcd(joined().endpoints, given, (etcd) =>
+              fitSettings(etcd, { name: host.name, size }, log, signal),
+            ),
+          );
+        }
         if (externalEtcd !== undefined) return;
         await stopDebiansEtcd(system);
         runsEtcd = await withEtcd(joined().endpoints, given, (etcd) => joinEtcd(etcd, given));
@@ -173,7 +183,7 @@ export function appSteps(given: JoinOptions): readonly Step[] {
         await system.write(places.proxyPassword, `${answer.passwords.proxy}\n`, groupReadable);
         await writeAppPassfile(system, answer.passwords);
         const etcd = externalEtcd?.settings ?? etcdAccess(answer.endpoints);
-        await system.create(places.config, appHostConfig(host, port, etcd), worldReadable);
+        await system.create(places.config, appHostConfig(host, port, etcd, answer), worldReadable);
       },
     },
     {

@@ -1,4 +1,5 @@
 import { declaration, type OptionName } from '../../config/options.js';
+import type { OptionValues } from '../option-values.js';
 
 /** A daemon of the host. A host with `supervise` also runs `proxy`. */
 type Daemon = 'supervise' | 'proxy';
@@ -28,7 +29,7 @@ export const choices: readonly (readonly [OptionName, string])[] = [
   ['max-replica-lag', 'A standby with more lag serves no readers.'],
   [
     'replica-fallback',
-    'With "primary", readers use the primary while no standby is healthy. Set it in a cluster of two.',
+    'With "primary", readers use the primary while no standby is healthy. With "none", they get errors.',
   ],
   [
     'route-allow',
@@ -42,9 +43,10 @@ export const choices: readonly (readonly [OptionName, string])[] = [
 
 /**
  * The configuration file of a new host. The choices are comments, so that a later release can change their defaults.
+ * @param chosen the choices that the cluster has made already
  * @param sections what pgcm has chosen for this host, as TOML
  */
-export function configText(daemon: Daemon, sections: readonly string[]): string {
+export function configText(daemon: Daemon, chosen: OptionValues, sections: readonly string[]): string {
   const units = daemon === 'supervise' ? 'pgcm-supervise pgcm-proxy' : 'pgcm-proxy';
   const used = choices.filter(
     ([name]) => daemon === 'supervise' || declaration(name).commands.includes('proxy'),
@@ -55,7 +57,7 @@ export function configText(daemon: Daemon, sections: readonly string[]): string 
     '### Options that you may want to set, with their defaults. To change one, remove the "#" in front of it.\n',
     ...used.map(([name, comment]) => {
       const { kind, default: value } = declaration(name);
-      return `# ${comment}\n#${name} = ${kind.toToml(value)}\n`;
+      return `# ${comment}\n${name in chosen ? '' : '#'}${name} = ${kind.toToml(chosen[name] ?? value)}\n`;
     }),
     '### What pgcm has chosen for this host. You rarely need to change it.\n',
     ...sections,

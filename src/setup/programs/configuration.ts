@@ -1,7 +1,7 @@
 import { declaration, type OptionName } from '../../config/options.js';
 import { withList } from '../../config/toml-text.js';
 import { DATABASE_HOST } from '../certificates/certificates.js';
-import type { Place } from '../certificates/cluster-secrets.js';
+import type { ClusterSecrets, Place } from '../certificates/cluster-secrets.js';
 import { configText } from './config-text.js';
 import { endpointSettings } from './endpoints.js';
 import type { Host } from '../host.js';
@@ -35,12 +35,18 @@ const proxy = (port: number): OptionValues => ({
 
 const section = (title: string, settings: OptionValues): string => toToml(settings, `# ${title}\n`);
 
+type ClusterChoices = Pick<ClusterSecrets, 'replicaFallback'>;
+
+const chosenBy = ({ replicaFallback }: ClusterChoices): OptionValues =>
+  replicaFallback === undefined ? {} : { 'replica-fallback': replicaFallback };
+
 export function databaseHostConfig(
   { name, address }: Host,
   { dataDirectory, configFile, port }: Place,
   etcd: OptionValues,
+  cluster: ClusterChoices = {},
 ): string {
-  return configText('supervise', [
+  return configText('supervise', chosenBy(cluster), [
     section('This member and its PostgreSQL', {
       'cluster-manager': 'native',
       'member-name': name,
@@ -59,8 +65,13 @@ export function databaseHostConfig(
 }
 
 /** @param port the port of PostgreSQL on the database hosts */
-export function appHostConfig({ name }: Host, port: number, etcd: OptionValues): string {
-  return configText('proxy', [
+export function appHostConfig(
+  { name }: Host,
+  port: number,
+  etcd: OptionValues,
+  cluster: ClusterChoices = {},
+): string {
+  return configText('proxy', chosenBy(cluster), [
     section('This host', { 'cluster-manager': 'native', 'proxy-id': name }),
     section('etcd', etcd),
     section('The failover API', api),

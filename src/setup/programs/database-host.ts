@@ -29,7 +29,7 @@ export async function configureDatabaseHost(
   await system.write(places.standbyPassfile, `*:*:*:${standbyUserOf(secrets)}:${standby}\n`, onlyPostgres);
   await system.write(places.proxyPassword, `${proxy}\n`, groupReadable);
   await system.write(places.postgresSettings, settings, worldReadable);
-  const config = databaseHostConfig(host, secrets.place, { ...etcd, ...takeoverOptions(secrets) });
+  const config = databaseHostConfig(host, secrets.place, { ...etcd, ...takeoverOptions(secrets) }, secrets);
   await system.create(places.config, config, worldReadable);
   await writeAppPassfile(system, secrets.passwords);
   await bouncerPassword(system);

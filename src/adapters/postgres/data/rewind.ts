@@ -23,6 +23,8 @@ import { forTransfer, patient } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
+import { assignments } from '../../../domain/operations/sizing.js';
+import { affordableBuffers } from '../process/start-settings.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
@@ -104,7 +106,8 @@ async function ensureCleanShutdown(
   }
   // The checkpoint after the recovery must not remove the older WAL, because pg_rewind needs it.
   const all = ['synchronous_standby_names=', 'wal_keep_size=1TB', ...configFile(options)];
-  const settings = all.flatMap((one) => ['-c', one]);
+  const buffers = assignments(await affordableBuffers(options, signal));
+  const settings = [...all, ...buffers].flatMap((one) => ['-c', one]);
   const args = ['--single', '-D', options.dataDirectory, ...settings, 'template1'];
   const result = await runOnData(options, 'postgres', args, { signal, timeout: WHILE_ADVANCING });
   const recovered = await readControl(options, signal);

@@ -8,6 +8,8 @@ import { programOf } from './programs.js';
 import { readSettings, type Settings } from '../settings/settings.js';
 import { hasLogicalSlots, isCopying } from '../slots/slot-settings.js';
 import { setBy } from '../../../util/time/limits.js';
+import { usableMemory } from '../../../util/memory.js';
+import { bytesIn, sharedBuffersFor } from '../../../domain/operations/sizing.js';
 
 /**
  * A primary ignores these settings, so they often stay in the configuration after a point-in-time restore. A standby
@@ -33,9 +35,10 @@ export async function startSettings(
   signal: AbortSignal,
 ): Promise<Settings> {
   const configured = (name: string): Promise<string | undefined> => configuredValue(options, name, signal);
-  const [version, level, ...values] = await Promise.all([
+  const [version, level, buffers, ...values] = await Promise.all([
     readFile(join(options.dataDirectory, 'PG_VERSION'), 'utf8').then(Number),
     configured('wal_level'),
+    affordableBuffers(options, signal),
     ...LIMIT_NAMES.map(configured),
   ]);
   // A standby refuses to start with a lower limit than the primary that wrote its WAL.
@@ -43,6 +46,7 @@ export async function startSettings(
   return {
     ...Object.fromEntries(RECOVERY_TARGETS.map((name) => [name, ''])),
     ...Object.fromEntries(raised.map((name) => [name, String(control?.limits[name])])),
+    ...buffers,
     ...(level === 'minimal' ? { wal_level: 'replica' } : {}),
     // PostgreSQL would refuse to start, and a copy outlasts its slot on the primary for some seconds.
     ...(level !== 'logical' && (await hasCopies(options)) ? { wal_level: 'logical' } : {}),
@@ -50,6 +54,16 @@ export async function startSettings(
     ...(version < 16 ? { promote_trigger_file: '' } : {}),
     ...(version >= 17 ? { allow_alter_system: 'on' } : {}),
   };
+}
+
+/**
+ * A lower shared_buffers, if the configured value takes nearly all memory: it comes from a larger host, or this one has
+ * shrunk. PostgreSQL would not start, or be killed once its buffers have filled.
+ */
+export async function affordableBuffers(options: ServerOptions, signal: AbortSignal): Promise<Settings> {
+  const name = 'shared_buffers';
+  const [value, memory] = await Promise.all([configuredValue(options, name, signal), usableMemory()]);
+  return bytesIn(name, value) > 0.9 * memory ? { [name]: sharedBuffersFor(memory) } : {};
 }
 
 async function hasCopies({ dataDirectory }: ServerOptions): Promise<boolean> {

@@ -33,6 +33,7 @@ import { configuredValue } from '../process/start-settings.js';
 import { isOutdated } from '../process/program-copy.js';
 import { programState } from '../process/program-watch.js';
 import { conflictsWithData, DATA_SETTINGS, holdingsOf } from '../checkup/data-needs.js';
+import { OWN_ON } from '../slots/slot-settings.js';
 
 /** The role of `pgcm proxy` in a cluster from `pgcm init`. */
 const PROXY_ROLE = 'pgcm_proxy';
@@ -56,7 +57,10 @@ export class PostgresConfigurator implements Configurator {
     const altered = await readSettings(this.#options.dataDirectory);
     // pgcm writes max_slot_wal_keep_size with a plus sign, and withdraws that value as soon as there is another.
     return Object.keys(settings).filter(
-      (name) => /^(?!\+)/.test(altered[name] ?? '+') && !(`pgcm.paused_${name}` in altered),
+      (name) =>
+        /^(?!\+)/.test(altered[name] ?? '+') &&
+        !(altered[name] === OWN_ON && settings[name] === 'on') &&
+        !(`pgcm.paused_${name}` in altered),
     );
   }
 

@@ -166,6 +166,15 @@ export const memberReport = new StoredRecord<MemberReport>(
         MOST_LIMITS,
         "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",
       ).optional(),
+      size: object({
+        memory_bytes: count("The memory of the host, or the limit of pgcm's cgroup. Rounded."),
+        processors: count('The number of processors.'),
+        wal_disk_bytes: count('The size of the file system that holds pg_wal. Rounded.'),
+      })
+        .optional()
+        .meta({
+          description: 'The size of the host. Omitted by earlier builds, and with another cluster manager.',
+        }),
       disks: list(
         sparse(
           object({
@@ -199,6 +208,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'job',
     'rehearsal',
     'limits',
+    'size',
     'disks',
     'knowsFormat',
     'isOldProgram',

@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { URL } from 'node:url';
 import { withRoleCommands } from '../dist/scripts/docs/etcd-roles.js';
+import { withFindingWeights } from '../dist/scripts/docs/findings.js';
 import { withMetricsTable } from '../dist/scripts/docs/metrics.js';
 import { withDecisionTable } from '../dist/scripts/docs/native.js';
 import { withOptionTables, withOutputTable } from '../dist/scripts/docs/options.js';
@@ -16,3 +17,4 @@ update('outputs.md', withOutputTable);
 update('reference/metrics.md', withMetricsTable);
 update('reference/etcd-roles.md', withRoleCommands);
 update('developers/architecture.md', withDecisionTable);
+update('reference/findings.md', withFindingWeights);

@@ -1,4 +1,3 @@
-import type { Finding } from '../domain/cluster/switchover.js';
 import type { Milliseconds } from '../domain/time.js';
 import {
   byEnd,
@@ -7,6 +6,7 @@ import {
   type HostCertificate,
 } from '../domain/operations/upkeep.js';
 import { valueOf, type Facts } from './observe.js';
+import { finding, type Finding } from '../domain/checks/finding.js';
 
 /** Normally, pgcm renews a certificate much earlier. */
 const EXPIRY_WARNING: Milliseconds = 30 * 24 * 3_600_000;
@@ -36,18 +36,13 @@ export function allCertificates(
   return byEnd([...authorities.map((one) => ({ ...one, host: '' })), ...others.values()]);
 }
 
-export function expiryProblems(
-  all: readonly HostCertificate[],
-  now: number,
-): readonly Omit<Finding, 'weight'>[] {
+export function expiryProblems(all: readonly HostCertificate[], now: number): readonly Finding[] {
   return all
     .filter(({ expires }) => Date.parse(expires) < now + EXPIRY_WARNING)
-    .map((one) => ({
-      kind: 'certificate',
-      subject: '',
-      wayOut: wayOut(one),
-      text: `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`,
-    }));
+    .map((one) => {
+      const text = `${describeCertificate(one)} ${Date.parse(one.expires) < now ? 'expired' : 'expires'} on ${one.expires.slice(0, 10)}`;
+      return finding('certificate', '', text, wayOut(one));
+    });
 }
 
 function wayOut({ kind, host }: HostCertificate): string {

@@ -1,6 +1,6 @@
 import { nextHosts, type MoveIn } from '../domain/move/move-in.js';
-import { describeFinding } from './findings/finding.js';
-import type { ClusterStatus, Problem } from './status.js';
+import { levelOf } from '../domain/checks/verdict.js';
+import { asNotice, finding, type Finding } from '../domain/checks/finding.js';
 
 /**
  * During `pgcm move-in` or `pgcm move-back`, most problems are part of the move, and their usual advice would disturb it.
@@ -8,26 +8,27 @@ import type { ClusterStatus, Problem } from './status.js';
  * @param isNativeHost whether this host is configured for a native cluster
  */
 export function duringMove(
-  status: ClusterStatus,
+  all: readonly Finding[],
   move: MoveIn | undefined,
   isNativeHost: boolean,
-): ClusterStatus {
-  if (move === undefined) return status;
+): readonly Finding[] {
+  if (move === undefined) return all;
   const next = nextHosts(move);
-  const withoutAdvice = (problems: readonly Problem[]): readonly Problem[] =>
-    problems.map((one) => ({ ...one, wayOut: '' }));
   if (next.length > 0) {
     const command = `pgcm move-${move.direction}`;
-    const [text, wayOut] = [`${command} has not finished`, `run ${command} on ${next.join(' and ')}`];
-    const moving = { kind: 'moving', subject: '', text, wayOut };
+    const moving = finding(
+      'moving',
+      '',
+      `${command} has not finished`,
+      `run ${command} on ${next.join(' and ')}`,
+    );
     // Two members are a cluster, and the missing host may be lost for good.
     if (move.direction === 'in' && move.members.filter(({ isSetUp }) => isSetUp).length > 1)
-      return { ...status, notes: [describeFinding(moving), ...status.notes] };
-    const problems = [moving, ...withoutAdvice(status.problems)];
-    return { ...status, problems, wrong: problems.map(describeFinding), gaps: withoutAdvice(status.gaps) };
+      return [asNotice(moving), ...all];
+    return [moving, ...all.map((one) => (levelOf(one) === 'note' ? one : { ...one, wayOut: '' }))];
   }
-  if (move.direction === 'back' || isNativeHost) return status;
+  if (move.direction === 'back' || isNativeHost) return all;
   const text = 'the cluster has become a native one, and this host cannot ask its members';
-  const gap = { kind: 'unknown', subject: '', text, wayOut: 'run pgcm status on a database host' };
-  return { ...status, gaps: [gap], unknown: [text] };
+  const gap = finding('not-known', '', text, 'run pgcm status on a database host');
+  return [...all.filter((one) => levelOf(one) !== 'unknown'), gap];
 }

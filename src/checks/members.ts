@@ -1,12 +1,11 @@
 import type { TopologyMember } from '../domain/cluster/topology.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
-import type { Finding } from '../domain/cluster/switchover.js';
-import { forbids } from './findings/finding.js';
 import type { NodeFacts } from './node-facts.js';
 import { checkupOf, isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';
 import type { Milliseconds } from '../domain/time.js';
 import { roundedSize } from '../util/text/sizes.js';
+import { finding, type Finding } from '../domain/checks/finding.js';
 
 export interface MemberStatus {
   readonly name: string;
@@ -116,19 +115,19 @@ export function memberFindings(facts: Facts): readonly Finding[] {
     const wayOut = native
       ? "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log"
       : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
-    return text === undefined ? [] : [forbids('member-down', member.name, text, wayOut)];
+    return text === undefined ? [] : [finding('member-down', member.name, text, wayOut)];
   });
   const writable = writers(facts).map(labelOf);
   if (writable.length > 1) {
     const text = `PostgreSQL runs as a primary on more than one member: ${writable.join(', ')}`;
     const advice = 'stop all applications that write; then find out which member has the right data';
-    findings.unshift(forbids('two-writers', '', text, advice));
+    findings.unshift(finding('two-writers', '', text, advice));
   }
   const states = members.map(({ syncState }) => syncState).filter((state) => state !== 'unknown');
   const mustBeSync = topologyOf(facts)?.asyncTargets !== true;
   if (mustBeSync && states.length > 0 && !states.includes('sync') && !states.includes('quorum')) {
     const text = 'no standby is synchronous, so the primary cannot be moved';
-    findings.push(forbids('no-sync-standby', '', text, 'start or repair a synchronous standby'));
+    findings.push(finding('no-sync-standby', '', text, 'start or repair a synchronous standby'));
   }
   return findings;
 }

@@ -57,9 +57,7 @@ export interface Facts {
   readonly request: NodeAnswer<PauseRequest | undefined>;
   readonly entitlement: NodeAnswer<EntitlementReading>;
   /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
-  readonly coordination: NodeAnswer<
-    Pick<Coordination, 'reports' | 'spec' | 'operations' | 'sortOrder' | 'turn'>
-  >;
+  readonly coordination: NodeAnswer<Pick<Coordination, 'reports'> & Partial<Coordination>>;
   /** Only `pgcm status` reads these three. */
   readonly twins?: NodeAnswer<readonly Twin[]>;
   readonly hosts?: NodeAnswer<readonly HostReport[]>;
@@ -79,7 +77,7 @@ export interface Sources {
   readonly history?: Pick<HistoryStore, 'list'>;
   readonly lockView?: Pick<LockView, 'owner'>;
   readonly requests?: Pick<PauseRequests, 'read'>;
-  readonly entitlements?: Pick<EntitlementStore, 'read'>;
+  readonly entitlements?: Pick<EntitlementStore, 'read'> | undefined;
   readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
   readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<readonly Voter[] | undefined> };

@@ -2,24 +2,28 @@ import type { Coordination } from '../domain/cluster/coordination.js';
 import { titleOf, unfinished } from '../domain/operations/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/operations/spec.js';
 import type { Upgraded } from '../domain/operations/upgrade-state.js';
+import { finding, type Finding } from '../domain/checks/finding.js';
 
 /** What `pgcm status` says about operations, the spec and updates of PostgreSQL. */
 export function operationNotes({
   reports,
   spec,
   operations,
-}: Pick<Coordination, 'reports' | 'spec' | 'operations'>): readonly string[] {
+}: Pick<Coordination, 'reports' | 'spec' | 'operations'>): readonly Finding[] {
   const old = reports
     .filter(({ isOldProgram, exposure }) => isOldProgram && exposure !== 'mixed')
     .map(({ name }) => name);
   const update = `PostgreSQL, an extension or a library was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
-  return [
+  const work = [
     ...unfinished(operations).map((operation) => {
       const [{ id, by, phase, at }, summary] = [operation, titleOf(operation)];
       return phase === '' && at !== undefined
         ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
         : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;
     }),
+    ...(spec?.upgraded === undefined ? [] : [upgradeNote(spec.upgraded)]),
+  ];
+  const settings = [
     ...(spec?.members ?? [])
       .filter(({ maintenance }) => maintenance)
       .map(({ name }) => `${name} is in maintenance. To end this, run: pgcm maintenance off ${name}`),
@@ -29,14 +33,18 @@ export function operationNotes({
         ({ name }) =>
           `${name} has priority 0, so it is never synchronous or promoted. To change this, run: pgcm member set ${name} priority=${MEMBER_DEFAULTS.priority}`,
       ),
-    ...(spec?.upgraded === undefined ? [] : [upgradeNote(spec.upgraded)]),
     ...reports.flatMap(({ name, overridden = [] }) =>
       overridden.map(
         (setting) =>
           `on ${name}, ALTER SYSTEM overrides the value of ${setting} from pgcm config. Run there: ALTER SYSTEM RESET ${setting}`,
       ),
     ),
-    ...(old.length === 0 || reports.some(({ obeys }) => obeys === undefined) ? [] : [update]),
+  ];
+  const isPending = old.length > 0 && reports.every(({ obeys }) => obeys !== undefined);
+  return [
+    ...work.map((text) => finding('operation', '', text)),
+    ...settings.map((text) => finding('member-setting', '', text)),
+    ...(isPending ? [finding('old-code', '', update)] : []),
   ];
 }
 

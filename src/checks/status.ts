@@ -1,17 +1,9 @@
 import { backupStanding, type BackupPicture } from '../domain/backup/backup-standing.js';
 import { oneLine } from '../domain/one-line.js';
-import type { Obstacle } from '../domain/checks/inspection.js';
 import type { Route } from '../domain/routing/route.js';
 import type { FoundLock } from '../domain/stores.js';
-import type {
-  Finding,
-  PauseRequest,
-  ProxyState,
-  SeenProxy,
-  SwitchoverReport,
-} from '../domain/cluster/switchover.js';
+import type { PauseRequest, ProxyState, SeenProxy, SwitchoverReport } from '../domain/cluster/switchover.js';
 import { statusFindings } from './findings/all.js';
-import { describeFinding } from './findings/finding.js';
 import { obstaclesOf } from './findings/manager.js';
 import { pausedHostFindings } from './findings/paused-hosts.js';
 import type { JournalEntry } from '../domain/operations/operation.js';
@@ -31,6 +23,7 @@ import {
   silentNodes,
   topologyOf,
   valueOf,
+  ask,
   type Facts,
   type Sources,
   type Timeouts,
@@ -38,21 +31,17 @@ import {
 import { operationNotes } from './operation-notes.js';
 import type { HostCertificate } from '../domain/operations/upkeep.js';
 import { allCertificates, expiryProblems } from './certificate-ends.js';
-
-export type Problem = Omit<Finding, 'weight'>;
+import { rowOf, type FindingKind } from '../domain/checks/finding-kinds.js';
+import { judge, type HealthVerdict } from '../domain/checks/verdict.js';
+import { duringMove } from './during-move.js';
+import type { MoveIn } from '../domain/move/move-in.js';
+import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
+import { finding, notice, type Finding } from '../domain/checks/finding.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
-export interface ClusterStatus {
+export interface ClusterStatus extends HealthVerdict {
   /** An RFC 3339 timestamp. */
   readonly takenAt: string;
-  readonly wrong: readonly string[];
-  /** What could not be found out, and why. */
-  readonly unknown: readonly string[];
-  /** The same as `wrong` and `unknown`, but with the advice apart from the text. */
-  readonly problems: readonly Problem[];
-  readonly gaps: readonly Problem[];
-  /** What an administrator should know, although nothing is wrong. */
-  readonly notes: readonly string[];
   /** What the disks of the members rule out. */
   readonly limits: readonly string[] | undefined;
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
@@ -70,7 +59,7 @@ export interface ClusterStatus {
   readonly doing: readonly { readonly member: string; readonly text: string }[];
   /** Undefined unless pgcm makes backups. */
   readonly backups: BackupPicture | undefined;
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly Finding[];
   /** The expiry time of the TLS certificate of each `pgcm supervise`. Hosts without a certificate are left out. */
   readonly certificates: readonly { readonly host: string; readonly expires: string }[];
   /** Every certificate in use, the earliest end first. */
@@ -79,37 +68,23 @@ export interface ClusterStatus {
   readonly history: readonly SwitchoverReport[] | undefined;
 }
 
-export function isWell({ wrong, unknown }: ClusterStatus): boolean {
-  return wrong.length === 0 && unknown.length === 0;
-}
-
 /** How many switchovers `pgcm status` shows. */
 const SWITCHOVERS_SHOWN = 5;
 
 export interface StatusSources extends Sources {
   /** The journal, which the callers read anyway. */
   readonly entries?: Promise<readonly JournalEntry[] | undefined>;
+  readonly moveIn?: (signal: AbortSignal) => Promise<MoveIn | undefined>;
+  readonly returned?: (signal: AbortSignal) => Promise<readonly LostCommits[]>;
+  /** What is amiss with the virtual address. Never throws. */
+  readonly vip?: (signal: AbortSignal) => Promise<readonly string[]>;
+  readonly isNativeHost?: boolean;
 }
 
 export interface StatusTimeouts extends Timeouts {
   /** How long to keep looking while every problem is of a kind that often ends by itself. By default, not at all. */
   readonly settle?: Milliseconds;
 }
-
-/**
- * A healthy cluster has these problems for a moment, above all after a switchover: the standbys connect to the new
- * primary, commits wait while one of them becomes promotable, and the reports in etcd follow.
- */
-const PASSING: ReadonlySet<string> = new Set([
-  'commits-wait',
-  'no-sync-standby',
-  'member-down',
-  'outdated-report',
-  'unfit',
-  'not-checked',
-  'clients-shut-out',
-  'replication-shut-out',
-]);
 
 const SETTLE_INTERVAL: Milliseconds = 250;
 
@@ -127,9 +102,7 @@ async function observeUntilSettled(
   // A single look has the members rehearse now.
   for (let rehearsalAge = settle > 0 ? 0 : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
     const facts = await observe(sources, { ...timeouts, rehearsalAge }, signal);
-    const findings = statusFindings(facts, (run) => hasEnded(run, facts)).filter(
-      ({ subject }) => !isReserve(subject, facts),
-    );
+    const findings = statusFindings(facts).filter(({ subject }) => !isReserve(subject, facts));
     const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;
     const isOver = monotonic() - began >= settle * (isRecent ? PROMOTION_PATIENCE : 1);
     if (isOver || !mayPass(facts, findings)) return { facts, findings };
@@ -158,7 +131,7 @@ function mayPass(facts: Facts, findings: readonly Finding[]): boolean {
   if (silentNodes(facts).length + silentInEtcd(facts).length > 0) return false;
   const problems = findings.filter(({ weight }) => weight !== 'notice');
   const isUnknown = unknownOnNodes(facts).length > 0;
-  return (isUnknown || problems.length > 0) && problems.every(({ kind }) => PASSING.has(kind));
+  return (isUnknown || problems.length > 0) && problems.every(({ kind }) => rowOf(kind).transient);
 }
 
 /** Collects everything that `pgcm status` shows. `now` returns the wall-clock time. */
@@ -168,49 +141,51 @@ export async function clusterStatus(
   now: () => Date,
   signal: AbortSignal,
 ): Promise<ClusterStatus> {
-  const { facts, findings } = await observeUntilSettled(sources, timeouts, now, signal);
+  const [{ facts, findings }, move, returned = [], vip = [], entries = []] = await Promise.all([
+    observeUntilSettled(sources, timeouts, now, signal),
+    ask(sources.moveIn, 'etcd', timeouts.etcd, signal).then(valueOf),
+    ask(sources.returned, 'etcd', timeouts.etcd, signal).then(valueOf),
+    sources.vip?.(signal),
+    sources.entries,
+  ]);
+  const [known, members] = [valueOf(facts.coordination) ?? { reports: [] }, membersOf(facts)];
   const certificates = certificatesOf(sources, facts);
   const ends = allCertificates(facts, certificates, sources.authorityExpires?.());
   const { lock, request } = facts;
   const entitlement = valueOf(facts.entitlement);
   const timeline = entitlement?.kind === 'record' ? entitlement.record.timeline : 0;
-  const backups = backupStanding(valueOf(facts.coordination) ?? { reports: [] }, now().getTime());
-  const problems = [
-    ...findings.filter(({ weight }) => weight !== 'notice'),
+  const backups = backupStanding(known, now().getTime());
+  const all = [
+    ...operationNotes(known),
+    ...backups.notes.map((text) => notice('backup', '', text)),
+    ...findings,
     ...expiryProblems(ends, now().getTime()),
     ...backups.problems,
+    ...gapsIn(facts),
+    ...pausedHostFindings(entries, now(), known.spec?.silenceTimeout),
+    ...advised('virtual-address', vip),
+    ...returned.map((one) => {
+      const isMember = members.some(({ name }) => name === one.name);
+      const text = `${describeLostCommits(one)}. ${adviceAfterReturn(one, isMember)}`;
+      return finding('returned-host', '', `A host that was declared lost has returned: ${text}`);
+    }),
   ];
-  const gaps = gapsIn(facts);
-  const paused = pausedHostFindings(
-    (await sources.entries) ?? [],
-    now(),
-    valueOf(facts.coordination)?.spec?.silenceTimeout,
-  );
   return {
+    ...judge(duringMove(all, move, sources.isNativeHost === true)),
     takenAt: now().toISOString(),
-    wrong: problems.map(describeFinding),
-    unknown: gaps.map(({ text }) => text),
-    problems,
-    gaps,
     backups: backups.picture,
-    notes: [
-      ...operationNotes(valueOf(facts.coordination) ?? { reports: [] }),
-      ...backups.notes.map(oneLine),
-      ...findings.filter(({ weight }) => weight === 'notice').map(describeFinding),
-      ...paused.map(describeFinding),
-    ],
     limits: valueOf(facts.coordination)?.reports.flatMap(({ name, limits = [] }) =>
       limits.map(({ text }) => oneLine(`${name}: ${text}`)),
     ),
     route: routeOf(facts),
-    members: membersOf(facts),
+    members,
     proxies: valueOf(facts.proxies)?.proxies,
     vanished: vanishedProxies(facts),
     lock: lock.kind === 'answer' ? (lock.value ?? 'free') : undefined,
     request: request.kind === 'answer' ? (request.value ?? 'none') : undefined,
     moves: movesOf(facts),
     entitled: entitlement?.kind === 'record' ? [...entitlement.record.entitled.keys()].sort() : undefined,
-    doing: (valueOf(facts.coordination)?.reports ?? []).map(({ name, doing, progress, primaryOf }) => ({
+    doing: known.reports.map(({ name, doing, progress, primaryOf }) => ({
       member: name,
       // The report of a lost primary stays for some seconds, and would read like a second primary.
       text:
@@ -236,19 +211,10 @@ function certificatesOf({ apis }: Sources, { nodes }: Facts): ClusterStatus['cer
   });
 }
 
-/**
- * Returns true if the switchover with the id `run` has certainly ended. A running switchover holds the failover lock.
- * So `run` has ended if the lock is free, or if another switchover holds the lock.
- */
-function hasEnded(run: string, { lock }: Facts): boolean {
-  if (lock.kind !== 'answer') return false;
-  return lock.value === undefined || (lock.value.holder !== undefined && lock.value.holder.id !== run);
-}
+const advised = (kind: FindingKind, texts: readonly string[], wayOut = ''): readonly Finding[] =>
+  texts.map((text) => finding(kind, '', text, wayOut));
 
-const advised = (texts: readonly string[], wayOut: string): readonly Problem[] =>
-  texts.map((text) => ({ kind: 'unknown', subject: '', text, wayOut }));
-
-function gapsIn(facts: Facts): readonly Problem[] {
+function gapsIn(facts: Facts): readonly Finding[] {
   const entitlement = valueOf(facts.entitlement);
   const silent = silentNodes(facts);
   // The survivor's pgcm may be down too, and then nobody names the cluster manager.
@@ -265,11 +231,16 @@ function gapsIn(facts: Facts): readonly Problem[] {
     ...(entitlement?.kind === 'bad' ? [entitlement.why] : []),
   ];
   return [
-    ...advised(silentInEtcd(facts), `run on the hosts of etcd: systemctl status pgcm-etcd etcd${ifLost}`),
-    ...advised(silent, 'start that host, or run there: systemctl status pgcm-supervise'),
-    ...advised(unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
-    ...advised(unreadable, ''),
     ...advised(
+      'etcd-silent',
+      silentInEtcd(facts),
+      `run on the hosts of etcd: systemctl status pgcm-etcd etcd${ifLost}`,
+    ),
+    ...advised('no-answer', silent, 'start that host, or run there: systemctl status pgcm-supervise'),
+    ...advised('not-known', unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
+    ...advised('unreadable', unreadable),
+    ...advised(
+      'no-endpoint',
       missing.map(({ name }) => `${name}: failover-api-endpoints has no endpoint for this member`),
       'add HOST:PORT of its pgcm supervise to that option',
     ),

@@ -1,8 +1,10 @@
 import type { Coordination } from '../domain/cluster/coordination.js';
-import type { EntitlementReading } from '../domain/replication/entitlement.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
-import type { ProxyListing } from '../domain/stores.js';
-import type { SeenProxy } from '../domain/cluster/switchover.js';
+import { valueOf, type Facts } from './observe.js';
+import { judge } from '../domain/checks/verdict.js';
+import { statusFindings } from './findings/all.js';
+import { backupStanding } from '../domain/backup/backup-standing.js';
+import { finding } from '../domain/checks/finding.js';
 
 /**
  * What etcd alone says about a cluster. `pgcm status --all` cannot ask the members, because each cluster has its own
@@ -20,37 +22,43 @@ export interface ClusterSummary {
   readonly problems: readonly string[];
 }
 
-export interface StoredFacts {
-  readonly topology: PublishedTopology | undefined;
-  readonly entitlement: EntitlementReading;
-  readonly coordination: Pick<Coordination, 'members' | 'reports' | 'maintenance' | 'newer'>;
-  readonly proxies: ProxyListing;
-  readonly seen: readonly SeenProxy[];
-}
-
-export function summarise(facts: StoredFacts): ClusterSummary {
-  const { topology, entitlement, coordination } = facts;
-  const { proxies } = facts.proxies;
-  const members = memberHealth(facts);
+export function summarise(facts: Facts, now: number): ClusterSummary {
+  const [topology, entitlement] = [valueOf(facts.topology), valueOf(facts.entitlement)];
+  const coordination = { members: [], reports: [], ...valueOf(facts.coordination) };
+  const { proxies = [], problems: unread = [] } = valueOf(facts.proxies) ?? {};
+  const members = memberHealth(topology, coordination);
   const working = members.filter(({ works }) => works).map(({ name }) => name);
   const published = topology?.primary.state === 'up' ? topology.primary.name : undefined;
   const primary = working.find((name) => name === published);
   const isFit = (name: string): boolean =>
     name !== primary && coordination.reports.find((one) => one.name === name)?.unfit === undefined;
   const successors =
-    entitlement.kind === 'record'
+    entitlement?.kind === 'record'
       ? working.filter((name) => entitlement.record.entitled.has(name) && isFit(name))
       : undefined;
-  const registered = new Set(proxies.map(({ id }) => id));
-  const troubled = [
-    ...proxies.filter(({ hold, error }) => hold.kind !== 'none' || error !== ''),
-    ...facts.seen.filter(({ id }) => !registered.has(id)),
-  ].map(({ id }) => id);
   const hasFailed = (name: string): boolean =>
     (coordination.reports.find((one) => one.name === name)?.rehearsal?.failures ?? 0) > 0;
   const failed = successors?.every(hasFailed) === true ? successors : [];
   const down = members.filter(({ works }) => !works).map(({ name }) => name);
-  const hasNoRecord = entitlement.kind === 'missing' && coordination.members.length > 0;
+  const hasNoRecord = entitlement?.kind === 'missing' && coordination.members.length > 0;
+  // In `pgcm status`, the members themselves say this.
+  const fromReports = [
+    primary === undefined && finding('no-primary', '', 'no working primary is known'),
+    down.length > 0 &&
+      finding('member-down', '', `these members do not work, or do not report: ${down.join(', ')}`),
+    successors?.length === 0 && finding('no-sync-standby', '', 'no standby could take over'),
+    failed.length > 0 &&
+      finding('unfit', '', `these standbys have failed the rehearsal of a failover: ${failed.join(', ')}`),
+    hasNoRecord && finding('unusable-record', '', 'the record of who may be promoted is missing'),
+    entitlement?.kind === 'bad' && finding('unusable-record', '', entitlement.why),
+    coordination.maintenance === true &&
+      finding('maintenance', '', 'maintenance mode is on, so there is no failover'),
+    ...(coordination.newer ?? []).map((text) => finding('needs-upgrade', '', text)),
+    ...unread.map((text) => finding('unreadable', '', text)),
+  ].filter((one) => one !== false);
+  const all = [...fromReports, ...statusFindings(facts), ...backupStanding(coordination, now).problems];
+  // The advice is meant for the hosts of that cluster.
+  const { wrong, unknown } = judge(all.map((one) => ({ ...one, wayOut: '' })));
   return {
     primary,
     successors,
@@ -58,36 +66,19 @@ export function summarise(facts: StoredFacts): ClusterSummary {
     working: working.length,
     proxies: proxies.length,
     clientsWaiting: proxies.reduce((sum, proxy) => sum + proxy.clientsWaiting, 0),
-    problems: [
-      ...(primary === undefined ? ['no working primary is known'] : []),
-      ...(down.length === 0 ? [] : [`these members do not work, or do not report: ${some(down)}`]),
-      ...(successors?.length === 0 ? ['no standby could take over'] : []),
-      ...(failed.length === 0
-        ? []
-        : [`these standbys have failed the rehearsal of a failover: ${some(failed)}`]),
-      ...(hasNoRecord ? ['the record of who may be promoted is missing'] : []),
-      ...(entitlement.kind === 'bad' ? [entitlement.why] : []),
-      ...(coordination.maintenance ? ['maintenance mode is on, so there is no failover'] : []),
-      ...(troubled.length === 0 ? [] : [`these proxies do not serve their clients: ${some(troubled)}`]),
-      ...(coordination.newer ?? []),
-      ...facts.proxies.problems,
-    ],
+    problems: [...wrong, ...unknown],
   };
 }
 
 /** The report of a native member expires with its `supervise`. The topology stays, even if all hosts are dead. */
-function memberHealth({ topology, coordination }: StoredFacts): readonly { name: string; works: boolean }[] {
+function memberHealth(
+  topology: PublishedTopology | undefined,
+  coordination: Pick<Coordination, 'members' | 'reports'>,
+): readonly { name: string; works: boolean }[] {
   if (coordination.members.length === 0)
     return (topology?.members ?? []).map(({ name, up }) => ({ name, works: up }));
   return coordination.members.map(({ name }) => {
     const report = coordination.reports.find((one) => one.name === name);
     return { name, works: report !== undefined && (report.primaryOf > 0 || report.streams) };
   });
-}
-
-const MOST_NAMES = 5;
-
-function some(names: readonly string[]): string {
-  const more = names.length - MOST_NAMES;
-  return names.slice(0, MOST_NAMES).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }

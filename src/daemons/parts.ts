@@ -24,13 +24,8 @@ import { readPemFile } from '../util/crypto/pem.js';
 import { runServices, type Service } from '../util/tasks/service-group.js';
 import { EtcdBackupStore } from '../adapters/etcd/stores/operations/backup-store.js';
 import { repositoryKeys } from '../setup/certificates/repository-keys.js';
-import type { Sources } from '../checks/observe.js';
-import { EtcdCertificateStore } from '../adapters/etcd/stores/hosts/certificate-store.js';
-import { EtcdHostReports } from '../adapters/etcd/stores/hosts/host-reports.js';
-import { readTwins } from '../adapters/etcd/stores/hosts/twins.js';
 import { followingRecoveries, installedNotices } from '../operations/recovery/installed.js';
 import type { Notices } from '../operations/recovery/notices.js';
-import { authorityEnd } from '../util/crypto/chains.js';
 import { withStoredMembers } from '../operations/recovery/etcd-members.js';
 
 /** Creates the objects that several commands need, such as the etcd client, from pgcm's options. */
@@ -134,20 +129,6 @@ export function coordinationStore(
 ): EtcdCoordinationStore {
   const options = { masterKey: config['etcd-postgres-master-key'], onKeys, ...followOptions(config) };
   return new EtcdCoordinationStore(etcd, options, log);
-}
-
-/** Where the status finds certificates, old code and copied machines. */
-export function careSources(
-  etcd: Etcd,
-  tls: Pem | undefined,
-): Pick<Sources, 'hosts' | 'certificates' | 'authorityExpires' | 'twins'> {
-  const authorityExpires = (): Date | undefined => authorityEnd(tls?.cert, tls?.ca);
-  return {
-    hosts: new EtcdHostReports(etcd),
-    certificates: new EtcdCertificateStore(etcd),
-    authorityExpires,
-    twins: (signal) => readTwins(etcd, signal),
-  };
 }
 
 export const backupStoreOf = (etcd: Etcd): EtcdBackupStore => new EtcdBackupStore(etcd, repositoryKeys);

@@ -12,6 +12,8 @@ import { checkupWith, slotWith } from '../fakes/checkup.js';
 import { FakeNode, inspection, mandate } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { serve, type Served } from './api-server.js';
+import { notice } from '../../src/domain/checks/finding.js';
+import type { FindingKind } from '../../src/domain/checks/finding-kinds.js';
 
 const never = new AbortController().signal;
 
@@ -90,7 +92,7 @@ describe('the failover API', () => {
       manager: {
         ...manager,
         topology: { ...manager.topology, members, asyncTargets: true },
-        obstacles: [{ kind: 'any-word', weight: 'notice', text: 'x', wayOut: '' }],
+        obstacles: [notice('any-word' as FindingKind, '', 'x')],
       },
       postgres: { ...postgres, withoutRole: 'no password', writtenLately: 2 ** 40 },
       members: ['pg01', 'pg02'],

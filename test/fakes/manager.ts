@@ -7,10 +7,11 @@ import type {
   ViewAttempt,
 } from '../../src/domain/cluster/cluster.js';
 import { PgcmError } from '../../src/domain/errors.js';
-import type { ManagerInspection, Obstacle } from '../../src/domain/checks/inspection.js';
+import type { ManagerInspection } from '../../src/domain/checks/inspection.js';
 import { PacemakerPoller } from '../../src/managers/pacemaker/cluster-poller.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { WakeUp } from '../../src/util/tasks/wake-up.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 
 /** A healthy cluster: pg01 is the primary, pg02 is the synchronous standby, and pg03 has sync_state `potential`. */
 export function healthyTopology(): Topology {
@@ -49,7 +50,7 @@ export class FakeManager implements ClusterManager {
   readonly moved: string[] = [];
   /** The ids of all switchover requests that were not cancelled. A repeated request appears twice. */
   readonly requests: string[] = [];
-  readonly obstacles: Obstacle[] = [];
+  readonly obstacles: Finding[] = [];
   rejoined = 0;
   local = 'pg01';
   /** If this is set, every attempt to read the cluster state fails with this error. */

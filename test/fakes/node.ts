@@ -20,6 +20,7 @@ import type {
 } from '../../src/domain/cluster/node-api.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { healthyTopology } from './manager.js';
+import { finding } from '../../src/domain/checks/finding.js';
 
 export const mandate: Mandate = {
   switchover: '3f0c9b1e-7a52-4a53-9d0e-1c2b3a4d5e6f',
@@ -34,7 +35,7 @@ export function inspection(): NodeInspection {
     proxy: 'pg01-proxy',
     manager: {
       topology: healthyTopology(),
-      obstacles: [{ kind: 'ban', text: 'cli-ban-x on pg02', wayOut: 'crm_resource --clear' }],
+      obstacles: [finding('ban', '', 'cli-ban-x on pg02', 'crm_resource --clear')],
       moves: [mandate.switchover],
     },
     postgres: {

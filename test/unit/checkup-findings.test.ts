@@ -1,17 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
-import { describeFinding } from '../../src/checks/findings/finding.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import type { Facts } from '../../src/checks/observe.js';
 import type { Checkup, ConfigError, ServerCheckup } from '../../src/domain/checks/checkup.js';
 import type { Topology } from '../../src/domain/cluster/topology.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
-import type { Finding } from '../../src/domain/cluster/switchover.js';
 import { checkupWith, MEGABYTE, memberReport, slotWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 import { commitFindings } from '../../src/checks/findings/readiness.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { describeFinding, type Finding } from '../../src/domain/checks/finding.js';
 
 /** pg01 is the primary, pg02 the synchronous standby, and pg03 another standby. */
 const names = ['pg01', 'pg02', 'pg03'];
@@ -508,7 +507,7 @@ describe('the findings from the checkups of the members', () => {
         (facts) => withInspection(facts, 'pg03', (found) => ({ ...found, manager: undefined })),
       ),
     );
-    const kinds = new Set([...status, ...switchover].map(({ kind }) => kind));
+    const kinds = new Set<string>([...status, ...switchover].map(({ kind }) => kind));
     assert.deepEqual(
       ['no-primary', 'member-down', 'unhealthy', 'manager-silent'].filter((kind) => !kinds.has(kind)),
       [],

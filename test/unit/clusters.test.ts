@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { summarise, type StoredFacts } from '../../src/checks/summary.js';
+import { summarise, type ClusterSummary } from '../../src/checks/summary.js';
 import { externalEtcd } from '../../src/cli/setup/setup.js';
 import type { Loaded } from '../../src/config/load.js';
 import type { OptionName } from '../../src/config/options.js';
@@ -9,6 +9,7 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { load as loadGiven } from '../support/config.js';
+import type { Facts } from '../../src/checks/observe.js';
 
 describe('the option cluster', () => {
   const load = (flags: Partial<Record<OptionName, string>>, toml = ''): Promise<Loaded> =>
@@ -39,6 +40,22 @@ describe('the option cluster', () => {
     assert.throws(() => externalEtcd(alone.config), /Add --etcd-endpoints/);
   });
 });
+
+type StoredFacts = {
+  readonly [K in 'topology' | 'entitlement' | 'coordination' | 'proxies' | 'seen']: Extract<
+    Facts[K],
+    { kind: 'answer' }
+  >['value'];
+};
+
+function summaryOf(stored: StoredFacts): ClusterSummary {
+  const unasked = ['route', 'history', 'lock', 'request', 'voters', 'alarms'].map((key) => [
+    key,
+    { kind: 'not-asked' },
+  ]);
+  const answers = Object.entries(stored).map(([key, value]) => [key, { kind: 'answer', value }]);
+  return summarise({ nodes: [], ...Object.fromEntries([...unasked, ...answers]) } as Facts, 0);
+}
 
 describe('the summary of a cluster', () => {
   const names = ['pg01', 'pg02'];
@@ -72,12 +89,12 @@ describe('the summary of a cluster', () => {
     seen: [{ id: 'app1', host: 'app1', since: '' }],
   };
   const problems = (change: Partial<StoredFacts['coordination']>, more: Partial<StoredFacts> = {}): string =>
-    summarise({ ...healthy, coordination: { ...healthy.coordination, ...change }, ...more }).problems.join(
+    summaryOf({ ...healthy, coordination: { ...healthy.coordination, ...change }, ...more }).problems.join(
       '; ',
     );
 
   it('has no problem if a standby could take over', () => {
-    assert.deepEqual(summarise(healthy), {
+    assert.deepEqual(summaryOf(healthy), {
       ...{ primary: 'pg01', members: 2, working: 2, successors: ['pg02'] },
       ...{ proxies: 1, clientsWaiting: 0, problems: [] },
     });
@@ -95,10 +112,12 @@ describe('the summary of a cluster', () => {
     assert.equal(problems({ reports: unfit }), 'no standby could take over');
     const failed = [reportOf('pg01'), { ...reportOf('pg02'), rehearsal: { failures: 1, unreached: [] } }];
     assert.match(problems({ reports: failed }), /^these standbys have failed the rehearsal.*: pg02$/);
+    const unserved = [{ ...reportOf('pg01'), unserved: 'its disk hangs' }, reportOf('pg02')];
+    assert.equal(problems({ reports: unserved }), 'pg01: its disk hangs');
     assert.match(problems({ maintenance: true }), /^maintenance mode is on/);
     assert.match(
       problems({}, { proxies: { proxies: [], problems: [] } }),
-      /do not serve their clients: app1$/,
+      /^proxy app1: .* is not registered now/,
     );
   });
 

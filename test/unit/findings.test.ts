@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { NodeInspection, OpenTransaction, WalSender } from '../../src/domain/checks/inspection.js';
-import type { Finding, ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
+import type { ProxyState, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import type { PartHealth } from '../../src/domain/cluster/node-api.js';
 import type { SwitchoverOptions } from '../../src/operations/switchover/context.js';
 import type { Facts } from '../../src/checks/observe.js';
 import { switchoverFindings, blockingFindings } from '../../src/checks/findings/all.js';
-import { describeWeighed } from '../../src/checks/findings/finding.js';
 import { healthyFacts, withInspection, withNode } from '../fakes/facts.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
+import { describeWeighed, finding, type Finding } from '../../src/domain/checks/finding.js';
 
 interface Case {
   readonly what: string;
@@ -116,7 +116,7 @@ const obstacles = (
   ] as const
 ).map((kind): Case => ({
   what: `the cluster manager reports the obstacle ${kind}`,
-  change: manager('pg03', { obstacles: [{ kind, text: `it is ${kind}`, wayOut: 'run this' }] }),
+  change: manager('pg03', { obstacles: [finding(kind, '', `it is ${kind}`, 'run this')] }),
   finds: ['forbids', kind, '', new RegExp(`it is ${kind}`)],
 }));
 
@@ -580,7 +580,7 @@ describe('findings', () => {
 
   it('a node without quorum causes only one finding, which uses the message from the cluster manager', async () => {
     const { facts, options } = await healthyFacts();
-    const obstacle = { kind: 'no-quorum', text: 'etcd has no majority', wayOut: 'start etcd' };
+    const obstacle = finding('no-quorum', '', 'etcd has no majority', 'start etcd');
     const cut = manager('pg03', { obstacles: [obstacle] })(topology('pg03', { quorum: false })(facts));
     const found = switchoverFindings(cut, options, 'test').filter(({ kind }) => kind === 'no-quorum');
     assert.deepEqual(

@@ -82,7 +82,7 @@ describe('what a member tells pgcm status', () => {
       );
       assert.deepEqual(
         obstacles.map((one) => [one.kind, one.weight]),
-        [[kind, undefined]],
+        [[kind, 'forbids']],
       );
       assert.equal(obstacles[0]?.wayOut.includes('pgcm adopt'), kind === 'unusable-record');
     });

@@ -4,6 +4,10 @@ import { describe, it } from 'node:test';
 import { allMetrics, withMetricsTable } from '../../scripts/docs/metrics.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { headingsIn, textOf } from '../support/manual.js';
+import { withFindingWeights } from '../../scripts/docs/findings.js';
+import { findingKinds, rowOf, type FindingKind } from '../../src/domain/checks/finding-kinds.js';
+import { finding, notice } from '../../src/domain/checks/finding.js';
+import { judge } from '../../src/domain/checks/verdict.js';
 
 const document = readFileSync(packageFile('docs/monitoring.md'), 'utf8');
 const reference = textOf('docs/reference/metrics.md');
@@ -58,5 +62,26 @@ describe('the documentation of the metrics', () => {
 
   it('cannot be updated if the markers around the generated table are missing', () => {
     assert.throws(() => withMetricsTable('# x'), /metrics:start/);
+  });
+});
+
+describe('the table of findings', () => {
+  it('matches docs/reference/findings.md', () => {
+    const page = textOf('docs/reference/findings.md');
+    assert.ok(page === withFindingWeights(page), 'run `node scripts/update-docs.mjs`');
+    assert.throws(() => withFindingWeights(page.replace(/^\| `member-down.*/m, '')), /needs a row/);
+  });
+
+  it('gives each problem an alert, or the reason for none', () => {
+    for (const kind of Object.keys(findingKinds) as FindingKind[]) {
+      const [full, harmless] = judge([finding(kind, '', ''), notice(kind, '', '')]).findings;
+      if (full?.level === 'note') continue;
+      assert.ok(full?.severity !== 'none' || typeof rowOf(kind).alert === 'object', kind);
+      assert.equal(harmless?.severity, 'none');
+    }
+  });
+
+  it('takes the kind of a newer release for a problem', () => {
+    assert.deepEqual(judge([finding('constructor' as FindingKind, '', 'new')]).wrong, ['new']);
   });
 });

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { moveInRecord } from '../../src/adapters/etcd/stores/hosts/move-in-store.js';
 import { duringMove } from '../../src/checks/during-move.js';
-import type { ClusterStatus } from '../../src/checks/status.js';
 import { hasCode } from '../../src/domain/errors.js';
 import {
   advanced,
@@ -20,6 +19,8 @@ import {
 } from '../../src/domain/move/move-in.js';
 import { EMPTY_SPEC, memberIn, withMember } from '../../src/domain/operations/spec.js';
 import { ownRules } from '../../src/setup/takeover/own-lines.js';
+import { judge } from '../../src/domain/checks/verdict.js';
+import { finding, type Finding } from '../../src/domain/checks/finding.js';
 
 const names = ['a', 'b', 'c'];
 
@@ -174,30 +175,19 @@ it('keeps admitting the role pgcm if the application hosts use it', () => {
 });
 
 describe('pgcm status during a move', () => {
-  const paused = {
-    kind: 'manager',
-    subject: '',
-    text: 'Patroni is paused',
-    wayOut: 'run: patronictl resume',
-  };
-  const found = {
-    problems: [paused],
-    wrong: ['paused'],
-    gaps: [],
-    unknown: [],
-    notes: [],
-  } as unknown as ClusterStatus;
+  const paused = finding('maintenance', '', 'Patroni is paused', 'run: patronictl resume');
+  const found = [paused];
   const withSetUp = (...done: readonly string[]): MoveIn =>
     done.reduce(
       (move, name) => withChanged(move, name, { isSetUp: true }),
       moveWith('in', 'pgcm', 'pgcm', 'pgcm'),
     );
-  const advice = ({ problems, gaps }: ClusterStatus): string[] =>
-    [...problems, ...gaps].map(({ wayOut }) => wayOut).filter((text) => text !== '');
+  const advice = (all: readonly Finding[]): string[] =>
+    all.flatMap(({ weight, wayOut }) => (weight === 'notice' || wayOut === '' ? [] : wayOut));
 
   it('advises only to continue, in both directions', () => {
     const moving = duringMove(found, moveWith('in', 'former', 'nobody', 'former'), false);
-    assert.deepEqual(moving.wrong, [
+    assert.deepEqual(judge(moving).wrong, [
       'pgcm move-in has not finished (run pgcm move-in on c)',
       'Patroni is paused',
     ]);
@@ -209,12 +199,12 @@ describe('pgcm status during a move', () => {
   it('judges the cluster as usual once it has two members', () => {
     const status = duringMove(found, withSetUp('a', 'b'), true);
     assert.deepEqual(advice(status), [paused.wayOut]);
-    assert.deepEqual(status.notes, ['pgcm move-in has not finished (run pgcm move-in on c)']);
+    assert.deepEqual(judge(status).notes, ['pgcm move-in has not finished (run pgcm move-in on c)']);
     assert.equal(duringMove(found, withSetUp(...names), true), found);
   });
 
   it('sends the user of a host that is still set up for the former manager to a database host', () => {
-    assert.deepEqual(advice(duringMove({ ...found, problems: [] }, withSetUp(...names), false)), [
+    assert.deepEqual(advice(duringMove([], withSetUp(...names), false)), [
       'run pgcm status on a database host',
     ]);
   });

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { notice } from '../../src/checks/findings/finding.js';
 import { parseAddress } from '../../src/domain/address.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { Move, Pausing } from '../../src/operations/switchover/context.js';
 import { outcomeOf } from '../../src/operations/switchover/outcome.js';
 import type { PipelineResult } from '../../src/operations/switchover/pipeline.js';
+import { notice } from '../../src/domain/checks/finding.js';
 
 const address = parseAddress('10.77.0.12');
 const target = { name: 'pg02', address };

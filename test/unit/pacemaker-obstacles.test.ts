@@ -7,9 +7,9 @@ import { parseControllerState, settledState } from '../../src/managers/pacemaker
 import { readCrmMon } from '../../src/managers/pacemaker/crm-mon.js';
 import { obstaclesOf } from '../../src/managers/pacemaker/obstacles.js';
 import { hasCode } from '../../src/domain/errors.js';
-import type { Obstacle } from '../../src/domain/checks/inspection.js';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import type { Finding } from '../../src/domain/checks/finding.js';
 
 useVirtualTime();
 
@@ -36,14 +36,14 @@ function obstacles({
   constraints?: string;
   controller?: string;
   lockFile?: string;
-} = {}): readonly Obstacle[] {
+} = {}): readonly Finding[] {
   const resource = 'msPostgresql';
   const read = { mon: readCrmMon(mon, resource), constraints: parseConstraints(constraints) };
   return obstaclesOf({ ...read, resource, controller, lockFile, now });
 }
 
 /** Returns the only obstacle. Fails unless there is exactly one. */
-function only(given: Parameters<typeof obstacles>[0]): Obstacle {
+function only(given: Parameters<typeof obstacles>[0]): Finding {
   const [first, ...more] = obstacles(given);
   assert.deepEqual(more, []);
   return first ?? assert.fail('exactly one obstacle was expected, but none was reported');
@@ -75,7 +75,9 @@ describe('obstacles to a switchover in Pacemaker', () => {
         `$1 ${attribute}="true"`,
       );
     assert.deepEqual(only({ mon: pg02('maintenance') }), {
+      weight: 'forbids',
       kind: 'maintenance',
+      subject: '',
       text: 'pg02 is in maintenance mode',
       wayOut: 'run: crm_attribute --node pg02 --name maintenance --delete',
     });

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { describeWeighed } from '../../src/checks/findings/finding.js';
 import { poolFindings } from '../../src/checks/findings/pools.js';
 import { valueOf } from '../../src/checks/observe.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts, withInspection } from '../fakes/facts.js';
+import { describeWeighed } from '../../src/domain/checks/finding.js';
 
 /** pg01 is the primary. */
 async function found(

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { beforeEach, describe, it } from 'node:test';
 import { statusFindings } from '../../src/checks/findings/all.js';
-import { describeWeighed } from '../../src/checks/findings/finding.js';
 import { UNSAVED, type Failure } from '../../src/domain/checks/rehearsal.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { examine } from '../../src/operations/switchover/examine.js';
@@ -11,6 +10,7 @@ import { proxyOf } from '../fakes/proxies.js';
 import { leftovers, never, nothing, sigint } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { describeWeighed } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 60_000 });
 

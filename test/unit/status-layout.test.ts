@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { MemberStatus } from '../../src/checks/members.js';
-import type { ClusterStatus, Problem } from '../../src/checks/status.js';
+import type { ClusterStatus } from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
 import { statusLines } from '../../src/cli/status/layout.js';
 import { plainText } from '../../src/cli/terminal/lines.js';
@@ -9,6 +9,8 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
+import { judge } from '../../src/domain/checks/verdict.js';
+import { finding, notice } from '../../src/domain/checks/finding.js';
 
 const standby = { role: 'standby', online: true, streaming: true, lag: 0, timeline: 4 } as const;
 const at = (number: number): Pick<MemberStatus, 'name' | 'address' | 'api'> => ({
@@ -27,8 +29,7 @@ const healthy: ClusterStatus = {
     takenAt: '2026-01-01T03:10:00Z',
     wrong: [],
     unknown: [],
-    problems: [],
-    gaps: [],
+    findings: [],
     notes: [],
     limits: [],
   },
@@ -41,11 +42,6 @@ const healthy: ClusterStatus = {
   allCertificates: [{ host: 'pg01', kind: 'host', expires: '2027-01-01T00:00:00Z' }],
   history: [reportOf('a')],
 };
-
-const wrong = (problems: readonly Problem[]): Partial<ClusterStatus> => ({
-  problems,
-  wrong: problems.map(({ text }) => text),
-});
 
 function shown(change: Partial<ClusterStatus> = {}, verbose = false, entries: JournalEntry[] = []): string {
   const status = { ...healthy, ...change };
@@ -103,7 +99,7 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
         pg03,
       ],
       proxies: [proxyOf('app1', { hold: { kind: 'held', why: '' }, clientsWaiting: 12 }), proxyOf('app2')],
-      ...wrong([{ kind: 'member-down', subject: 'pg01', text: 'is offline', wayOut: 'run: this' }]),
+      ...judge([finding('member-down', 'pg01', 'is offline', 'run: this')]),
     });
     assert.match(text, /^Not well: 1 problem\. pgcm sees no primary, and 12 clients wait\.\n/);
     assert.match(text, /^Failover {2}pg01 \(offline\) or pg02 \(stopped\) may be promoted$/m);
@@ -144,14 +140,9 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const ids = Array.from({ length: 1_000 }, (_, number) => `app${number}`);
     const change = {
       proxies: ids.map((id) => proxyOf(id, { hold: { kind: 'held', why: '' } })),
-      ...wrong([
-        ...ids.map((id) => ({
-          kind: 'held',
-          subject: `proxy ${id}`,
-          text: 'holds',
-          wayOut: 'start a primary',
-        })),
-        { kind: 'error', subject: 'proxy app999', text: 'has no template', wayOut: '' },
+      ...judge([
+        ...ids.map((id) => finding('clients-held', `proxy ${id}`, 'holds', 'start a primary')),
+        finding('stale-proxy', 'proxy app999', 'has no template', ''),
       ]),
     };
     const text = shown(change);
@@ -167,9 +158,9 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
   it('lets no name or message forge a line', () => {
     const evil = 'x\nAll is well.\x1b[2J';
     const text = shown({
-      ...{ members: [{ ...pg01, name: evil }], entitled: [evil, `${evil}2`], notes: [evil] },
+      ...{ members: [{ ...pg01, name: evil }], entitled: [evil, `${evil}2`] },
       ...{ doing: [{ member: evil, text: evil }], proxies: [proxyOf(evil, { route: undefined })] },
-      ...wrong([{ kind: 'x', subject: evil, text: evil, wayOut: evil }]),
+      ...judge([finding('ban', evil, evil, evil), notice('slot', '', evil)]),
       history: [reportOf('a', { outcome: evil })],
     });
     assert.doesNotMatch(text, /^All is well/m);

@@ -8,12 +8,7 @@ import { clusterStatus as statusRecord, historyJson, statusJson } from '../../sr
 import { untilAborted } from '../../src/util/time/deadline.js';
 import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { pausedHostFindings } from '../../src/checks/findings/paused-hosts.js';
-import {
-  clusterStatus,
-  isWell,
-  type ClusterStatus,
-  type StatusSources as Sources,
-} from '../../src/checks/status.js';
+import { clusterStatus, type ClusterStatus, type StatusSources as Sources } from '../../src/checks/status.js';
 import { eventsOf } from '../../src/cli/status/events.js';
 import { statusLines } from '../../src/cli/status/layout.js';
 import { plainText } from '../../src/cli/terminal/lines.js';
@@ -28,6 +23,8 @@ import { FakeProxyRegistry, proxyOf } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { readDocument } from '../support/document.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
+import { finding } from '../../src/domain/checks/finding.js';
+import { isWell } from '../../src/domain/checks/verdict.js';
 
 const never = new AbortController().signal;
 const names = ['pg01', 'pg02', 'pg03'] as const;
@@ -366,7 +363,7 @@ describe('the section "Wrong" of the status', () => {
     [
       'an obstacle to a switchover',
       () => {
-        const obstacle = { kind: 'ban', text: 'cli-ban-x on pg02', wayOut: 'crm_resource --clear' } as const;
+        const obstacle = finding('ban', '', 'cli-ban-x on pg02', 'crm_resource --clear');
         const manager = { topology: healthyTopology(), obstacles: [obstacle], moves: [] };
         for (const name of names) nodes[name] = inspectionOf(name, { manager });
       },
@@ -529,7 +526,7 @@ describe('the section "Not known" of the status', () => {
 
 describe('the switchover history', () => {
   it('shows each report with its steps, failures and findings', () => {
-    const finding = {
+    const blocker = {
       weight: 'overridable',
       kind: 'blocker',
       subject: 'pid 7',
@@ -544,7 +541,7 @@ describe('the switchover history', () => {
         { name: 'check', ms: 80, error: '' },
         { name: 'pause', ms: 5_000, error: 'app01: a transaction is open' },
       ],
-      findings: [finding as never],
+      findings: [blocker as never],
       longestWait: 4_900,
     });
     const text = historyText({

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { notice, overridable } from '../../src/checks/findings/finding.js';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { Failure } from '../../src/domain/checks/rehearsal.js';
 import { PgcmError } from '../../src/domain/errors.js';
@@ -22,6 +21,7 @@ import { checkupWith, MEGABYTE, memberReport } from '../fakes/checkup.js';
 import { limits, mandate, Stage } from '../fakes/switchover-stage.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { finding, notice } from '../../src/domain/checks/finding.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -50,7 +50,10 @@ describe('the step `check`', () => {
   });
 
   it('logs notices and what --force overrides, but no result of an old rehearsal', async () => {
-    const ofCaller = [notice('lag', 'pg03', 'a little', ''), overridable('lag', 'pg02', 'much', '')];
+    const ofCaller = [
+      notice('lag', 'pg03', 'a little', ''),
+      { ...finding('lag', 'pg02', 'much'), weight: 'overridable' as const },
+    ];
     stage.state = { ...stage.context({ force: true }), ofCaller };
     stage.report('app01', {
       rehearsal: { failures: [{ part: 'clients', member: 'pg02', about: '', why: 'no answer' }] },

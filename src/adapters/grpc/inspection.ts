@@ -5,17 +5,24 @@ import { object, sparse } from '../../util/text/wire-object.js';
 import { checkupMessage } from './checkup.js';
 import { integer, many, optional, optionalInteger, optionalText, text } from './fields.js';
 import { name } from './messages.js';
+import type { Finding } from '../../domain/checks/finding.js';
 
 /** `inspectResponse` converts the message InspectResponse of proto/failover.proto to a NodeInspection and back. */
 
-/**
- * The severity of a problem in the cluster manager. On the wire, an empty string stands for the highest severity: the
- * problem always blocks a switchover.
- */
-const weight = z.codec(z.enum(['', 'overridable', 'notice']), z.enum(['overridable', 'notice']).optional(), {
-  decode: (sent) => (sent === '' ? undefined : sent),
-  encode: (value) => value ?? '',
-});
+/** On the wire, an empty weight stands for `forbids`. A newer release may send a kind that this one lacks. */
+const obstacle = z.codec(
+  object({
+    kind: z.string().regex(/^[a-z][a-z-]{0,39}$/),
+    text,
+    way_out: text,
+    weight: z.enum(['', 'overridable', 'notice']),
+  }),
+  z.custom<Finding>(),
+  {
+    decode: (sent) => ({ ...sent, subject: '', weight: sent.weight || 'forbids' }) as Finding,
+    encode: ({ weight, ...found }) => ({ ...found, weight: weight === 'forbids' ? ('' as const) : weight }),
+  },
+);
 
 const managerMessage = object({
   quorum: z.boolean(),
@@ -34,9 +41,7 @@ const managerMessage = object({
       'barred',
     ),
   ),
-  obstacles: many(
-    sparse(object({ kind: z.string().regex(/^[a-z][a-z-]{0,39}$/), text, way_out: text, weight }), 'weight'),
-  ),
+  obstacles: many(obstacle),
   moves: many(name),
   async_targets: z.boolean(),
   proven_routes: z.boolean(),

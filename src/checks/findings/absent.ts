@@ -1,7 +1,7 @@
-import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { isSameName, type Absence } from '../absence.js';
 import { reportOf, valueOf, type Facts } from '../observe.js';
-import { notice, overridable } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 type NamedProxy = Pick<ProxyState, 'id' | 'host'>;
 
@@ -25,7 +25,7 @@ function hostDown({ member, endpoint }: Absence, facts: Facts): Finding {
   const what = `this host is down: it does not answer at ${endpoint}, and does not stream from the primary`;
   if (mayHaveUnknownProxy(member, facts)) {
     const text = `${what}. Its proxy may still be registered under another name, and clients would wait for it`;
-    return overridable('host-just-lost', member, text, 'try again in 10 s');
+    return finding('host-just-lost', member, text, 'try again in 10 s');
   }
   const wayOut = `start this host; if it is lost for good, run: pgcm remove ${member}`;
   return notice('host-down', member, `${what}. A switchover does not need it`, wayOut);
@@ -47,5 +47,6 @@ function superviseDown({ member, endpoint }: Absence, facts: Facts): Finding {
     return notice('supervise-down', member, text, 'run there: systemctl start pgcm-supervise');
   }
   const text = `${what}, and no proxy of this host is registered. If a PgBouncer runs there, nobody can pause it, and its clients would get errors`;
-  return overridable('unreachable', member, text, 'run there: systemctl start pgcm-supervise pgcm-proxy');
+  const wayOut = 'run there: systemctl start pgcm-supervise pgcm-proxy';
+  return { ...finding('unreachable', member, text, wayOut), weight: 'overridable' };
 }

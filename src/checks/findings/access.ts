@@ -2,16 +2,16 @@ import { isDeepStrictEqual } from 'node:util';
 import type { AccessRule, RemoteLogin } from '../../domain/checks/checkup.js';
 import { matches } from '../../util/access-rules.js';
 import { addressOf, checkupOf, primaryNode, type Facts } from '../observe.js';
-import type { Concern } from './checkups.js';
+import { finding, type Finding } from '../../domain/checks/finding.js';
 
 const MOST_LOGINS = 3;
 
 /** Compares pg_hba.conf of each standby with that of the primary, and with the logins that the primary has now. */
-export function accessConcerns(facts: Facts): readonly Concern[] {
+export function accessFindings(facts: Facts): readonly Finding[] {
   const primary = primaryNode(facts);
   const { accessRules: wanted = [], logins = [] } = (primary && checkupOf(primary)?.server) ?? {};
   if (primary === undefined || wanted.length === 0) return [];
-  return facts.nodes.flatMap((node): readonly Concern[] => {
+  return facts.nodes.flatMap((node): readonly Finding[] => {
     const rules = checkupOf(node)?.server?.accessRules ?? [];
     if (rules.length === 0 || isDeepStrictEqual(rules, wanted)) return [];
     const needed = loginsAfterMove(logins, addressOf(facts, primary.name), addressOf(facts, node.name));
@@ -20,22 +20,13 @@ export function accessConcerns(facts: Facts): readonly Concern[] {
       (login) => refuses(rules, login) && (login.database === '' || !refuses(wanted, login)),
     );
     const wayOut = `compare the file with that of ${primary.name}, then run there: SELECT pg_reload_conf()`;
-    const found = { subject: node.name, wayOut };
     if (refused.length === 0) {
       const text = `pg_hba.conf differs from that of the primary ${primary.name}`;
-      return [
-        {
-          ...found,
-          kind: 'hba-differs',
-          endangers: 'never',
-          text,
-          wayOut: `unless this is intended, ${wayOut}`,
-        },
-      ];
+      return [finding('hba-differs', node.name, text, `unless this is intended, ${wayOut}`)];
     }
     const more = refused.length > MOST_LOGINS ? `, and ${refused.length - MOST_LOGINS} more` : '';
     const text = `as the primary, this member would refuse these logins because of its pg_hba.conf: ${refused.slice(0, MOST_LOGINS).map(describe).join(', ')}${more}`;
-    return [{ ...found, kind: 'hba-refuses', endangers: 'needed', text }];
+    return [finding('hba-refuses', node.name, text, wayOut)];
   });
 }
 

@@ -1,9 +1,8 @@
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
 import { topologyOf, type Facts } from '../observe.js';
-import { accessConcerns } from './access.js';
-import { concernsOf, isSlowToPromote, uncheckedConcerns, type Concern } from './checkups.js';
+import { accessFindings } from './access.js';
+import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
 import { differenceFindings } from './differences.js';
 import {
   brokenEndpointFindings,
@@ -12,7 +11,6 @@ import {
   needsSessionFindings,
   oldBouncerFindings,
 } from './endpoints.js';
-import { forbids, notice } from './finding.js';
 import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './losses.js';
 import {
   alarmFindings,
@@ -38,7 +36,10 @@ import { blockerFindings, type BlockerOptions } from './transactions.js';
 import { twinFindings } from './twins.js';
 import { careFindings } from './care.js';
 import { majorityFindings } from './majority.js';
-import { rehearsalConcerns, rehearsalFindings } from './rehearsal.js';
+import { failoverFindings, rehearsalFindings } from './rehearsal.js';
+import { rowOf } from '../../domain/checks/finding-kinds.js';
+import { levelOf } from '../../domain/checks/verdict.js';
+import { asNotice, finding, type Finding } from '../../domain/checks/finding.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -56,6 +57,7 @@ export interface CheckOptions extends TargetOptions, BlockerOptions {
  */
 export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: string): readonly Finding[] {
   const isLeftover = (run: string): boolean => run !== ownId;
+  const target = chooseTarget(facts, options);
   const all = [
     ...nodeFindings(facts),
     ...managerFindings(facts),
@@ -75,85 +77,51 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...vanishedFindings(facts),
     ...blockerFindings(facts, options),
     ...closedSessionFindings(facts),
-    ...brokenEndpointFindings(facts, notice),
+    ...brokenEndpointFindings(facts),
     ...lostBackupFindings(facts),
-    ...checkupFindings(facts, options),
-    ...(options.isOutage === true ? [] : rehearsalFindings(facts, chooseTarget(facts, options))),
-  ];
-  const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];
-  return order.flatMap((weight) => all.filter((finding) => finding.weight === weight));
-}
-
-/**
- * A concern stands in the way of a switchover only if it would harm the new primary, or keep a member from following
- * it. Trouble on the old primary does not: the switchover may be the cure.
- */
-function checkupFindings(facts: Facts, options: CheckOptions): readonly Finding[] {
-  const target = chooseTarget(facts, options);
-  const blocks = ({ kind, subject, endangers }: Concern): boolean => {
-    if (subject !== target) return endangers === 'always';
-    // Clients are paused while the target replays, so the limit is lower than in `pgcm status`.
-    return kind === 'replay-lag' ? isSlowToPromote(facts, target, options.maxLag) : endangers !== 'never';
-  };
-  // Other findings refuse the switchover if a member is down, or if etcd accepts no reports.
-  const information = [
-    ...servingFindings(facts),
-    ...commitFindings(facts),
-    ...postgresErrorFindings(facts),
-    ...outdatedFindings(facts),
-  ];
-  return [
     ...(target === undefined ? [] : lostSlotFindings(facts, target)),
-    ...[...concernsOf(facts), ...accessConcerns(facts)].map((concern) =>
-      weighed(concern, blocks(concern) ? 'overridable' : 'notice'),
-    ),
-    ...[...information, ...uncheckedConcerns(facts)].map((found) => weighed(found, 'notice')),
-    ...differenceFindings(facts),
-  ];
-}
-
-function weighed(
-  { kind, subject, text, wayOut }: Omit<Finding, 'weight'>,
-  weight: Finding['weight'],
-): Finding {
-  return { weight, kind, subject, text, wayOut };
-}
-
-/** Whether the primary accepts commits, and whether a failover would work now. */
-function readinessFindings(facts: Facts, ofMembers: readonly Finding[]): readonly Finding[] {
-  const { members = [], asyncTargets } = topologyOf(facts) ?? {};
-  const needed = members
-    .filter(
-      ({ role, syncState, barred }) =>
-        role === 'primary' || (barred === undefined && (syncState === 'sync' || asyncTargets === true)),
-    )
-    .map(({ name }) => name);
-  const isDanger = ({ subject, endangers }: Concern): boolean =>
-    endangers === 'always' || (endangers === 'needed' && needed.includes(subject));
-  return [
-    ...alarmFindings(facts),
+    ...serverFindings(facts).map((one): Finding => {
+      // standbyFindings() refuses an unfit target.
+      if (one.kind === 'unfit') return asNotice(one);
+      if (one.kind !== 'replay-lag') return one;
+      // Clients are paused while the target replays, so the limit is lower than in `pgcm status`.
+      return {
+        ...one,
+        weight: isSlowToPromote(facts, one.subject, options.maxLag) ? 'overridable' : 'notice',
+      };
+    }),
     ...servingFindings(facts),
-    ...majorityFindings(facts),
+    ...(options.isOutage === true ? [] : rehearsalFindings(facts, target)),
+  ].map((one) => {
+    const { switchover = 'notice' } = rowOf(one.kind);
+    return switchover === 'notice' || (switchover === 'target' && one.subject !== target)
+      ? asNotice(one)
+      : one;
+  });
+  const order: readonly Finding['weight'][] = ['forbids', 'overridable', 'notice'];
+  return order.flatMap((weight) => all.filter((one) => one.weight === weight));
+}
+
+function serverFindings(facts: Facts): readonly Finding[] {
+  return [
     ...commitFindings(facts),
     ...postgresErrorFindings(facts),
-    ...ofMembers,
-    ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
     ...outdatedFindings(facts),
-    ...[
-      ...concernsOf(facts),
-      ...accessConcerns(facts),
-      ...uncheckedConcerns(facts),
-      ...rehearsalConcerns(facts),
-    ].map((concern) => weighed(concern, isDanger(concern) ? 'forbids' : 'notice')),
+    ...checkupFindings(facts),
+    ...accessFindings(facts),
+    ...uncheckedFindings(facts),
     ...differenceFindings(facts),
   ];
 }
 
-/**
- * The problems and notices that `pgcm status` reports. `isLeftover` takes the id of a switchover, and returns true if that
- * switchover is no longer running.
- */
-export function statusFindings(facts: Facts, isLeftover: (run: string) => boolean): readonly Finding[] {
+/** The findings for `pgcm status`. `isLeftover` returns true if the switchover with this id no longer runs. */
+export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): readonly Finding[] {
+  const { members = [], asyncTargets } = topologyOf(facts) ?? {};
+  const spare = new Set(facts.nodes.map(({ name }) => name));
+  for (const { name, role, syncState, barred } of members)
+    if (role === 'primary' || (barred === undefined && (syncState === 'sync' || asyncTargets === true)))
+      spare.delete(name);
+  const ofMembers = memberFindings(facts);
   const proxies = [
     ...proxyFindings(facts, isLeftover),
     ...failedPauseFindings(facts),
@@ -161,14 +129,19 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
   ];
   return [
     ...routeFindings(facts),
-    // The other notices about the cluster manager only matter for a switchover.
-    ...managerFindings(facts).filter(({ weight, kind }) => weight !== 'notice' || kind === 'pending-restart'),
+    ...managerFindings(facts),
     ...entitlementFindings(facts),
-    ...readinessFindings(facts, memberFindings(facts)),
+    ...alarmFindings(facts),
+    ...servingFindings(facts),
+    ...majorityFindings(facts),
+    ...(facts.nodes.length === 0 ? [] : serverFindings(facts)),
+    ...ofMembers,
+    ...(ofMembers.some(({ kind }) => kind === 'no-sync-standby') ? [] : successorFindings(facts)),
+    ...failoverFindings(facts),
     ...leftovers(facts, isLeftover),
-    // A proxy that is gone does not stop a switchover, but its clients would miss the next failover.
-    ...proxies.map((finding) => weighed({ ...finding, subject: `proxy ${finding.subject}` }, 'forbids')),
-    ...brokenEndpointFindings(facts, forbids),
+    // A proxy that is gone may be harmless in a switchover, but its clients would miss the next failover.
+    ...proxies.map(({ kind, subject, text, wayOut }) => finding(kind, `proxy ${subject}`, text, wayOut)),
+    ...brokenEndpointFindings(facts),
     ...fullEndpointFindings(facts),
     ...poolFindings(facts),
     ...oldBouncerFindings(facts),
@@ -176,7 +149,17 @@ export function statusFindings(facts: Facts, isLeftover: (run: string) => boolea
     ...unreadySlotFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),
-  ];
+  ].flatMap((one): readonly Finding[] => {
+    const { status } = rowOf(one.kind);
+    const isNote = levelOf(one) === 'note' || (status === 'needed' && spare.has(one.subject));
+    return status === undefined ? [] : [{ ...one, weight: isNote ? 'notice' : 'forbids' }];
+  });
+}
+
+/** A running switchover holds the failover lock. So it has ended if the lock is free, or if another one holds it. */
+function hasEnded({ lock }: Facts): (run: string) => boolean {
+  return (run) =>
+    lock.kind === 'answer' && (lock.value === undefined || (lock.value.holder?.id ?? run) !== run);
 }
 
 /**

@@ -1,10 +1,9 @@
 import type { Coordination } from '../../domain/cluster/coordination.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { CaChange, HostReport } from '../../domain/operations/upkeep.js';
 import { isSameName } from '../absence.js';
 import { reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
-import { forbids, notice } from './finding.js';
 import { vanishedProxies } from './proxies.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** What `pgcm status` says about updates of the operating system. */
 export function careFindings(facts: Facts): readonly Finding[] {
@@ -42,7 +41,7 @@ function postgresFindings(reports: Coordination['reports']): readonly Finding[] 
   const harm = 'PostgreSQL runs from the files of its package, so an update of that package can break it';
   return [
     mixed !== '' &&
-      forbids(
+      finding(
         'mixed-program',
         mixed,
         "an update has replaced PostgreSQL's files under the running server, so functions and replication can fail",
@@ -98,7 +97,7 @@ function sortFindings({
     if (sortsOtherwise === undefined) return [];
     return primaryOf > 0
       ? [
-          forbids(
+          finding(
             'sort-order',
             name,
             `the primary's host has ${sortsOtherwise}, so its indexes can give wrong answers`,
@@ -117,7 +116,7 @@ function sortFindings({
   const stale = sortOrder?.stale ?? [];
   if (stale.length === 0) return differing;
   const text = `the indexes in these databases were built with another sort order, and can give wrong answers: ${stale.join(', ')}`;
-  return [...differing, forbids('stale-indexes', '', text, `rebuild them: ${READ}`)];
+  return [...differing, finding('stale-indexes', '', text, `rebuild them: ${READ}`)];
 }
 
 function changeFindings(change: CaChange | undefined, hosts: readonly HostReport[]): readonly Finding[] {

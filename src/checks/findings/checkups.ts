@@ -6,27 +6,16 @@ import type {
   ServerCheckup,
   Slot,
 } from '../../domain/checks/checkup.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import type { NodeFacts } from '../node-facts.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
 import { howToAllowWrites } from './readiness.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
-/** Something that is amiss on one member. How much it weighs can depend on the role of that member. */
-export interface Concern extends Omit<Finding, 'weight'> {
-  /**
-   * Whether this endangers commits or a failover: `always`, `never`, or only if the member is `needed`, as the primary
-   * or as the standby that takes over.
-   */
-  readonly endangers: 'always' | 'needed' | 'never';
-}
-
-type Found = Omit<Concern, 'subject'>;
-
-/** Judges the checkup and the report of each member. A member that sends neither has no concerns. */
-export function concernsOf(facts: Facts): readonly Concern[] {
+/** Judges the checkup and the report of each member. The functions below leave the subject to this one. */
+export function checkupFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap((node) => {
     const checkup = checkupOf(node);
     const found = [
@@ -38,24 +27,24 @@ export function concernsOf(facts: Facts): readonly Concern[] {
       ...spool(checkup?.spool),
     ];
     const restart = reportOf(facts, node.name)?.obeys === true && { wayOut: 'run: pgcm restart --pending' };
-    return found.map((concern) => ({
-      ...concern,
-      ...(concern.kind === 'pending-restart' && restart),
+    return found.map((one) => ({
+      ...one,
+      ...(one.kind === 'pending-restart' && restart),
       subject: node.name,
     }));
   });
 }
 
-function* unfit({ name }: NodeFacts, facts: Facts): Generator<Found> {
+function* unfit({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   const why = reportOf(facts, name)?.unfit;
   if (why === undefined || primaryNode(facts)?.name === name) return;
   const wayOut = 'remove the cause; pgcm notices this by itself';
-  yield { kind: 'unfit', endangers: 'needed', text: `this member could not take over now: ${why}`, wayOut };
+  yield finding('unfit', '', `this member could not take over now: ${why}`, wayOut);
 }
 
 const RELOAD = 'SELECT pg_reload_conf()';
 
-function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Found> {
+function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Finding> {
   const isStandby = valueOf(node.inspection)?.postgres?.inRecovery === true;
   // A member whose PostgreSQL pgcm runs also reports this itself, as `unfit`, but a moment later.
   if (
@@ -64,25 +53,24 @@ function* readOnlyStandby(node: NodeFacts, facts: Facts): Generator<Found> {
     reportOf(facts, node.name)?.unfit !== undefined
   )
     return;
-  yield {
-    kind: 'read-only',
-    endangers: 'needed',
-    text: 'as the primary, this member would refuse writes, because default_transaction_read_only is on',
-    wayOut: howToAllowWrites(facts),
-  };
+  yield finding(
+    'read-only',
+    '',
+    'as the primary, this member would refuse writes, because default_transaction_read_only is on',
+    howToAllowWrites(facts),
+  );
 }
 
-function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<Found> {
+function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<Finding> {
   yield* server.configErrors.map(configError);
   yield* pendingRestart(server, runsPostgres);
   if (server.replayPaused) {
-    yield {
-      kind: 'replay-paused',
-      endangers: 'needed',
-      text: 'this standby has paused the replay of WAL',
-      wayOut:
-        "see PostgreSQL's log for the reason; if it was paused by hand, run there: SELECT pg_wal_replay_resume()",
-    };
+    yield finding(
+      'replay-paused',
+      '',
+      'this standby has paused the replay of WAL',
+      "see PostgreSQL's log for the reason; if it was paused by hand, run there: SELECT pg_wal_replay_resume()",
+    );
   }
   yield* archive(server.archive);
   yield* server.slots.flatMap(slot);
@@ -95,17 +83,17 @@ const consequences = {
   none: 'PostgreSQL ignores this file',
 } as const;
 
-function configError({ file, line, message, prevents }: ConfigError): Found {
+function configError({ file, line, message, prevents }: ConfigError): Finding {
   const place = `${file || 'the configuration'}${line > 0 ? `, line ${line}` : ''}`;
-  return {
-    kind: 'config-error',
-    endangers: prevents === 'none' ? 'never' : 'always',
-    text: `error in ${place}: ${message}. ${consequences[prevents]}`,
-    wayOut: `correct the file, then run there: ${RELOAD}`,
-  };
+  return (prevents === 'none' ? notice : finding)(
+    'config-error',
+    '',
+    `error in ${place}: ${message}. ${consequences[prevents]}`,
+    `correct the file, then run there: ${RELOAD}`,
+  );
 }
 
-function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: boolean): Generator<Found> {
+function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: boolean): Generator<Finding> {
   const kind = 'pending-restart';
   const held = all.filter(({ overridden }) => overridden && runsPostgres).map(({ name }) => name);
   const changed = all.filter(({ overridden }) => !overridden).map(({ name }) => name);
@@ -115,19 +103,19 @@ function* pendingRestart({ pendingRestart: all }: ServerCheckup, runsPostgres: b
       ? 'stop it with pg_ctl stop, and it is started again'
       : 'use the cluster manager';
     const wayOut = `on the primary, first run: pgcm failover; to restart a standby, ${how}`;
-    yield { kind, endangers: 'never', text, wayOut };
+    yield finding(kind, '', text, wayOut);
   }
   if (held.includes('shared_buffers')) {
     const text =
       'shared_buffers was too large for the memory of this host, so pgcm has started PostgreSQL with less';
     const wayOut = 'add memory, or lower the value, as pgcm config tune does. Then restart this member';
-    yield { kind, endangers: 'never', text, wayOut };
+    yield finding(kind, '', text, wayOut);
   }
   const raised = held.filter((name) => name !== 'shared_buffers');
   if (raised.length > 0) {
     const text = `the configured value of ${raised.join(', ')} is not in effect yet: pgcm has started PostgreSQL with the value that a standby needs`;
     const wayOut = 'see docs/settings.md';
-    yield { kind, endangers: 'never', text, wayOut };
+    yield finding(kind, '', text, wayOut);
   }
 }
 
@@ -139,7 +127,7 @@ const LARGE_BACKLOG = 16 * MEGABYTE;
 const NOTABLE_DELAY: Milliseconds = 1_000;
 const LONG_DELAY: Milliseconds = 10_000;
 
-function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Found> {
+function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Finding> {
   const primary = primaryNode(facts);
   if (primary === undefined || primary.name === name) return;
   const replays = checkupOf(primary)?.server?.replays ?? [];
@@ -148,12 +136,12 @@ function* replayLag({ name }: NodeFacts, facts: Facts): Generator<Found> {
   if (replay === undefined || replay.backlog === 0) return;
   const isLarge = replay.backlog > LARGE_BACKLOG;
   if (replay.delay < (isLarge ? NOTABLE_DELAY : LONG_DELAY)) return;
-  yield {
-    kind: 'replay-lag',
-    endangers: isLarge && replay.delay >= LONG_DELAY ? 'needed' : 'never',
-    text: `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${formatWholeSeconds(replay.delay)} behind. A promotion must replay this WAL first`,
-    wayOut: "wait, or run there: SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'",
-  };
+  yield (isLarge && replay.delay >= LONG_DELAY ? finding : notice)(
+    'replay-lag',
+    '',
+    `this standby has not replayed ${roundedSize(replay.backlog)} of its WAL, and is ${formatWholeSeconds(replay.delay)} behind. A promotion must replay this WAL first`,
+    "wait, or run there: SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'",
+  );
 }
 
 /** Whether a promotion of this standby would first have to replay more than `limit` bytes of WAL that is not fresh. */
@@ -169,7 +157,7 @@ const CRITICAL = { share: 0.05, bytes: 1_024 * MEGABYTE };
 /** Four WAL files. */
 const LEAST_FREE = 64 * MEGABYTE;
 
-function fullDisks(disks: readonly Disk[]): readonly Found[] {
+function fullDisks(disks: readonly Disk[]): readonly Finding[] {
   // pg_wal is usually on the disk of the data directory.
   const distinct = disks.filter(
     (disk, at) =>
@@ -177,14 +165,14 @@ function fullDisks(disks: readonly Disk[]): readonly Found[] {
         .slice(0, at)
         .some(({ size, free }) => size === disk.size && Math.abs(free - disk.free) < MEGABYTE),
   );
-  return distinct.flatMap(({ path, free, size }): readonly Found[] => {
+  return distinct.flatMap(({ path, free, size }): readonly Finding[] => {
     const isBelow = ({ share, bytes }: typeof LOW): boolean =>
       free < Math.max(LEAST_FREE, Math.min(share * size, bytes));
     if (!isBelow(LOW)) return [];
     const text = `the disk of ${path} is nearly full: ${roundedSize(free)} of ${roundedSize(size)} are free`;
     const wayOut =
       'free some space or enlarge the disk, but never delete files in pg_wal; to see what uses it, run there: du -x';
-    return [{ kind: 'disk-full', endangers: isBelow(CRITICAL) ? 'needed' : 'never', text, wayOut }];
+    return [(isBelow(CRITICAL) ? finding : notice)('disk-full', '', text, wayOut)];
   });
 }
 
@@ -192,33 +180,28 @@ function fullDisks(disks: readonly Disk[]): readonly Found[] {
 const SLOW_ARCHIVE: Milliseconds = 15_000;
 const LONG_QUEUE = 8;
 
-function* archive(queue: ArchiveQueue | undefined): Generator<Found> {
+function* archive(queue: ArchiveQueue | undefined): Generator<Finding> {
   if (queue === undefined || queue.files === 0) return;
   if (queue.error !== undefined) {
     const text = `the WAL archive fails: ${queue.error}; ${describeQueue(queue)}`;
     const wayOut =
       "see the error of archive_command in PostgreSQL's log, and run there: SELECT * FROM pg_stat_archiver";
-    yield { kind: 'archive-failing', endangers: 'never', text, wayOut };
+    yield finding('archive-failing', '', text, wayOut);
   } else if (queue.age >= SLOW_ARCHIVE || queue.files >= LONG_QUEUE) {
     const text = `the WAL archive is slow: ${describeQueue(queue)}`;
     const wayOut =
       'check that the archive or the backup repository answers, and run there: SELECT * FROM pg_stat_archiver';
-    yield { kind: 'archive-slow', endangers: 'never', text, wayOut };
+    yield finding('archive-slow', '', text, wayOut);
   }
 }
 
-function* spool(queue: ArchiveQueue | undefined): Generator<Found> {
+function* spool(queue: ArchiveQueue | undefined): Generator<Finding> {
   if (queue === undefined || queue.files === 0) return;
   const text = `pgcm still has to archive WAL that this member wrote on an earlier timeline: ${describeQueue(queue)}`;
   const kind = queue.error === undefined ? 'archive-slow' : 'archive-failing';
   const wayOut =
     'keep this host until they are archived; to follow it, run there: journalctl --unit pgcm-supervise';
-  yield {
-    kind,
-    endangers: 'never',
-    text: queue.error === undefined ? text : `${text}; ${queue.error}`,
-    wayOut,
-  };
+  yield finding(kind, '', queue.error === undefined ? text : `${text}; ${queue.error}`, wayOut);
 }
 
 function describeQueue({ files, age }: ArchiveQueue): string {
@@ -230,7 +213,7 @@ function describeQueue({ files, age }: ArchiveQueue): string {
 /** In transactions. A slot in use is held back by a long query, which ends by itself. */
 const OLD_XMIN = { inactive: 100_000, active: 10_000_000 };
 
-function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Found[] {
+function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Finding[] {
   const harms = [
     ...(xminAge >= OLD_XMIN[active ? 'active' : 'inactive']
       ? [`has an xmin that is ${xminAge} transactions old, which holds back VACUUM`]
@@ -242,31 +225,24 @@ function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Fo
   const wayOut = active
     ? 'check its receiver: SELECT * FROM pg_stat_replication'
     : `start its receiver; if that is gone for good, run there: SELECT pg_drop_replication_slot('${name}')`;
-  return [{ kind: 'slot', endangers: 'never', text, wayOut }];
+  return [finding('slot', '', text, wayOut)];
 }
 
 /** Reports the members whose configuration pgcm could not check. */
-export function uncheckedConcerns({ nodes }: Facts): readonly Concern[] {
-  return nodes.flatMap((node): readonly Concern[] => {
+export function uncheckedFindings({ nodes }: Facts): readonly Finding[] {
+  return nodes.flatMap((node): readonly Finding[] => {
     const [checkup, postgres] = [checkupOf(node), valueOf(node.inspection)?.postgres];
     // If PostgreSQL does not answer at all, another finding says so.
     if (checkup === undefined || postgres === undefined) return [];
-    const found = { kind: 'not-checked', subject: node.name };
     if (checkup.failure !== undefined) {
       const text = `pgcm could not check the configuration, the archive and the slots: ${checkup.failure}`;
       const wayOut = 'if this lasts, see the log of PostgreSQL';
-      return [{ ...found, endangers: checkup.runsPostgres ? 'needed' : 'never', text, wayOut }];
+      return [(checkup.runsPostgres ? finding : notice)('not-checked', node.name, text, wayOut)];
     }
     const denied = checkup.server?.denied ?? [];
     if (denied.length === 0) return [];
     const text = `pgcm's role may not read ${denied.join(', ')}, so errors in the configuration files can go unnoticed`;
-    return [
-      {
-        ...found,
-        endangers: 'never',
-        text,
-        wayOut: 'see "Rights for the checks" in docs/reference/findings.md',
-      },
-    ];
+    const wayOut = 'see "Rights for the checks" in docs/reference/findings.md';
+    return [notice('not-checked', node.name, text, wayOut)];
   });
 }

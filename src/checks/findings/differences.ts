@@ -1,7 +1,6 @@
 import type { Setting } from '../../domain/checks/checkup.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { checkupOf, reportOf, valueOf, type Facts } from '../observe.js';
-import { notice } from './finding.js';
+import { notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Notices about members that would behave differently as the primary. */
 export function differenceFindings(facts: Facts): readonly Finding[] {

@@ -1,7 +1,7 @@
 import type { SessionFeature, SessionUse } from '../../domain/routing/session-use.js';
-import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
-import { notice } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Notices about the three ways to connect. None of them stands in the way of a switchover. */
 
@@ -25,13 +25,12 @@ export function closedSessionFindings(facts: Facts): readonly Finding[] {
   return [notice('sessions', '', text, '')];
 }
 
-/** @param weigh a broken endpoint is a problem in `pgcm status`, but only a notice before a switchover */
-export function brokenEndpointFindings(facts: Facts, weigh: typeof notice): readonly Finding[] {
+export function brokenEndpointFindings(facts: Facts): readonly Finding[] {
   return proxiesOf(facts).flatMap(({ id, host, endpoints = [] }) =>
     endpoints
       .filter(({ error }) => error !== '')
       .map(({ name, error }) =>
-        weigh(
+        finding(
           'endpoint-broken',
           `proxy ${id}`,
           `the ${name} endpoint does not work: ${error}`,

@@ -1,14 +1,9 @@
 import type { FoundLock } from '../../domain/stores.js';
-import {
-  reportedSteps,
-  type ExpectedPause,
-  type Finding,
-  type SwitchoverReport,
-} from '../../domain/cluster/switchover.js';
+import { reportedSteps, type ExpectedPause, type SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../observe.js';
-import { forbids, notice } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /**
  * Returns a finding for each value that could not be read from etcd. A switchover requires three values: the route (the
@@ -18,7 +13,7 @@ export function silentEtcdFindings(facts: Facts): readonly Finding[] {
   const needed = silentInEtcd(facts, ['route', 'proxies', 'lock']);
   const useful = silentInEtcd(facts, ['seen', 'topology', 'history']);
   return [
-    ...needed.map((text) => forbids('etcd-silent', '', text, 'repair etcd first')),
+    ...needed.map((text) => finding('etcd-silent', '', text, 'repair etcd first')),
     ...useful.map((text) => notice('etcd-silent', '', text, '')),
   ];
 }
@@ -31,14 +26,14 @@ export function routeFindings(facts: Facts): readonly Finding[] {
     const text = `etcd has no address of the primary: ${reading.kind === 'bad' ? reading.why : 'the key does not exist'}`;
     const wayOut =
       'check that pgcm supervise runs; its log shows why it does not publish the address of the primary';
-    return [forbids('no-route', '', text, wayOut)];
+    return [finding('no-route', '', text, wayOut)];
   }
   const [primary = '', another] = primariesOf(facts);
   const address = another === undefined ? addressOf(facts, primary) : undefined;
   if (!address || address === reading.route.address) return [];
   const text = `clients are sent to ${reading.route.address}, but the primary ${primary} has the address ${address}`;
   return [
-    forbids(
+    finding(
       'wrong-route',
       '',
       text,
@@ -55,7 +50,7 @@ export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[]
   // lock takes longer to expire than a lock of pgcm.
   const lease = found.holder === undefined ? '60s' : '10s';
   const wayOut = `wait until that failover ends. If its process has died, the lock expires after ${lease}. To remove such a stale lock sooner, run: pgcm cleanup`;
-  return [forbids('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
+  return [finding('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
 }
 
 export function describeHolder({ holder, key }: FoundLock): string {

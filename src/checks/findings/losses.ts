@@ -1,8 +1,7 @@
 import type { Slot, UnloggedTables } from '../../domain/checks/checkup.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { NodeAnswer } from '../node-facts.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
-import { notice, overridable } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Findings about what PostgreSQL does not replicate, and what a switchover therefore loses. */
 
@@ -17,7 +16,7 @@ export function lostSlotFindings(facts: Facts, target: string): readonly Finding
       const text = `a switchover to ${target} loses these logical replication slots, and their unread changes: ${names}`;
       return notice('logical-slots', primaryNode(facts)?.name ?? '', text, wayOut);
     }),
-    ...notReady(lost, target, overridable),
+    ...notReady(lost, target),
   ];
 }
 
@@ -25,15 +24,15 @@ export function lostSlotFindings(facts: Facts, target: string): readonly Finding
 export function unreadySlotFindings(facts: Facts): readonly Finding[] {
   return facts.nodes
     .filter((node) => node !== primaryNode(facts) && checkupOf(node)?.server !== undefined)
-    .flatMap(({ name }) => notReady(slotsMissingOn(facts, name), name, notice));
+    .flatMap(({ name }) => notReady(slotsMissingOn(facts, name), name));
 }
 
-function notReady(missing: readonly Slot[], member: string, make: typeof notice): readonly Finding[] {
+function notReady(missing: readonly Slot[], member: string): readonly Finding[] {
   const wayOut =
     'a copy is ready soon after its consumer has confirmed new changes; if this lasts, see "A copy is not ready" in docs/logical-replication.md';
   return inParts(missing.filter(({ copied }) => copied)).map((names) => {
     const text = `this standby has no usable copy of these failover slots, so its promotion would lose them: ${names}`;
-    return make('slot-not-ready', member, text, wayOut);
+    return finding('slot-not-ready', member, text, wayOut);
   });
 }
 

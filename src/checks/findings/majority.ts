@@ -1,7 +1,6 @@
 import { isHostOf, type Voter } from '../../domain/checks/rehearsal.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { addressOf, primariesOf, valueOf, type Facts } from '../observe.js';
-import { forbids, notice } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** etcd needs this many voting members to survive the loss of one. */
 const ENOUGH_VOTERS = 3;
@@ -36,7 +35,7 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   const wayOut = runsPostgres
     ? 'if pgcm created this etcd, add a database host or a witness. To get the join command, run: pgcm token. On a host that was left behind by a recovery, run: pgcm repair-etcd'
     : 'add members to etcd on other hosts';
-  if (isFatal) return [forbids('etcd-majority', '', `etcd has ${count}. ${loss}`, wayOut)];
+  if (isFatal) return [finding('etcd-majority', '', `etcd has ${count}. ${loss}`, wayOut)];
   if (voters.length >= ENOUGH_VOTERS || !runsPostgres) return [];
   return [
     notice(
@@ -50,7 +49,7 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
 
 function silentVoter({ name, hosts, isStalled }: Voter, consequence: string, hasMajority: boolean): Finding {
   if (isStalled === true)
-    return forbids(
+    return finding(
       'etcd-member-down',
       name,
       `this member of etcd (${hosts.join(', ')}) answers, but does not store writes in time. The disk of its data directory probably hangs${consequence}`,
@@ -60,7 +59,7 @@ function silentVoter({ name, hosts, isStalled }: Voter, consequence: string, has
     ? 'If it has lost its data or has a new address, run there: pgcm repair-etcd'
     : 'If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';
   const text = `this member of etcd (${hosts.join(', ')}) does not answer, or has lost the others${consequence}`;
-  return forbids(
+  return finding(
     'etcd-member-down',
     name,
     text,

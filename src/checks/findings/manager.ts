@@ -1,5 +1,3 @@
-import type { Obstacle } from '../../domain/checks/inspection.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import {
   isNative,
   labelOf,
@@ -11,19 +9,11 @@ import {
   whyNoApi,
   type Facts,
 } from '../observe.js';
-import { forbids } from './finding.js';
+import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** The problems that the cluster manager reports, such as a lost quorum, no primary, or two primaries. */
 export function managerFindings(facts: Facts): readonly Finding[] {
-  return [
-    ...quorum(facts),
-    ...primary(facts),
-    ...obstaclesOf(facts).map(({ weight, ...found }): Finding => ({
-      ...found,
-      weight: weight ?? 'forbids',
-      subject: '',
-    })),
-  ];
+  return [...quorum(facts), ...primary(facts), ...obstaclesOf(facts)];
 }
 
 function quorum({ nodes }: Facts): readonly Finding[] {
@@ -35,7 +25,7 @@ function quorum({ nodes }: Facts): readonly Finding[] {
   });
   const wayOut = 'repair the network, or start the other nodes';
   return cut.map((node) =>
-    forbids(
+    finding(
       'no-quorum',
       labelOf(node),
       'this node has no quorum, because it does not reach enough other nodes',
@@ -49,21 +39,21 @@ function primary(facts: Facts): readonly Finding[] {
   if (primaries.length > 1) {
     const text = `more than one member is primary: ${primaries.join(', ')}`;
     const advice = 'stop all applications that write; then find out which member has the right data';
-    return [forbids('two-primaries', '', text, advice)];
+    return [finding('two-primaries', '', text, advice)];
   }
   const found = topologyOf(facts)?.primary;
   if (primaries.length === 1 || found?.kind !== 'none') return [];
   const wayOut = isNative(facts)
     ? 'pgcm status shows what each member waits for; see "A member does not work" in docs/troubleshooting.md'
     : 'check the status of the cluster manager to see what prevents a promotion';
-  return [forbids('no-primary', '', `there is no primary: ${found.why}`, wayOut)];
+  return [finding('no-primary', '', `there is no primary: ${found.why}`, wayOut)];
 }
 
 /**
  * Returns the conditions in the cluster manager that can get in the way of a switchover, such as maintenance mode.
  * Merges the reports of all nodes, and removes duplicates.
  */
-export function obstaclesOf({ nodes }: Facts): readonly Obstacle[] {
+export function obstaclesOf({ nodes }: Facts): readonly Finding[] {
   const all = nodes.flatMap(({ inspection }) => valueOf(inspection)?.manager?.obstacles ?? []);
   return [...new Map(all.map((obstacle) => [`${obstacle.kind} ${obstacle.text}`, obstacle])).values()];
 }
@@ -77,7 +67,7 @@ export function primaryApiFindings(facts: Facts): readonly Finding[] {
   if (one === undefined || another !== undefined || primaryNode(facts) !== undefined) return [];
   const text = `this member is the primary, but pgcm cannot reach its failover API: ${whyNoApi(facts)}`;
   return [
-    forbids(
+    finding(
       'no-endpoint',
       one,
       text,
@@ -97,7 +87,7 @@ export function leftoverMoves(facts: Facts, isLeftover: (run: string) => boolean
   return (movesOf(facts) ?? [])
     .filter(isLeftover)
     .map((run) =>
-      forbids(
+      finding(
         'leftover-move',
         '',
         `the cluster manager still has a request to move the primary, left by switchover ${run}`,
@@ -119,7 +109,7 @@ export function entitlementFindings(facts: Facts): readonly Finding[] {
   if (up.some(({ name }) => names.includes(name))) return [];
   const text = `no running member can be promoted without the loss of acknowledged commits; only these members have every acknowledged commit: ${names.join(', ')}`;
   return [
-    forbids(
+    finding(
       'nobody-entitled',
       '',
       text,

@@ -1,8 +1,7 @@
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { NodeFacts } from '../node-facts.js';
 import { isNative, labelOf, primariesOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { absenceFindings } from './absent.js';
-import { forbids, notice, overridable } from './finding.js';
+import { asNotice, finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Checks that every node answers and is healthy. */
 export function nodeFindings(facts: Facts): readonly Finding[] {
@@ -10,9 +9,7 @@ export function nodeFindings(facts: Facts): readonly Finding[] {
   const ofNodes = facts.nodes.flatMap((node) => {
     if (isDispensableStandby(node, facts)) return standbyDown(node, facts);
     const found = [...health(node, native), ...inspection(node), ...manager(node, native)];
-    return node.isSpare === true
-      ? found.map((finding) => ({ ...finding, weight: 'notice' as const }))
-      : found;
+    return node.isSpare === true ? found.map(asNotice) : found;
   });
   return [...ofNodes, ...absenceFindings(facts)];
 }
@@ -48,7 +45,7 @@ function standbyDown({ name, health: found }: NodeFacts, facts: Facts): readonly
   // A switchover shuts down the old primary. This shutdown waits until every connected standby has confirmed the last
   // WAL, so a standby that hangs delays the switchover.
   const text = `this standby is connected to the primary, but does not answer: ${why}. If this standby hangs, a failover makes clients wait for the whole wal_sender_timeout of the primary`;
-  return [overridable('standby-down', name, text, 'repair this standby, or stop it')];
+  return [finding('standby-down', name, text, 'repair this standby, or stop it')];
 }
 
 const seeLog = 'see the log of pgcm supervise on this node';
@@ -62,13 +59,13 @@ function health(node: NodeFacts, native: boolean): readonly Finding[] {
     // `unreachable`: for this kind, a switchover retries its checks for a short time instead of failing at once.
     const kind = why === 'restarting' ? 'unreachable' : 'no-answer';
     const wayOut = `check that pgcm supervise runs on this host, and that the entry ${node.api.endpoint} in failover-api-endpoints is correct`;
-    return [forbids(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
+    return [finding(kind, subject, `the failover API of this host does not answer: ${error}`, wayOut)];
   }
   const { healthy, parts } = node.health.value;
   const ill = parts.filter((part) => !part.healthy);
   if (!healthy && ill.length === 0) {
     return [
-      forbids(
+      finding(
         'unhealthy',
         subject,
         'supervise reports that this node is not healthy, but does not name the broken part',
@@ -79,18 +76,18 @@ function health(node: NodeFacts, native: boolean): readonly Finding[] {
   return ill.map(({ part, message }) => {
     const text = `${part}: ${message}`;
     if (part === 'postgres' && node.api.isShared === true) {
-      return forbids(
+      return finding(
         'unhealthy',
         subject,
         text,
         'see the logs of the cluster manager and of PostgreSQL on this node',
       );
     }
-    if (part === 'postgres') return forbids('unhealthy', subject, text, wayOutOfPostgres(message, native));
+    if (part === 'postgres') return finding('unhealthy', subject, text, wayOutOfPostgres(message, native));
     if (part !== 'pgbouncer')
-      return forbids('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
+      return finding('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
     // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
-    return overridable('bouncer-silent', subject, text, 'start PgBouncer on this node');
+    return finding('bouncer-silent', subject, text, 'start PgBouncer on this node');
   });
 }
 
@@ -112,7 +109,7 @@ function inspection(node: NodeFacts): readonly Finding[] {
   const { error, why } = node.inspection;
   const old = 'the program that answers on this node is too old: install the current pgcm supervise';
   const text = `pgcm cannot find out whether a move of the primary is safe: ${error}`;
-  return [forbids('not-inspected', subject, text, why === 'unsupported' ? old : seeLog)];
+  return [finding('not-inspected', subject, text, why === 'unsupported' ? old : seeLog)];
 }
 
 function manager(node: NodeFacts, native: boolean): readonly Finding[] {
@@ -120,8 +117,8 @@ function manager(node: NodeFacts, native: boolean): readonly Finding[] {
   if (found === undefined || found.manager !== undefined) return [];
   if (native) {
     const text = 'pgcm on this node cannot read the state of the cluster from etcd';
-    return [forbids('manager-silent', labelOf(node), text, `check etcd; ${seeLog}`)];
+    return [finding('manager-silent', labelOf(node), text, `check etcd; ${seeLog}`)];
   }
   const text = 'the cluster manager does not answer on this node';
-  return [forbids('manager-silent', labelOf(node), text, 'start or repair the cluster manager on this node')];
+  return [finding('manager-silent', labelOf(node), text, 'start or repair the cluster manager on this node')];
 }

@@ -1,8 +1,7 @@
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { notice } from './finding.js';
+import { notice, type Finding } from '../../domain/checks/finding.js';
 
 const DAY: Milliseconds = 86_400_000;
 

@@ -1,8 +1,8 @@
 import type { ConnectionSlots } from '../../domain/checks/checkup.js';
 import { describeShutOut } from '../../domain/routing/client-names.js';
-import type { Finding, ProxyState } from '../../domain/cluster/switchover.js';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import { checkupOf, primaryNode, reportOf, valueOf, type Facts } from '../observe.js';
-import { forbids, notice } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Whether the clients of PgBouncer get a connection to PostgreSQL. */
 export function poolFindings(facts: Facts): readonly Finding[] {
@@ -30,7 +30,7 @@ function usedSlots(facts: Facts): readonly Finding[] {
     const slots = checkupOf(node)?.server?.connections;
     if (slots === undefined || slots.used < NEARLY_ALL * forClients(slots)) return [];
     const isFull = slots.used >= forClients(slots);
-    const weigh = isFull && node === primaryNode(facts) ? forbids : notice;
+    const weigh = isFull && node === primaryNode(facts) ? finding : notice;
     const text = `PostgreSQL has ${slots.used} connections, and ${isFull ? 'refuses' : 'will refuse'} new clients at ${forClients(slots)}, because max_connections is ${slots.total}`;
     const wayOut = `see who is connected in pg_stat_activity; if they are needed, ${raiseTo(facts, node.name, 1.5 * slots.total)}`;
     return [weigh('connections-used', node.name, text, wayOut)];

@@ -1,11 +1,11 @@
 import type { BouncerInspection } from '../../domain/checks/inspection.js';
-import type { Finding, ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
+import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { shortName } from '../absence.js';
 import { labelOf, pausedProxies, valueOf, type Facts } from '../observe.js';
 import { isOnLostHost } from './absent.js';
-import { forbids, notice, overridable } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /**
  * Reports proxies that have an outdated route, find no primary, or cannot reach their PgBouncer. `isLeftover` returns
@@ -26,7 +26,7 @@ function livingProxies(facts: Facts): readonly ProxyState[] {
 
 function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly Finding[] {
   const wayOut = `see the log of pgcm proxy on ${host}`;
-  if (error !== '') return [overridable('stale-proxy', id, error, wayOut)];
+  if (error !== '') return [finding('stale-proxy', id, error, wayOut)];
   const published = valueOf(facts.route);
   if (published?.kind !== 'route') return [];
   const { address, revision } = published.route;
@@ -35,7 +35,7 @@ function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly F
     route === undefined
       ? 'this proxy has not sent its clients to any primary yet'
       : `this proxy sends clients to ${route.address} (revision ${route.revision}), but the published primary is ${address} (revision ${revision})`;
-  return [overridable('stale-proxy', id, text, wayOut)];
+  return [finding('stale-proxy', id, text, wayOut)];
 }
 
 /**
@@ -49,14 +49,14 @@ function holding({ id, host, hold }: ProxyState): readonly Finding[] {
       ? 'the clients of this proxy wait, because the proxy finds no primary'
       : 'the clients of this proxy get errors, because the proxy has found no primary for longer than hold-timeout';
   const wayOut = `start a primary; if there is one already, the log of pgcm proxy on ${host} shows why the proxy does not reach it`;
-  return [overridable('clients-held', id, `${text}: ${hold.why}`, wayOut)];
+  return [finding('clients-held', id, `${text}: ${hold.why}`, wayOut)];
 }
 
 function silentBouncers(subject: string, bouncers: readonly BouncerInspection[]): readonly Finding[] {
   return bouncers
     .filter(({ error }) => error !== '')
     .map(({ name, error }) =>
-      overridable('bouncer-silent', subject, `PgBouncer ${name}: ${error}`, 'start this PgBouncer'),
+      finding('bouncer-silent', subject, `PgBouncer ${name}: ${error}`, 'start this PgBouncer'),
     );
 }
 
@@ -65,7 +65,7 @@ export function failedPauseFindings({ proxies }: Facts): readonly Finding[] {
   return (valueOf(proxies)?.proxies ?? []).flatMap(({ id, host, pause }) =>
     pause.kind === 'failed'
       ? [
-          overridable(
+          finding(
             'pause-failed',
             id,
             `this proxy could not pause its clients: ${pause.error}`,
@@ -83,7 +83,7 @@ export function pauseFindings(facts: Facts, expiry: Milliseconds | 'never'): rea
   const all = [...livingProxies(facts).map(({ id, bouncers }) => ({ subject: id, bouncers })), ...alone];
   return [
     ...problems.map((text) =>
-      overridable('unread-proxy', '', text, 'update and restart this proxy, or remove its key from etcd'),
+      finding('unread-proxy', '', text, 'update and restart this proxy, or remove its key from etcd'),
     ),
     ...alone.flatMap(({ subject, bouncers }) => silentBouncers(subject, bouncers)),
     ...all.flatMap(({ subject, bouncers }) => bouncers.flatMap((one) => settings(subject, one, expiry))),
@@ -99,14 +99,14 @@ function settings(
   if (sessionPooled.length > 0) {
     const text = `PgBouncer ${name} uses session pooling for ${sessionPooled.join(', ')}, so a pause waits until the clients of these databases disconnect`;
     findings.push(
-      overridable('session-pooling', subject, text, 'set pool_mode = transaction for these databases'),
+      finding('session-pooling', subject, text, 'set pool_mode = transaction for these databases'),
     );
   }
   if (queryWaitTimeout > 0 && (expiry === 'never' || queryWaitTimeout < expiry)) {
     const longest = expiry === 'never' ? 'no limit' : formatDuration(expiry);
     const text = `PgBouncer ${name} disconnects clients that wait longer than its query_wait_timeout (${formatDuration(queryWaitTimeout)}), but a pause can last as long as pause-expiry (${longest})`;
     const wayOut = 'raise query_wait_timeout, or lower pause-expiry';
-    findings.push(overridable('query-wait-timeout', subject, text, wayOut));
+    findings.push(finding('query-wait-timeout', subject, text, wayOut));
   }
   return findings;
 }
@@ -132,7 +132,7 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
     }
     const text = `${what}; in a switchover, the clients of this proxy's PgBouncer would wait for the whole pause-expiry, because nothing would send them to the new primary`;
     const wayOut = `start this proxy; if you now use another program to configure this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
-    return overridable('vanished-proxy', id, text, wayOut);
+    return finding('vanished-proxy', id, text, wayOut);
   });
 }
 
@@ -167,7 +167,7 @@ export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolea
   return [
     ...(request !== undefined && isLeftover(request.id)
       ? [
-          forbids(
+          finding(
             'leftover-request',
             '',
             `etcd still has a request to pause all clients, left by switchover ${request.id}`,
@@ -178,7 +178,7 @@ export function leftoverPauses(facts: Facts, isLeftover: (run: string) => boolea
     ...pausedProxies(facts)
       .filter(({ run }) => isLeftover(run))
       .map(({ id, run }) =>
-        forbids('leftover-pause', '', `proxy ${id} still pauses its clients for switchover ${run}`, wayOut),
+        finding('leftover-pause', '', `proxy ${id} still pauses its clients for switchover ${run}`, wayOut),
       ),
   ];
 }

@@ -1,9 +1,8 @@
 import { whyOutdated } from '../../domain/checks/checkup.js';
 import { switchoverTarget } from '../../domain/cluster/cluster.js';
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
-import { forbids, notice } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Checks that the primary accepts commits. */
 export function commitFindings(facts: Facts): readonly Finding[] {
@@ -12,18 +11,18 @@ export function commitFindings(facts: Facts): readonly Finding[] {
   if (primary === undefined || postgres === undefined) return [];
   if (postgres.inRecovery) {
     const text = 'this member should be the primary, but its PostgreSQL runs as a standby';
-    return [forbids('read-only', primary.name, text, 'see the log of pgcm supervise on this member')];
+    return [finding('read-only', primary.name, text, 'see the log of pgcm supervise on this member')];
   }
   const server = checkupOf(primary)?.server;
   const findings: Finding[] = [];
   if (server?.readOnly === true) {
     const text = 'the primary refuses writes, because default_transaction_read_only is on';
-    findings.push(forbids('read-only', primary.name, text, howToAllowWrites(facts)));
+    findings.push(finding('read-only', primary.name, text, howToAllowWrites(facts)));
   }
   const why = server?.commitsWait ?? whySilent(postgres);
   if (why !== undefined) {
     const wayOut = 'start or repair a standby; see "When commits wait" in docs/troubleshooting.md';
-    findings.push(forbids('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
+    findings.push(finding('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
   }
   return findings;
 }
@@ -53,7 +52,7 @@ export function successorFindings(facts: Facts): readonly Finding[] {
   if (topology.members.length === 1) {
     const text = 'the primary is the only member, so no standby could take over';
     return [
-      forbids(
+      finding(
         'no-sync-standby',
         '',
         text,
@@ -65,7 +64,7 @@ export function successorFindings(facts: Facts): readonly Finding[] {
   }
   const wayOut = 'to see what each standby lacks, run: pgcm failover --dry-run';
   return [
-    forbids('no-sync-standby', '', 'no standby may be promoted, so a failover would not work now', wayOut),
+    finding('no-sync-standby', '', 'no standby may be promoted, so a failover would not work now', wayOut),
   ];
 }
 
@@ -85,7 +84,7 @@ export function postgresErrorFindings(facts: Facts): readonly Finding[] {
           ),
         ]
       : [
-          forbids(
+          finding(
             'postgres-error',
             name,
             `PostgreSQL has died or does not start: ${problem}`,
@@ -103,7 +102,7 @@ export function outdatedFindings(facts: Facts): readonly Finding[] {
     if (why === undefined) return [];
     const wayOut = 'check that etcd accepts writes, and run there: journalctl --unit pgcm-supervise';
     return [
-      forbids('outdated-report', name, `the report of this member in etcd is outdated: ${why}`, wayOut),
+      finding('outdated-report', name, `the report of this member in etcd is outdated: ${why}`, wayOut),
     ];
   });
 }
@@ -114,7 +113,7 @@ export function alarmFindings({ alarms }: Facts): readonly Finding[] {
     const isFull = alarm === 'NOSPACE';
     const text = `etcd has raised the alarm ${alarm}${isFull ? ': it is out of space' : ''}, and refuses writes. So a failover would not work`;
     const where = isFull ? 'a database host' : 'each host of etcd';
-    return forbids(
+    return finding(
       'etcd-alarm',
       '',
       text,

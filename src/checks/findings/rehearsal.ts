@@ -1,11 +1,9 @@
 import { BAD_DISK, isSameFailure, UNLOADED, UNSAVED, type Failure } from '../../domain/checks/rehearsal.js';
 import { isPromotable } from '../../domain/operations/spec.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { primariesOf, valueOf, type Facts } from '../observe.js';
-import type { Concern } from './checkups.js';
-import { notice, overridable } from './finding.js';
 import { losesMajority } from './majority.js';
 import { isOnLostHost } from './absent.js';
+import { asNotice, finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** A failure, and the proxy or member that has found it. */
 export interface Witnessed extends Failure {
@@ -56,7 +54,7 @@ function some(names: readonly string[]): string {
   return names.slice(0, MOST_NAMES).join(', ') + (more > 0 ? ` and ${more} more` : '');
 }
 
-type Described = Omit<Finding, 'weight'> & { readonly first: Witnessed };
+type Described = Finding & { readonly first: Witnessed };
 
 /** One text for each cause, however many proxies or databases have met it. */
 export function describeFailures(failures: readonly Witnessed[]): readonly Described[] {
@@ -78,8 +76,8 @@ export function describeFailures(failures: readonly Witnessed[]): readonly Descr
       [...new Set([first, ...rest].map(of))].filter((name) => name !== '');
     const hosts = distinct(({ by }) => by);
     const by = first.isProxy ? `${hosts.length === 1 ? 'proxy' : 'proxies'} ${some(hosts)}` : some(hosts);
-    const words = wordsFor(first, by, some(distinct(({ about }) => about)));
-    return [{ first, subject: first.member || by, ...words }];
+    const { kind, text, wayOut } = wordsFor(first, by, some(distinct(({ about }) => about)));
+    return [{ first, ...finding(kind, first.member || by, text, wayOut) }];
   });
 }
 
@@ -189,7 +187,7 @@ export const rehearsalKinds: ReadonlySet<string> = new Set([
 ]);
 
 /** For `pgcm status`. */
-export function rehearsalConcerns(facts: Facts): readonly Concern[] {
+export function failoverFindings(facts: Facts): readonly Finding[] {
   const [all, [primary = '']] = [failuresIn(facts), primariesOf(facts)];
   const spec = valueOf(facts.coordination)?.spec;
   const isSilent = (voter: string): boolean =>
@@ -201,13 +199,10 @@ export function rehearsalConcerns(facts: Facts): readonly Concern[] {
     if (part === 'etcd-link') return !isSilent(about);
     return member === '' || member === primary || isPromotable(spec, member);
   });
-  const concerns = describeFailures(relevant).map(({ first, ...found }): Concern => {
-    // A function that works nowhere is a leftover, and no failover changes that.
-    if (first.part === 'library' && sharesFailure(primary, first, all))
-      return { ...found, endangers: 'never' };
-    const isOfHost = first.member === '' && (first.isProxy || first.part === 'etcd-link');
-    return { ...found, endangers: isOfHost ? 'always' : 'needed' };
-  });
+  // A function that works nowhere is a leftover, and no failover changes that.
+  const concerns = describeFailures(relevant).map(({ first, ...found }) =>
+    first.part === 'library' && sharesFailure(primary, first, all) ? asNotice(found) : found,
+  );
   const subjects = [...new Set(concerns.map(({ subject }) => subject))];
   return [
     ...subjects.flatMap((subject) =>
@@ -217,26 +212,20 @@ export function rehearsalConcerns(facts: Facts): readonly Concern[] {
   ];
 }
 
-function unproven({ nodes }: Facts): readonly Concern[] {
-  return nodes.flatMap(({ name: subject, inspection, rehearsal }): readonly Concern[] => {
+function unproven({ nodes }: Facts): readonly Finding[] {
+  return nodes.flatMap(({ name: subject, inspection, rehearsal }): readonly Finding[] => {
     if (rehearsal === undefined || valueOf(inspection)?.postgres === undefined) return [];
-    const found = { kind: 'not-rehearsed', subject };
     if (rehearsal.kind === 'failure' && rehearsal.why !== 'unsupported') {
       const text = `pgcm could not try whether this member would work as the primary: ${rehearsal.error}`;
       return [
-        {
-          ...found,
-          endangers: 'needed',
-          text,
-          wayOut: 'if this lasts, check the disks and the load of that host',
-        },
+        finding('not-rehearsed', subject, text, 'if this lasts, check the disks and the load of that host'),
       ];
     }
     const untried = valueOf(rehearsal)?.untried ?? 0;
     const text = `pgcm has not yet tried to log in to ${untried} of this member's databases`;
     return untried === 0
       ? []
-      : [{ ...found, endangers: 'never', text, wayOut: 'it tries more with each pgcm status' }];
+      : [notice('not-rehearsed', subject, text, 'it tries more with each pgcm status')];
   });
 }
 
@@ -256,7 +245,7 @@ export function rehearsalFindings(facts: Facts, target: string | undefined): rea
   const others = all.filter((one) => one.member !== '' && !isDrawback(one));
   return [
     ...describeFailures(blocking).map(({ kind, subject, text, wayOut }) =>
-      overridable(kind, subject, text, wayOut),
+      finding(kind, subject, text, wayOut),
     ),
     ...describeFailures(others).map(({ kind, subject, text, wayOut }) => notice(kind, subject, text, wayOut)),
   ].slice(0, 2 * MOST_FINDINGS);

@@ -1,7 +1,6 @@
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { valueOf, type Facts } from '../observe.js';
 import { diskFindings } from './disks.js';
-import { forbids } from './finding.js';
+import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** Shows bad disks, why a primary that runs does not serve as it should, and why it has not given its role away. */
 export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): readonly Finding[] {
@@ -15,7 +14,7 @@ export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): 
     const cause = disks.find(({ text }) => unserved.startsWith(text));
     return [
       ...disks.filter((one) => one !== cause),
-      forbids('cannot-serve', name, unserved, cause?.wayOut ?? wayOut),
+      finding('cannot-serve', name, unserved, cause?.wayOut ?? wayOut),
     ];
   });
 }

@@ -2,11 +2,10 @@ import { isSameHost } from '../../domain/address.js';
 import type { TopologyMember, Topology } from '../../domain/cluster/topology.js';
 import type { PostgresInspection, WalSender } from '../../domain/checks/inspection.js';
 import { memberIn } from '../../domain/operations/spec.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { addressOf, checkupOf, primaryNode, reportOf, valueOf, whyNoApi, type Facts } from '../observe.js';
 import { isSlowToPromote } from './checkups.js';
-import { forbids, notice } from './finding.js';
 import { drawbacksOf } from './rehearsal.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 export interface TargetOptions {
   /** The member to move the primary to. If undefined, pgcm picks any member that can take over safely. */
@@ -15,7 +14,7 @@ export interface TargetOptions {
   readonly maxLag: number;
 }
 
-type Problems = readonly { readonly kind: string; readonly text: string }[];
+type Problems = readonly Pick<Finding, 'kind' | 'text'>[];
 
 /** A possible target, and the reasons why the primary must not be moved to this target now. */
 interface Candidate {
@@ -34,7 +33,7 @@ export function standbyFindings(facts: Facts, options: TargetOptions): readonly 
   if (primary === undefined || inspection?.manager === undefined) return [];
   if (inspection.postgres === undefined) {
     const text = 'PostgreSQL on the primary does not answer, so its standbys are not known';
-    return [forbids('no-sync-standby', primary.name, text, 'see the log of pgcm supervise')];
+    return [finding('no-sync-standby', primary.name, text, 'see the log of pgcm supervise')];
   }
   const candidates = candidatesOf(facts, options);
   return [
@@ -70,7 +69,7 @@ function targetFindings(
   if (to === undefined) {
     if (others.length > 0) return [];
     if (candidates.length > 0) return candidates.map(problemOf);
-    return [forbids('no-sync-standby', '', 'the primary is the only member of the cluster', 'add a standby')];
+    return [finding('no-sync-standby', '', 'the primary is the only member of the cluster', 'add a standby')];
   }
   if (others.includes(to)) return [];
   const choice =
@@ -81,7 +80,7 @@ function targetFindings(
   if (chosen !== undefined) return [{ ...problemOf(chosen), wayOut: choice }];
   const text =
     to === primary ? 'this member is already the primary' : 'the cluster has no member with this name';
-  return [forbids('not-a-candidate', to, text, choice)];
+  return [finding('not-a-candidate', to, text, choice)];
 }
 
 const waysOut: Readonly<Record<string, string>> = {
@@ -95,7 +94,7 @@ const waysOut: Readonly<Record<string, string>> = {
 
 function problemOf({ name, problems }: Candidate): Finding {
   const kind = problems[0]?.kind ?? 'no-sync-standby';
-  return forbids(kind, name, problems.map(({ text }) => text).join('; '), waysOut[kind] ?? '');
+  return finding(kind, name, problems.map(({ text }) => text).join('; '), waysOut[kind] ?? '');
 }
 
 /** All members except the primary, as the primary's node sees them. Members with the fewest problems come first. */
@@ -109,12 +108,12 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
       // Before a handover, pgcm makes the standby that the administrator has named synchronous.
       const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined);
       const why = member.barred ?? barredBySpec(member.name, facts);
-      const barred = why === undefined ? [] : [{ kind: 'not-a-candidate', text: why }];
-      const inManager = managerProblems(member, mustBeSync).map((text) => ({
+      const barred: Problems = why === undefined ? [] : [{ kind: 'not-a-candidate', text: why }];
+      const inManager: Problems = managerProblems(member, mustBeSync).map((text) => ({
         kind: 'no-sync-standby',
         text,
       }));
-      const itself = ownProblems(member.name, postgres, facts).map((text) => ({
+      const itself: Problems = ownProblems(member.name, postgres, facts).map((text) => ({
         kind: 'no-sync-standby',
         text,
       }));
@@ -187,7 +186,7 @@ function senderProblems(
   { state, syncState, lag, stale }: WalSender,
   { maxLag, mustBeSync }: { readonly maxLag: number; readonly mustBeSync: boolean },
 ): Problems {
-  const problems = [];
+  const problems: Problems[number][] = [];
   if (state !== 'streaming') {
     problems.push({ kind: 'no-sync-standby', text: `this standby is not streaming (state ${state})` });
   }
@@ -238,6 +237,6 @@ function staleSenders({ senders }: PostgresInspection, { handsOver }: Topology):
     const text = `${found}; in a failover, the old primary would wait for this connection before it stops`;
     const wayOut =
       'repair the server that uses this connection, or terminate the connection on the primary (pg_terminate_backend)';
-    return [forbids('stale-walsender', name, text, wayOut)];
+    return [finding('stale-walsender', name, text, wayOut)];
   });
 }

@@ -1,12 +1,11 @@
 import type { OpenTransaction, PostgresInspection } from '../../domain/checks/inspection.js';
 import { quoteStatement } from '../../domain/checks/statements.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { formatSize } from '../../util/text/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { sessionPids } from './endpoints.js';
-import { notice, overridable } from './finding.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 export interface BlockerOptions {
   /** How long pgcm waits for long transactions to end before it pauses the clients. */
@@ -68,7 +67,7 @@ function withoutRole(
     `changed pages${size}. pgcm also cannot warn of logical slots and unlogged tables, which a switchover loses`;
   const wayOut =
     'create a PostgreSQL role for pgcm as described in docs/manual-setup.md, and set postgres-password-file for supervise';
-  const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? overridable : notice;
+  const weigh = (writtenLately ?? 0) > LONG_CHECKPOINT ? finding : notice;
   return [weigh('no-role', node, text, wayOut)];
 }
 
@@ -101,7 +100,7 @@ export function blockersAmong(
     }
     const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(pauseTimeout)})`;
     const wayOut = `wait until the transaction ends, or end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
-    return [overridable('blocker', node, text, wayOut)];
+    return [finding('blocker', node, text, wayOut)];
   });
 }
 

@@ -1,6 +1,5 @@
-import type { Finding } from '../../domain/cluster/switchover.js';
 import { valueOf, type Facts } from '../observe.js';
-import { notice } from './finding.js';
+import { notice, type Finding } from '../../domain/checks/finding.js';
 
 /** Only a notice: the other machine does nothing, and other findings say if the member itself is missing. */
 export function twinFindings({ twins }: Facts): readonly Finding[] {

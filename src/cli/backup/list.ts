@@ -1,4 +1,3 @@
-import { describeFinding } from '../../checks/findings/finding.js';
 import { describePolicy, type BackupPolicy, type TimeRange } from '../../domain/backup/backup.js';
 import { expiryHold } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
@@ -8,6 +7,7 @@ import { backupState, verifyState } from '../../adapters/etcd/stores/operations/
 import { localTime } from '../../util/text/times.js';
 import { roundedSize } from '../../util/text/sizes.js';
 import { columns } from '../text/format.js';
+import { describeFinding } from '../../domain/checks/finding.js';
 
 const time = (iso: string): string => localTime(new Date(iso));
 

@@ -14,7 +14,7 @@ export function clusterLines({ clusters, complete }: ClusterList): readonly Line
   const problems = clusters.flatMap((one) => {
     const subject = labelOf(one);
     const wayOut = 'run on a host of that cluster: pgcm status';
-    return one.problems.map((text) => ({ kind: 'cluster', subject, text, wayOut }));
+    return one.problems.map((text) => ({ kind: 'not-known' as const, subject, text, wayOut }));
   });
   return paragraphs(
     [verdictOf(clusters)],

@@ -1,12 +1,13 @@
 import { summarise, type ClusterSummary } from '../../checks/summary.js';
 import type { Config } from '../../config/options.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
-import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { count, date, flag, JsonRecord, list, object, text } from '../../adapters/etcd/stores/json-record.js';
 import { findNamespaces } from '../../adapters/etcd/stores/namespaces.js';
-import { coordinationStore, entitlementStore, proxyRegistry, topologyStore } from '../../daemons/parts.js';
+import { observe, silentInEtcd } from '../../checks/observe.js';
+import { statusSources } from '../../daemons/status-sources.js';
+import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 
 /** Reads what `pgcm status --all` shows. */
 
@@ -36,21 +37,25 @@ export async function listClusters(
   const { found, isComplete } = await findNamespaces(etcd, config['etcd-namespace'], signal);
   const read = async (namespace: string): Promise<ListedCluster> => {
     const [name, own] = [clusterIn(namespace), etcd.within(namespace)];
-    try {
-      const registry = proxyRegistry(own, config, log);
-      const [topology, entitlement, coordination, proxies, seen] = await Promise.all([
-        topologyStore(own, config, log).read(signal),
-        entitlementStore(own, config, log).read(signal),
-        coordinationStore(own, config, log).read(signal),
-        registry.list(signal),
-        registry.seen(signal),
-      ]);
-      const { problems, ...summary } = summarise({ topology, entitlement, coordination, proxies, seen });
-      return { name, namespace, summary, problems };
-    } catch (error) {
-      if (signal.aborted) throw error;
-      return { name, namespace, summary: undefined, problems: [describeError(error)] };
-    }
+    const { topology, entitlements, coordination, proxies, routes } = statusSources(
+      own,
+      config,
+      undefined,
+      log,
+    );
+    const sources = { apis: [], topology, entitlements, coordination, proxies, routes };
+    const facts = await observe(
+      sources,
+      { etcd: MOST_STRETCH * config['etcd-timeout'], inspection: 0 },
+      signal,
+    );
+    const silent = silentInEtcd(facts);
+    const { problems, ...summary } = summarise(facts, Date.now());
+    return {
+      name,
+      namespace,
+      ...(silent.length > 0 ? { summary: undefined, problems: silent } : { summary, problems }),
+    };
   };
   const clusters = await Promise.all(found.map(read));
   return { takenAt: new Date().toISOString(), complete: isComplete, clusters };

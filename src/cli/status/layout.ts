@@ -1,4 +1,4 @@
-import { isWell, type ClusterStatus } from '../../checks/status.js';
+import type { ClusterStatus } from '../../checks/status.js';
 import { paragraphs, type Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
@@ -6,6 +6,8 @@ import { lastEventFact, mainFacts, noteFacts, verboseFacts } from './facts.js';
 import { problemLines } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
 import { verdict } from './verdict.js';
+import type { Finding } from '../../domain/checks/finding.js';
+import { isWell } from '../../domain/checks/verdict.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -22,12 +24,13 @@ export function statusLines(status: ClusterStatus, { verbose, events }: Layout):
     ...(verbose ? verboseFacts(status) : lastEventFact(events, status.takenAt)),
   ];
   const notes = noteFacts(status);
+  const of = (level: string): readonly Finding[] => status.findings.filter((one) => one.level === level);
   return paragraphs(
     [verdict(status)],
     memberTable(status, verbose),
     isWell(status) ? [...facts, ...notes] : facts,
-    problemLines({ title: 'Wrong', tone: 'bad' }, status.problems, verbose),
-    problemLines({ title: 'Not known', tone: 'doubtful' }, status.gaps, verbose),
+    problemLines({ title: 'Wrong', tone: 'bad' }, of('problem'), verbose),
+    problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown'), verbose),
     doingLines(status, verbose),
     proxyTable(status, verbose),
     isWell(status) ? [] : notes,

@@ -1,6 +1,8 @@
-import type { Problem } from '../../checks/status.js';
 import type { Line, Tone } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
+import type { Finding } from '../../domain/checks/finding.js';
+
+type Entry = Omit<Finding, 'weight'>;
 
 /** Without --verbose, this many proxies may report the same kind of problem. A site can have thousands. */
 const MOST_PROXIES = 3;
@@ -8,7 +10,7 @@ const MOST_PROXIES = 3;
 /** Each problem on one line, and below it what to do. Problems that share their advice have it once. */
 export function problemLines(
   { title, tone }: { readonly title: string; readonly tone: Tone },
-  problems: readonly Problem[],
+  problems: readonly Entry[],
   verbose: boolean,
 ): readonly Line[] {
   if (problems.length === 0) return [];
@@ -26,8 +28,8 @@ export function problemLines(
   ];
 }
 
-function fewProxies(problems: readonly Problem[]): {
-  readonly shown: readonly Problem[];
+function fewProxies(problems: readonly Entry[]): {
+  readonly shown: readonly Entry[];
   readonly hidden: number;
 } {
   const seen = new Map<string, number>();

@@ -1,4 +1,3 @@
-import { isWell } from '../../checks/status.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import type { Command } from '../context.js';
@@ -14,6 +13,7 @@ import { showLive, type LiveContent } from '../terminal/live.js';
 import { statusJson } from '../text/json.js';
 import { exists } from '../../setup/join/join-files.js';
 import { places } from '../../setup/places.js';
+import { isWell } from '../../domain/checks/verdict.js';
 
 interface Result extends LiveContent {
   json(): string;

@@ -1,7 +1,8 @@
 import { answersAsPrimary, type MemberStatus } from '../../checks/members.js';
-import { isWell, type ClusterStatus } from '../../checks/status.js';
+import type { ClusterStatus } from '../../checks/status.js';
 import type { Line } from '../terminal/lines.js';
 import { counted, plain } from '../text/format.js';
+import { isWell } from '../../domain/checks/verdict.js';
 
 /** The first line of `pgcm status`. */
 export function verdict(status: ClusterStatus): Line {

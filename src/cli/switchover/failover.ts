@@ -1,10 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { env, pid } from 'node:process';
 import type { ConfigOf } from '../../config/options.js';
-import { forbids, notice } from '../../checks/findings/finding.js';
 import { events } from '../../domain/events.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
-import type { Finding, SwitchoverReport } from '../../domain/cluster/switchover.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { PauseState } from '../../domain/operations/upgrade.js';
 import { scrubHistory } from '../../adapters/etcd/stores/scrub.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
@@ -28,6 +27,7 @@ import { APP_HOST_MAY_NOT, isAppHost, isOperator, whereToFailover } from '../app
 import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
+import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 export const run: Command<'failover'> = async (context) => {
   const { at, 'dry-run': isDryRun } = context.config;
@@ -98,7 +98,7 @@ async function callerFindings(
   if (!(await isAppHost(config)) || (await isOperator(apis, config['health-check-timeout'], signal)))
     return [];
   const wayOut = whereToFailover(apis.map(({ endpoint }) => endpoint));
-  return [(config['dry-run'] ? notice : forbids)('application-host', '', APP_HOST_MAY_NOT, wayOut)];
+  return [(config['dry-run'] ? notice : finding)('application-host', '', APP_HOST_MAY_NOT, wayOut)];
 }
 
 function interruptOf(reason: unknown): Interrupt {

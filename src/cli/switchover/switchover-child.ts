@@ -3,11 +3,9 @@ import { once } from 'node:events';
 import { argv, env, execPath } from 'node:process';
 import type { Readable } from 'node:stream';
 import { setTimeout } from 'node:timers/promises';
-import { describeFinding } from '../../checks/findings/finding.js';
 import { memberKinds } from '../../checks/findings/rehearsal.js';
 import { declaration, variableName } from '../../config/options.js';
 import { NO_REPORT, type SwitchoverJob } from '../../domain/operations/operation.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
 import { ATTEMPT_VARIABLE, failureOf } from '../../operations/switchover/attempt-of-operation.js';
@@ -17,6 +15,7 @@ import { programFile } from '../../util/files/package-root.js';
 import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
 import { switchoverArguments } from './switchover-flags.js';
+import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
 /** Unlike a switchover, its dry run does not wait for a problem that ends by itself. */
 const TRIAL_PATIENCE: Milliseconds = 15_000;

@@ -1,9 +1,10 @@
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
-import type { Finding, SwitchoverReport } from '../../domain/cluster/switchover.js';
+import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { describePause } from '../../operations/switchover/report.js';
 import { plain } from './format.js';
 import { formatSpan } from '../../domain/spans.js';
+import type { Finding } from '../../domain/checks/finding.js';
 
 /** The text output of `pgcm history`, newest first. */
 export function historyText(

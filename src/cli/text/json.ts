@@ -1,4 +1,4 @@
-import { isWell, type ClusterStatus } from '../../checks/status.js';
+import type { ClusterStatus } from '../../checks/status.js';
 import type { JournalEntry } from '../../domain/operations/operation.js';
 import type { HistoryListing } from '../../domain/stores.js';
 import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
@@ -26,6 +26,7 @@ import { journalEntry } from '../../adapters/etcd/stores/operations/operation-re
 import { pauseRequest } from '../../adapters/etcd/stores/switchover/pause-requests.js';
 import { proxyState, seenProxy } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { certificateEnd } from '../../adapters/etcd/stores/hosts/host-reports.js';
+import { isWell } from '../../domain/checks/verdict.js';
 
 const member = sparse(
   object({

@@ -7,29 +7,14 @@ import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { askVoters } from '../../adapters/etcd/voters.js';
-import { etcdAlarms } from '../../adapters/etcd/alarms.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
-import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
-import { EtcdLockView, followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { runServices } from '../../util/tasks/service-group.js';
 import { Collector, type CollectorSources } from '../../web/collecting/collector.js';
 import { viewText } from '../../web/conceal.js';
-import {
-  apiEndpoints,
-  careSources,
-  certificates,
-  coordinationStore,
-  entitlementStore,
-  openEtcd,
-  pauseRequests,
-  POLL_INTERVAL,
-  proxyRegistry,
-  routeStore,
-  topologyStore,
-} from '../parts.js';
+import { apiEndpoints, certificates, openEtcd, POLL_INTERVAL } from '../parts.js';
+import { statusSources } from '../status-sources.js';
 
 type Config = ConfigOf<'supervise'>;
 
@@ -49,19 +34,8 @@ async function collect({ config, patience }: Input): Promise<never> {
   const collector = new Collector({
     sources: {
       apis: keptApis(config, etcd, { tls: apiTls, token: config['api-token'] || undefined }),
-      routes: routeStore(etcd, config, log),
-      topology: topologyStore(etcd, config, log),
-      coordination: coordinationStore(etcd, config, log),
-      proxies: proxyRegistry(etcd, config, log),
-      requests: pauseRequests(etcd, config, log),
-      lockView: new EtcdLockView(etcd, masterKey),
       followLock: (onLock, signal) => followLock(etcd, masterKey, following, onLock, signal),
-      history: new EtcdHistoryStore(etcd),
-      journal: new EtcdJournal(etcd),
-      entitlements: entitlementStore(etcd, config, log),
-      etcdMembers: { voters: (on) => askVoters(etcd, on) },
-      alarms: etcdAlarms(etcd),
-      ...careSources(etcd, apiTls),
+      ...statusSources(etcd, config, apiTls, log),
     },
     timeouts: {
       etcd: config['etcd-timeout'],

@@ -3,9 +3,9 @@ import { expiryHold } from './backup-retention.js';
 import { isFuture, newsOf } from './backup-schedule.js';
 import type { Coordination } from '../cluster/coordination.js';
 import { oneLine } from '../one-line.js';
-import type { Finding } from '../cluster/switchover.js';
 import type { Milliseconds } from '../time.js';
 import { formatAge } from '../spans.js';
+import { finding, type Finding } from '../checks/finding.js';
 
 export interface BackupAges {
   readonly backup: Milliseconds | undefined;
@@ -59,7 +59,7 @@ export interface BackupPicture {
 }
 
 export interface BackupStanding {
-  readonly problems: readonly Omit<Finding, 'weight'>[];
+  readonly problems: readonly Finding[];
   readonly notes: readonly string[];
   /** Undefined while backups are off. */
   readonly picture: BackupPicture | undefined;
@@ -136,7 +136,7 @@ function problemsOf(
     ],
     [overdueVerification(policy, news, now), 'run: pgcm backup verify'],
   ] as const;
-  return all.flatMap(([text, wayOut]) => (text ? { kind: 'backup', subject: '', text, wayOut } : []));
+  return all.flatMap(([text, wayOut]) => (text ? finding('backup', '', text, wayOut) : []));
 }
 
 function overdueBackup(

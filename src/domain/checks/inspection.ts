@@ -1,6 +1,7 @@
 import type { Checkup } from './checkup.js';
 import type { Topology } from '../cluster/topology.js';
 import type { Milliseconds } from '../time.js';
+import type { Finding } from './finding.js';
 
 /**
  * What `pgcm supervise` reports about its node, for example before a switchover. An inspection changes nothing on the
@@ -61,27 +62,10 @@ export interface PostgresInspection {
   readonly writtenLately?: number | undefined;
 }
 
-/**
- * A condition in the cluster manager that matters for a switchover. It either prevents the switchover, or is only
- * reported to the administrator.
- */
-export interface Obstacle {
-  /** A stable identifier for scripts, such as `maintenance`. */
-  readonly kind: string;
-  /** What was found, in the terms of the cluster manager. */
-  readonly text: string;
-  /** Which command to run, or what to wait for. */
-  readonly wayOut: string;
-  /**
-   * An `overridable` obstacle blocks a switchover unless --force is given. A `notice` is only for information. If
-   * `weight` is undefined, the obstacle always blocks a switchover.
-   */
-  readonly weight?: 'overridable' | 'notice' | undefined;
-}
-
 export interface ManagerInspection {
   readonly topology: Topology;
-  readonly obstacles: readonly Obstacle[];
+  /** The conditions in the cluster manager that matter for a switchover, such as maintenance mode. */
+  readonly obstacles: readonly Finding[];
   /**
    * Each switchover stores a request to move the primary in the cluster manager. This field lists the id of each
    * switchover whose request is still stored. See ClusterManager.leftovers.

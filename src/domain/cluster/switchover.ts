@@ -5,6 +5,7 @@ import type { Revision } from '../routing/route.js';
 import type { PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { ProxyRehearsal } from '../checks/rehearsal.js';
+import type { Finding } from '../checks/finding.js';
 
 /*
  * The records that pgcm keeps in etcd. The schemas in src/adapters/etcd/stores/ convert them to JSON, and the compiler checks
@@ -146,22 +147,6 @@ export interface SeenProxy {
   readonly since: string;
   /** The member on the same host. By default, the id is the host's full name, so the two can differ. */
   readonly member?: string | undefined;
-}
-
-/** A problem or notice from the checks that run before a switchover. */
-export interface Finding {
-  /**
-   * With `forbids`, pgcm always refuses the switchover. With `overridable`, it refuses unless --force is given. A
-   * `notice` is only for information.
-   */
-  readonly weight: 'forbids' | 'overridable' | 'notice';
-  /** A stable identifier for scripts, such as `no-quorum`. */
-  readonly kind: string;
-  /** The host, proxy or member concerned. Empty if the finding applies to the whole cluster. */
-  readonly subject: string;
-  readonly text: string;
-  /** What the administrator can do. May be empty for a notice. */
-  readonly wayOut: string;
 }
 
 export interface StepReport {

@@ -1,8 +1,8 @@
-import type { Obstacle } from '../../domain/checks/inspection.js';
 import type { LocationConstraint, NodePreference } from './constraints.js';
 import { primitiveOf, type CrmMon, type MonFailure, type MonNode } from './crm-mon.js';
 import { switchoverOf } from './moves.js';
 import { IDLE } from './tools.js';
+import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** The state of Pacemaker at one moment. */
 export interface PacemakerSituation {
@@ -26,7 +26,7 @@ export interface PacemakerSituation {
 }
 
 /** Everything that would delay a switchover, make a switchover fail, or move the primary to the wrong member. */
-export function obstaclesOf(situation: PacemakerSituation): readonly Obstacle[] {
+export function obstaclesOf(situation: PacemakerSituation): readonly Finding[] {
   return [
     ...unsupportedAgent(situation),
     ...maintenance(situation),
@@ -43,20 +43,20 @@ export function obstaclesOf(situation: PacemakerSituation): readonly Obstacle[] 
  * - pgcm moves the primary with a temporary location constraint. When pgcm removes the constraint, PAF cancels the
  *   promotion.
  */
-function* unsupportedAgent({ mon }: PacemakerSituation): Generator<Obstacle> {
+function* unsupportedAgent({ mon }: PacemakerSituation): Generator<Finding> {
   const agent = mon.instances.map((i) => i['@resource_agent']).find((name) => name.endsWith(':pgsqlms'));
   if (agent === undefined) return;
-  yield {
-    kind: 'unsupported-agent',
-    text: `PostgreSQL is run by the resource agent ${agent} (PAF), which pgcm does not support`,
-    wayOut:
-      'use ocf:pgcm:postgresql or ocf:heartbeat:pgsql, or move the primary as the documentation of PAF describes',
-  };
+  yield finding(
+    'unsupported-agent',
+    '',
+    `PostgreSQL is run by the resource agent ${agent} (PAF), which pgcm does not support`,
+    'use ocf:pgcm:postgresql or ocf:heartbeat:pgsql, or move the primary as the documentation of PAF describes',
+  );
 }
 
-function* maintenance({ mon, resource }: PacemakerSituation): Generator<Obstacle> {
+function* maintenance({ mon, resource }: PacemakerSituation): Generator<Finding> {
   const options = mon.summary.cluster_options;
-  const found = (text: string, wayOut: string): Obstacle => ({ kind: 'maintenance', text, wayOut });
+  const found = (text: string, wayOut: string): Finding => finding('maintenance', '', text, wayOut);
   if (options?.['@maintenance-mode'] === true) {
     yield found(
       'the cluster is in maintenance mode: Pacemaker does not start, stop or move anything',
@@ -79,8 +79,8 @@ function* maintenance({ mon, resource }: PacemakerSituation): Generator<Obstacle
 
 function* nodeMaintenance(
   node: MonNode,
-  found: (text: string, wayOut: string) => Obstacle,
-): Generator<Obstacle> {
+  found: (text: string, wayOut: string) => Finding,
+): Generator<Finding> {
   const name = node['@name'];
   if (node['@maintenance']) {
     yield found(
@@ -101,18 +101,19 @@ function* nodeMaintenance(
   }
 }
 
-function* uncleanNodes({ mon }: PacemakerSituation): Generator<Obstacle> {
+function* uncleanNodes({ mon }: PacemakerSituation): Generator<Finding> {
   for (const node of mon.nodes) {
     if (!node['@unclean']) continue;
-    yield {
-      kind: 'unclean-node',
-      text: `${node['@name']} is unclean: PostgreSQL might still be running there until the node is fenced`,
-      wayOut: `wait until Pacemaker has fenced the node; if fencing fails, switch the host off, and then run: stonith_admin --confirm ${node['@name']}`,
-    };
+    yield finding(
+      'unclean-node',
+      '',
+      `${node['@name']} is unclean: PostgreSQL might still be running there until the node is fenced`,
+      `wait until Pacemaker has fenced the node; if fencing fails, switch the host off, and then run: stonith_admin --confirm ${node['@name']}`,
+    );
   }
 }
 
-function* failedActions({ mon, resource, lockFile }: PacemakerSituation): Generator<Obstacle> {
+function* failedActions({ mon, resource, lockFile }: PacemakerSituation): Generator<Finding> {
   const own = new Set(mon.instances.map(primitiveOf));
   const failures = mon.failures.filter((f) => own.has(resourceOf(f)));
   const remove =
@@ -121,20 +122,22 @@ function* failedActions({ mon, resource, lockFile }: PacemakerSituation): Genera
       : ` (the old primary cannot start while the file ${lockFile} exists; if its data have not diverged from the new primary, delete this file before the cleanup)`;
   for (const failure of failures) {
     const node = failure['@node'];
-    yield {
-      kind: 'failed-action',
-      text: describeFailure(failure),
-      wayOut: `find and fix the cause, then run: crm_resource --cleanup --resource ${resource} --node ${node}${remove}`,
-    };
+    yield finding(
+      'failed-action',
+      '',
+      describeFailure(failure),
+      `find and fix the cause, then run: crm_resource --cleanup --resource ${resource} --node ${node}${remove}`,
+    );
   }
   for (const instance of mon.instances) {
     if (!instance['@blocked']) continue;
     const where = instance.node.map((n) => n['@name']).join(', ') || 'no node';
-    yield {
-      kind: 'failed-action',
-      text: `${primitiveOf(instance)} is blocked on ${where}: an action failed, and Pacemaker waits for an administrator`,
-      wayOut: `find and fix the cause, then run: crm_resource --cleanup --resource ${resource}`,
-    };
+    yield finding(
+      'failed-action',
+      '',
+      `${primitiveOf(instance)} is blocked on ${where}: an action failed, and Pacemaker waits for an administrator`,
+      `find and fix the cause, then run: crm_resource --cleanup --resource ${resource}`,
+    );
   }
 }
 
@@ -156,8 +159,8 @@ function describeFailure(failure: MonFailure): string {
  * Uses the state of the designated controller to tell whether Pacemaker is busy. The `pending` flags that crm_mon shows
  * for resources are unreliable: a cancelled monitor operation stays `pending` forever.
  */
-function* pendingActions({ mon, controller }: PacemakerSituation): Generator<Obstacle> {
-  const found = (text: string, wayOut: string): Obstacle => ({ kind: 'pending-action', text, wayOut });
+function* pendingActions({ mon, controller }: PacemakerSituation): Generator<Finding> {
+  const found = (text: string, wayOut: string): Finding => finding('pending-action', '', text, wayOut);
   if (controller !== IDLE) {
     const doing = mon.instances.flatMap((i) => i['@pending'] ?? []);
     const what = doing.length > 0 ? ` (pending actions: ${[...new Set(doing)].join(', ')})` : '';
@@ -172,7 +175,7 @@ function* pendingActions({ mon, controller }: PacemakerSituation): Generator<Obs
   }
 }
 
-function* preferencesOfOthers(situation: PacemakerSituation): Generator<Obstacle> {
+function* preferencesOfOthers(situation: PacemakerSituation): Generator<Finding> {
   const { constraints, resource, now } = situation;
   for (const constraint of constraints) {
     if (switchoverOf(constraint.id) !== undefined || !isAbout(constraint, situation)) continue;
@@ -182,14 +185,14 @@ function* preferencesOfOthers(situation: PacemakerSituation): Generator<Obstacle
     if (ban !== undefined) {
       const whom = ban.node ?? 'some nodes';
       const text = `the constraint ${constraint.id} bans ${resource} ${asRole(ban)}from ${whom}`;
-      yield { kind: 'ban', text, wayOut };
+      yield finding('ban', '', text, wayOut);
       continue;
     }
     const preference = acting.find((p) => isPreference(p, constraint));
     if (preference !== undefined) {
       const whom = preference.node ?? 'some nodes';
       const text = `the constraint ${constraint.id} binds ${resource} ${asRole(preference)}to ${whom}`;
-      yield { kind: 'preference', text, wayOut };
+      yield finding('preference', '', text, wayOut);
     }
   }
 }

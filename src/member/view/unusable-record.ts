@@ -1,7 +1,8 @@
 import type { Topology } from '../../domain/cluster/topology.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { EntitlementReading } from '../../domain/replication/entitlement.js';
-import type { ManagerInspection, Obstacle } from '../../domain/checks/inspection.js';
+import type { ManagerInspection } from '../../domain/checks/inspection.js';
+import { finding, type Finding } from '../../domain/checks/finding.js';
 
 export interface RecordState {
   readonly record: EntitlementReading | undefined;
@@ -32,20 +33,17 @@ export function withUnusableRecords(
   };
 }
 
-function needsUpgrade(text: string): Obstacle {
-  return {
-    kind: 'needs-upgrade',
-    text,
-    wayOut: 'install the newer pgcm on that host, and restart its services',
-  };
+function needsUpgrade(text: string): Finding {
+  return finding('needs-upgrade', '', text, 'install the newer pgcm on that host, and restart its services');
 }
 
-function unusable(why: string): Obstacle {
-  return {
-    kind: 'unusable-record',
-    text: `the primary cannot be moved or replaced: ${why}`,
-    wayOut: 'on the member whose data you want to keep (normally the primary), run: pgcm adopt NAME',
-  };
+function unusable(why: string): Finding {
+  return finding(
+    'unusable-record',
+    '',
+    `the primary cannot be moved or replaced: ${why}`,
+    'on the member whose data you want to keep (normally the primary), run: pgcm adopt NAME',
+  );
 }
 
 function withPrimaries(topology: Topology, names: readonly string[]): Topology {

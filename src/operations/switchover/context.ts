@@ -18,11 +18,11 @@ import type {
   RouteStore,
   TopologyStore,
 } from '../../domain/stores.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { CheckOptions } from '../../checks/findings/all.js';
 import { primaryNode, valueOf, type Facts, type Sources } from '../../checks/observe.js';
 import { Watched } from './watched.js';
+import type { Finding } from '../../domain/checks/finding.js';
 
 export interface SwitchoverOptions extends CheckOptions {
   readonly healthCheckTimeout: Milliseconds;

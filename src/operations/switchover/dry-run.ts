@@ -1,12 +1,12 @@
 import type { SwitchoverPlan } from '../../domain/cluster/switchover.js';
 import { expectedPause } from '../../checks/findings/etcd.js';
-import { describeWeighed } from '../../checks/findings/finding.js';
 import { valueOf } from '../../checks/observe.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
 import { examine } from './examine.js';
 import { exitStatus } from './outcome.js';
 import type { SwitchoverStep } from './pipeline.js';
+import { describeWeighed } from '../../domain/checks/finding.js';
 
 /** Runs the checks for a switchover, and describes the steps that it would take. Changes nothing. */
 export async function dryRun(

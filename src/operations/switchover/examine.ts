@@ -1,11 +1,9 @@
 import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { isOnLostHost } from '../../checks/findings/absent.js';
 import { blockingFindings, switchoverFindings } from '../../checks/findings/all.js';
-import { describeFinding } from '../../checks/findings/finding.js';
 import { unloggedFindings } from '../../checks/findings/losses.js';
 import { chooseTarget } from '../../checks/findings/standbys.js';
 import {
@@ -21,6 +19,8 @@ import { sleep } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './context.js';
 import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
+import { findingKinds, rowOf, type KindRow } from '../../domain/checks/finding-kinds.js';
+import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
 /**
  * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
@@ -102,31 +102,12 @@ function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove 
   };
 }
 
-/**
- * The kinds of findings that often disappear by themselves, and how long pgcm waits for each kind to disappear. For
- * example, after a failover, a standby needs about a second to become eligible for promotion. It can need several
- * seconds if the cluster manager has a long monitoring interval.
- */
-const settling: Readonly<Record<string, Milliseconds>> = {
-  'pending-action': 10_000,
-  'leftover-move': 20_000,
-  unreachable: 3_000,
-  'host-just-lost': 12_000,
-  'clients-held': 3_000,
-  'no-sync-standby': 5_000,
-  lag: 5_000,
-  'replay-lag': 5_000,
-  unfit: 5_000,
-  'slot-not-ready': 20_000,
-  'replication-shut-out': 3_000,
-};
-
 /** The primary ends the walsender of a dead host by itself, within this time. */
 const LOST_WALSENDER: Milliseconds = 5_000;
 
 function patienceFor({ kind, subject }: Finding, { facts }: SwitchoverContext): Milliseconds {
   const isLost = facts?.absent?.some(({ member, down }) => member === subject && down === 'host') === true;
-  return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (settling[kind] ?? 0);
+  return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (rowOf(kind).wait ?? 0);
 }
 
 const INTERVAL: Milliseconds = 300;
@@ -134,7 +115,7 @@ const INTERVAL: Milliseconds = 300;
 /** The longest time that `examineUntilSettled` takes. */
 export function settleTimeout(options: SwitchoverOptions): Milliseconds {
   return (
-    Math.max(...Object.values(settling)) +
+    Math.max(...Object.values<KindRow>(findingKinds).map(({ wait = 0 }) => wait)) +
     3 * (inspectionTimeout(options) + (options.patience ?? 0)) +
     REHEARSAL_TIMEOUT +
     2 * options.etcdTimeout
@@ -169,7 +150,7 @@ export async function examineUntilSettled(
   }
 }
 
-/** Appends "pgcm waited ..." to each blocking finding whose kind is listed in `settling`. */
+/** Appends "pgcm waited ..." to each blocking finding that pgcm has waited for. */
 function addWaited(
   context: SwitchoverContext,
   refusals: readonly Finding[],
@@ -177,7 +158,7 @@ function addWaited(
 ): readonly Finding[] {
   const span = formatDuration(Math.round(waited / 100) * 100);
   context.findings = context.findings.map((finding) =>
-    finding.kind in settling && refusals.includes(finding)
+    rowOf(finding.kind).wait !== undefined && refusals.includes(finding)
       ? { ...finding, text: `${finding.text}; pgcm waited ${span}, but the problem remained` }
       : finding,
   );

@@ -5,8 +5,8 @@ import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
-import { notice } from '../../checks/findings/finding.js';
 import { slackOf } from './pausing/pace.js';
+import { notice } from '../../domain/checks/finding.js';
 
 interface Task {
   readonly on: 'primary' | 'target';

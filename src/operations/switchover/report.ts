@@ -1,11 +1,11 @@
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
-import { describeFinding, describeWeighed } from '../../checks/findings/finding.js';
 import { addressOf } from '../../checks/observe.js';
 import type { SwitchoverContext } from './context.js';
 import type { SwitchoverOutcome } from './outcome.js';
 import type { PipelineResult } from './pipeline.js';
+import { describeFinding, describeWeighed } from '../../domain/checks/finding.js';
 
 export function reportOf(
   context: SwitchoverContext,

@@ -1,8 +1,6 @@
-import { describeFinding } from '../../checks/findings/finding.js';
 import { valueOf } from '../../checks/observe.js';
 import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Finding } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { holdsClients, type PauseState } from '../../domain/operations/upgrade.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -17,6 +15,7 @@ import { checkpoint } from './steps/checkpoint.js';
 import { lock } from './steps/lock.js';
 import { pause } from './steps/pause.js';
 import { writableNode } from './steps/release.js';
+import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
 /** The pause of a major upgrade: a switchover's steps, but the operation works in place of the move. */
 

@@ -1,5 +1,5 @@
-import { ask, valueOf, type Sources, type Timeouts } from '../../checks/observe.js';
-import { clusterStatus } from '../../checks/status.js';
+import { ask, valueOf, type Timeouts } from '../../checks/observe.js';
+import { clusterStatus, type StatusSources } from '../../checks/status.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Journal } from '../../domain/operations/operation.js';
@@ -26,7 +26,7 @@ import { makesClientsWait, type Live } from './live.js';
 import { SwitchoverTrack } from './switchover-track.js';
 import { WaitTrack } from './wait-track.js';
 
-export interface CollectorSources extends Pick<Sources, 'entitlements' | 'alarms' | 'etcdMembers'> {
+export interface CollectorSources extends Omit<StatusSources, 'apis'> {
   /** @param live its list of members says when to look for the endpoints again */
   readonly apis: (live: Live, signal: AbortSignal) => Promise<readonly NodeApi[]>;
   readonly routes: Pick<RouteStore, 'read' | 'follow'>;
@@ -130,7 +130,7 @@ export class Collector {
 
   async #check(signal: AbortSignal): Promise<CheckedStatus> {
     const { sources, timeouts } = this.#options;
-    const all: Sources = {
+    const all: StatusSources = {
       ...sources,
       apis: await sources.apis(this.#live, signal),
       proxies: {

@@ -1,6 +1,4 @@
 import { TEST_FLUSHES, type PreparationTask } from '../../../domain/cluster/preparation.js';
-import { describeWeighed, overridable } from '../../../checks/findings/finding.js';
-import type { Finding } from '../../../domain/cluster/switchover.js';
 import { hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import { formatDuration } from '../../../domain/spans.js';
@@ -10,6 +8,7 @@ import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { expectedMove } from './pace.js';
+import { describeWeighed, finding, type Finding } from '../../../domain/checks/finding.js';
 
 /** With such flushes, all default limits suffice. */
 const QUICK: Milliseconds = 10;
@@ -73,7 +72,7 @@ export function requireMoveFits(context: SwitchoverContext): void {
   const seconds = Math.ceil(expected / 1_000);
   refuseUnlessForced(
     context,
-    overridable(
+    finding(
       'pause-too-long',
       member,
       `${cause}, so clients could wait ${seconds}s, but ${option} is ${formatDuration(limit)}`,

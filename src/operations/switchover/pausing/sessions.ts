@@ -4,7 +4,6 @@ import type { OpenTransaction } from '../../../domain/checks/inspection.js';
 import type { ProxyListing } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { countSessions, sessionPids } from '../../../checks/findings/endpoints.js';
-import { notice } from '../../../checks/findings/finding.js';
 import { describeTransaction } from '../../../checks/findings/transactions.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
@@ -13,6 +12,7 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { transactionsOn } from './blockers.js';
 import { slackOf } from './pace.js';
+import { notice } from '../../../domain/checks/finding.js';
 
 const INTERVAL: Milliseconds = 10;
 

@@ -1,9 +1,9 @@
 import { events } from '../../../domain/events.js';
-import { describeFinding, describeWeighed } from '../../../checks/findings/finding.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { rehearsalKinds } from '../../../checks/findings/rehearsal.js';
+import { describeFinding, describeWeighed } from '../../../domain/checks/finding.js';
 
 /**
  * Refuses a switchover that could lose data. Without --force, it also refuses one that could cause long waits or errors

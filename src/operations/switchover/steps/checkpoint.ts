@@ -13,8 +13,8 @@ import { prepareFor, warmTarget } from '../preparations.js';
 import { measureFlushes, refuseUnlessForced, requireMoveFits } from '../pausing/forecast.js';
 import { describePatience } from '../slow-work.js';
 import { whileAdvancing, type Gauge } from '../../../util/time/advancing.js';
-import { overridable } from '../../../checks/findings/finding.js';
 import { retry } from '../../../util/time/retry.js';
+import { finding } from '../../../domain/checks/finding.js';
 
 /** After a longer checkpoint, another one is worth its time, as long as each is a third shorter than the last. */
 const SHORT: Milliseconds = 1_000;
@@ -54,7 +54,7 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
         const text = `the checkpoint has not ended, so clients would wait for the rest of it: ${why}`;
         refuseUnlessForced(
           context,
-          overridable(
+          finding(
             'checkpoint-unfinished',
             primary,
             text,

@@ -1,12 +1,12 @@
-import { notice } from '../../../checks/findings/finding.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
-import { reportedSteps, type Finding } from '../../../domain/cluster/switchover.js';
+import { reportedSteps } from '../../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { describePatience, whileMembersAdvance } from '../slow-work.js';
+import { notice, type Finding } from '../../../domain/checks/finding.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`

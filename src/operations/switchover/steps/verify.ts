@@ -1,10 +1,10 @@
-import { describeFinding, notice } from '../../../checks/findings/finding.js';
 import { describeFailures, failuresIn, sharesFailure } from '../../../checks/findings/rehearsal.js';
 import { ask, REHEARSAL_TIMEOUT, type Facts } from '../../../checks/observe.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
+import { describeFinding, notice } from '../../../domain/checks/finding.js';
 
 /** Repeats the rehearsal after the move, because a primary that its clients cannot use is no success. */
 export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({

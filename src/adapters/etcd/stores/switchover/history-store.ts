@@ -19,13 +19,17 @@ import {
 } from '../json-record.js';
 import { StoredRecord, whyNewer } from '../stored-record.js';
 import { keys } from '../keys.js';
+import type { FindingKind } from '../../../../domain/checks/finding-kinds.js';
 
 export const finding = object({
   weight: choice(
     ['forbids', 'overridable', 'notice'],
     'forbids: pgcm always refuses the failover. overridable: pgcm refuses the failover unless --force is set. notice: for information.',
   ),
-  kind: text(64, 'A stable, machine-readable identifier, such as no-quorum.'),
+  kind: text(64, 'A stable, machine-readable identifier, such as no-quorum.') as z.ZodType as z.ZodType<
+    FindingKind,
+    string
+  >,
   subject: text(
     256,
     'The host, proxy or member that the finding is about. Empty if it is about the whole cluster.',

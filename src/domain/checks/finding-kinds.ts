@@ -1,0 +1,161 @@
+import type { Milliseconds } from '../time.js';
+
+/** `critical` is worth waking somebody. */
+export type Severity = 'critical' | 'warning';
+
+/** The most that a kind of finding can weigh. A command that has no weight here does not look for it. */
+export interface KindRow {
+  /** `needed`: a problem, but only a note on a standby that would not be promoted. `unknown`: a check got no answer. */
+  readonly status?: 'problem' | 'needed' | 'unknown' | 'note';
+  /** `target`: overridable on the next primary, and a notice elsewhere, because the move may be the cure. */
+  readonly switchover?: 'forbids' | 'overridable' | 'target' | 'notice';
+  /** For Prometheus and for notifications. Each problem needs one, or the reason why it has none. */
+  readonly alert?: Severity | { readonly none: string };
+  /** Whether a healthy cluster has this for a moment, as after a switchover. `pgcm status` then looks again. */
+  readonly transient?: true;
+  /** How long a switchover waits for it to end. */
+  readonly wait?: Milliseconds;
+}
+
+/** docs/reference/findings.md says what each kind means. */
+// prettier-ignore
+export const findingKinds = {
+  // The cluster manager
+  'no-quorum': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'no-primary': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'two-primaries': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'two-writers': { status: 'problem', alert: 'critical' },
+  'nobody-entitled': { status: 'problem', alert: 'critical' },
+  'unusable-record': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'needs-upgrade': { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  maintenance: { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  'manager-silent': { switchover: 'forbids' },
+  'failed-action': { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  'pending-action': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 10_000 },
+  'unclean-node': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'unsupported-agent': { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  preference: { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  ban: { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  'no-access': { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  'scheduled-switchover': { status: 'problem', switchover: 'forbids', alert: { none: 'it is planned work' } },
+  'strict-mode': { switchover: 'notice' },
+  nosync: { switchover: 'notice' },
+  // Hosts and members
+  'member-down': { status: 'problem', alert: 'warning', transient: true },
+  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
+  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning' },
+  'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
+  unreachable: { switchover: 'forbids', wait: 3_000 },
+  unhealthy: { switchover: 'forbids' },
+  'not-inspected': { switchover: 'forbids' },
+  'host-down': { switchover: 'notice' },
+  'host-just-lost': { switchover: 'overridable', wait: 12_000 },
+  'supervise-down': { switchover: 'notice' },
+  'standby-down': { switchover: 'overridable' },
+  'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical' },
+  'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning' },
+  'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true },
+  'second-machine': { status: 'note' },
+  'returned-host': { status: 'note' },
+  'needless-failovers': { status: 'note' },
+  // Commits and replication
+  'commits-wait': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true },
+  'read-only': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000 },
+  'not-a-candidate': { switchover: 'forbids' },
+  unfit: { status: 'needed', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000 },
+  lag: { switchover: 'forbids', wait: 5_000 },
+  'stale-walsender': { switchover: 'forbids' },
+  'replay-paused': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'replay-lag': { status: 'needed', switchover: 'target', alert: 'warning', wait: 5_000 },
+  'weak-commit': { status: 'note', switchover: 'notice' },
+  slot: { status: 'note', switchover: 'notice', alert: 'warning' },
+  'slot-not-ready': { status: 'note', switchover: 'target', wait: 20_000 },
+  // Configuration
+  'config-error': { status: 'problem', switchover: 'overridable', alert: 'critical' },
+  'hba-refuses': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'hba-differs': { status: 'note', switchover: 'notice' },
+  'pending-restart': { status: 'note', switchover: 'notice' },
+  'settings-differ': { status: 'note', switchover: 'notice' },
+  'member-setting': { status: 'note' },
+  'not-checked': { status: 'needed', switchover: 'notice', alert: 'warning', transient: true },
+  // The rehearsal
+  'clients-shut-out': { status: 'needed', switchover: 'target', alert: 'critical', transient: true },
+  'replication-shut-out': { status: 'needed', switchover: 'target', alert: 'critical', transient: true, wait: 3_000 },
+  'database-shut': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'library-missing': { status: 'needed', switchover: 'target', alert: 'warning' },
+  'promotion-fails': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'cannot-follow': { status: 'problem', switchover: 'overridable', alert: 'critical' },
+  'not-rehearsed': { status: 'needed', switchover: 'notice', alert: 'warning' },
+  // Disks and backups
+  'disk-fault': { status: 'problem', switchover: 'notice', alert: 'critical' },
+  'disk-slow': { status: 'note', switchover: 'notice' },
+  'disk-full': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'archive-failing': { status: 'note', switchover: 'notice', alert: 'warning' },
+  'archive-slow': { status: 'note', switchover: 'notice' },
+  backup: { status: 'problem', alert: 'warning' },
+  // etcd
+  'etcd-silent': { status: 'unknown', switchover: 'forbids', alert: 'critical' },
+  'etcd-alarm': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'etcd-member-down': { status: 'problem', alert: 'warning' },
+  'etcd-majority': { status: 'problem', alert: 'warning' },
+  'etcd-unreached': { status: 'needed', alert: 'critical' },
+  'etcd-link': { status: 'problem', alert: 'warning' },
+  unreadable: { status: 'unknown', alert: 'warning' },
+  'no-route': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  // PgBouncer and the proxies
+  'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000 },
+  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical' },
+  'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical' },
+  'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning' },
+  'unread-proxy': { switchover: 'overridable' },
+  'pause-failed': { status: 'problem', alert: 'warning' },
+  'session-pooling': { switchover: 'overridable' },
+  'query-wait-timeout': { switchover: 'overridable' },
+  'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning' },
+  'endpoint-full': { status: 'note' },
+  'connections-used': { status: 'problem', alert: 'critical' },
+  'pools-too-large': { status: 'note' },
+  'reserved-name': { status: 'note' },
+  'prepared-statements': { status: 'note' },
+  'needs-session': { status: 'note' },
+  'virtual-address': { status: 'note', alert: 'warning' },
+  // Updates, certificates and planned work
+  'mixed-program': { status: 'problem', alert: 'critical' },
+  'exposed-program': { status: 'note' },
+  'old-code': { status: 'note' },
+  'builds-differ': { status: 'note', switchover: 'notice' },
+  'sort-order': { status: 'problem', alert: 'critical' },
+  'stale-indexes': { status: 'problem', alert: 'warning' },
+  certificate: { status: 'problem', alert: 'warning' },
+  'ca-change': { status: 'note' },
+  turn: { status: 'note' },
+  operation: { status: 'note' },
+  moving: { status: 'problem', alert: { none: 'it is planned work' } },
+  // A switchover itself
+  'leftover-move': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 20_000 },
+  'leftover-request': { status: 'problem', alert: 'critical' },
+  'leftover-pause': { status: 'problem', alert: 'critical' },
+  'lock-held': { switchover: 'forbids' },
+  'application-host': { switchover: 'forbids' },
+  blocker: { switchover: 'overridable' },
+  'no-role': { switchover: 'overridable' },
+  'pause-too-long': { switchover: 'overridable' },
+  'checkpoint-unfinished': { switchover: 'overridable' },
+  'no-history': { switchover: 'notice' },
+  sessions: { switchover: 'notice' },
+  'session-aborted': { switchover: 'notice' },
+  'not-prepared': { switchover: 'notice' },
+  'forced-handover': { switchover: 'notice' },
+  'logical-slots': { switchover: 'notice' },
+  'base-backup': { switchover: 'notice' },
+  'unlogged-tables': { switchover: 'notice' },
+} satisfies Record<string, KindRow>;
+
+export type FindingKind = keyof typeof findingKinds;
+
+const OF_NEWER_RELEASE: KindRow = { status: 'problem', switchover: 'forbids', alert: 'warning' };
+
+export const rowOf = (kind: string): KindRow =>
+  Object.hasOwn(findingKinds, kind) ? findingKinds[kind as FindingKind] : OF_NEWER_RELEASE;

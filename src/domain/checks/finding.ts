@@ -1,0 +1,45 @@
+import { oneLine } from '../one-line.js';
+import { rowOf, type FindingKind } from './finding-kinds.js';
+
+/** Something that a check has found, for `pgcm status` or for a switchover. */
+export interface Finding {
+  /** `forbids` refuses a switchover, and `overridable` does so without --force. A `notice` is never a problem. */
+  readonly weight: 'forbids' | 'overridable' | 'notice';
+  readonly kind: FindingKind;
+  /** The host, proxy or member concerned. Empty if the finding applies to the whole cluster. */
+  readonly subject: string;
+  readonly text: string;
+  /** What the administrator can do. May be empty for a notice. */
+  readonly wayOut: string;
+}
+
+/** A finding with the full weight of its kind. src/checks/findings/all.ts lowers it where the table says so. */
+export function finding(kind: FindingKind, subject: string, text: string, wayOut = ''): Finding {
+  const { status = 'note', switchover = 'notice' } = rowOf(kind);
+  const weight = switchover === 'notice' && status !== 'note' ? 'forbids' : switchover;
+  return { weight: weight === 'target' ? 'overridable' : weight, kind, subject, text, wayOut };
+}
+
+/** A harmless case of its kind. */
+export const notice: typeof finding = (...parts) => asNotice(finding(...parts));
+
+export const asNotice = (found: Finding): Finding => ({ ...found, weight: 'notice' });
+
+/**
+ * Formats the finding as a single line. The text can quote input from a database client, such as an SQL statement. If
+ * pgcm printed the line breaks in this input, the client could forge lines in pgcm's output.
+ */
+export function describeFinding({ subject, text, wayOut }: Finding): string {
+  const what = subject === '' ? text : `${subject}: ${text}`;
+  return oneLine(wayOut === '' ? what : `${what} (${wayOut})`);
+}
+
+/**
+ * Like `describeFinding`, but the line starts with the finding's severity (`weight`). If --force was given (`forced`),
+ * an overridable finding does not block the switchover, so it is shown without `wayOut`.
+ */
+export function describeWeighed(found: Finding, forced: boolean): string {
+  return forced && found.weight === 'overridable'
+    ? `overridden by --force: ${describeFinding({ ...found, wayOut: '' })}`
+    : `${found.weight}: ${describeFinding(found)}`;
+}

@@ -1,4 +1,4 @@
-import { nextHosts, type MoveIn } from '../domain/move/move-in.js';
+import { nextHosts, type MoveIn, isUnderWay } from '../domain/move/move-in.js';
 import { levelOf } from '../domain/checks/verdict.js';
 import { asNotice, finding, type Finding } from '../domain/checks/finding.js';
 
@@ -22,9 +22,7 @@ export function duringMove(
       `${command} has not finished`,
       `run ${command} on ${next.join(' and ')}`,
     );
-    // Two members are a cluster, and the missing host may be lost for good.
-    if (move.direction === 'in' && move.members.filter(({ isSetUp }) => isSetUp).length > 1)
-      return [asNotice(moving), ...all];
+    if (!isUnderWay(move)) return [asNotice(moving), ...all];
     return [moving, ...all.map((one) => (levelOf(one) === 'note' ? one : { ...one, wayOut: '' }))];
   }
   if (move.direction === 'back' || isNativeHost) return all;

@@ -26,7 +26,7 @@ import { memberApi } from './member-api.js';
 import type { NodeAnswer, NodeFacts } from './node-facts.js';
 import { askWhileUp, type NodeQuestion } from './slow-node.js';
 import type { Twin } from '../domain/cluster/twin.js';
-import type { CaChange, HostReport, HostReports } from '../domain/operations/upkeep.js';
+import type { HostReport, HostReports } from '../domain/operations/upkeep.js';
 import type { Voter } from '../domain/checks/rehearsal.js';
 
 /** What each value in etcd is called in messages. */
@@ -61,7 +61,6 @@ export interface Facts {
   /** Only `pgcm status` reads these three. */
   readonly twins?: NodeAnswer<readonly Twin[]>;
   readonly hosts?: NodeAnswer<readonly HostReport[]>;
-  readonly caChange?: NodeAnswer<CaChange | undefined>;
   /** Undefined if this host cannot ask them. */
   readonly voters: NodeAnswer<readonly Voter[] | undefined>;
   /** Some versions of etcd show their alarms only to root, so a failure to read them is not reported. */
@@ -84,7 +83,6 @@ export interface Sources {
   readonly lookout?: AbsenceLookout | undefined;
   readonly hosts?: HostReports;
   readonly twins?: (signal: AbortSignal) => Promise<readonly Twin[]>;
-  readonly certificates?: { caChange(signal: AbortSignal): Promise<CaChange | undefined> };
   /** When the CA in this host's own file expires. */
   readonly authorityExpires?: () => Date | undefined;
 }
@@ -117,10 +115,9 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     work: (store: S, on: AbortSignal) => Promise<T>,
   ): Promise<NodeAnswer<T>> => ask(store && ((on) => work(store, on)), 'etcd', timeouts.etcd, signal);
   const coordinating = read(sources.coordination, (store, on) => store.read(on));
-  const [twins, hosts, caChange, alarms, { nodes, absent }, ...answers] = await Promise.all([
+  const [twins, hosts, alarms, { nodes, absent }, ...answers] = await Promise.all([
     read(sources.twins, (list, on) => list(on)),
     read(sources.hosts, (store, on) => store.list(on)),
-    read(sources.certificates, (store, on) => store.caChange(on)),
     read(sources.alarms, (store, on) => store.list(on)),
     attendance(sources, coordinating, timeouts, signal),
     read(sources.routes, (store, on) => store.read(on)),
@@ -149,7 +146,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
     coordination,
     voters,
     alarms,
-    ...(sources.hosts && { hosts, caChange }),
+    ...(sources.hosts && { hosts }),
     ...(sources.twins && { twins }),
   };
 }

@@ -16,7 +16,9 @@ export function operationNotes({
   const update = `PostgreSQL, an extension or a library was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
   const work = [
     ...unfinished(operations).map((operation) => {
-      const [{ id, by, phase, at }, summary] = [operation, titleOf(operation)];
+      const [{ id, by, phase, at, waitsFor }, summary] = [operation, titleOf(operation)];
+      if (phase === '' && waitsFor !== '')
+        return `"${summary}" waits for another job. To cancel it, run: pgcm cancel ${id}`;
       return phase === '' && at !== undefined
         ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
         : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;

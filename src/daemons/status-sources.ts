@@ -1,7 +1,6 @@
 import { etcdAlarms } from '../adapters/etcd/alarms.js';
 import type { Etcd } from '../adapters/etcd/client/client.js';
 import { readReturned } from '../adapters/etcd/stores/cluster/recovery-records.js';
-import { EtcdCertificateStore } from '../adapters/etcd/stores/hosts/certificate-store.js';
 import { EtcdHostReports } from '../adapters/etcd/stores/hosts/host-reports.js';
 import { EtcdMoveInStore } from '../adapters/etcd/stores/hosts/move-in-store.js';
 import { readTwins } from '../adapters/etcd/stores/hosts/twins.js';
@@ -43,7 +42,6 @@ export function statusSources(
     etcdMembers: { voters: (signal) => askVoters(etcd, signal) },
     alarms: etcdAlarms(etcd),
     hosts: new EtcdHostReports(etcd),
-    certificates: new EtcdCertificateStore(etcd),
     authorityExpires: () => authorityEnd(tls?.cert, tls?.ca),
     twins: (signal) => readTwins(etcd, signal),
     moveIn: (signal) => new EtcdMoveInStore(etcd).read(signal),

@@ -70,6 +70,7 @@ export interface LockHolder {
   readonly pid: number;
   /** An RFC 3339 timestamp, used only for display. */
   readonly since: string;
+  readonly isCancelled?: boolean | undefined;
 }
 
 /**
@@ -94,6 +95,8 @@ export interface HeldLock {
    * needs the lock.
    */
   readonly lost: AbortSignal;
+  /** Aborted by `pgcm cancel`. The lock stays. */
+  readonly cancelled?: AbortSignal;
   /** @throws PgcmError if etcd does not confirm the release */
   release(signal: AbortSignal): Promise<void>;
 }

@@ -1,4 +1,4 @@
-import { AFTER_MOVE, MOVED_BACK } from '../domain/operations/operation.js';
+import { endingOf } from '../domain/operations/operation.js';
 import type { Milliseconds } from '../domain/time.js';
 import { end, has, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
 
@@ -35,17 +35,22 @@ export function untilMoved(world: World, wanted = ''): Next | undefined {
   if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted', world.members);
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
   if (to === operation.to) return { kind: 'switchover', to, hasMoved: false };
-  return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, { to });
+  return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, {
+    to,
+    ending: undefined,
+  });
 }
 
-function stopIfFailedAfterMove({ operation: { failure, summary }, primary }: World): Next | undefined {
-  if (!failure.startsWith(AFTER_MOVE)) return undefined;
+function stopIfFailedAfterMove({ operation, primary }: World): Next | undefined {
+  const { failure, summary } = operation;
+  if (endingOf(operation) !== 'failed-after-move') return undefined;
   return end('stopped', `${primary} is the primary now, but ${failure}. "${summary}" has gone no further`);
 }
 
 /** The text for the step after `untilMoved`. It is empty unless something else has moved the primary. */
-export function moveNote({ operation: { failure }, primary }: World): string {
-  return failure === '' || failure === MOVED_BACK
+export function moveNote({ operation, primary }: World): string {
+  const { failure } = operation;
+  return failure === '' || endingOf(operation) === 'done'
     ? ''
     : `${primary} has become the primary, but not by a complete switchover: ${failure}`;
 }
@@ -68,15 +73,15 @@ const MOST_REFUSALS = 3;
 const REFUSED = 'the switchover was refused, and pgcm tries again';
 
 /** Only a switchover that has not got as far as pausing clients is repeated. */
-function afterFailure({ operation: { phase, from, failure, steps }, waited }: World): Next {
-  const refusals = steps.filter((text) => text.startsWith(REFUSED)).length;
-  if (!/^(check|lock):/.test(failure) || refusals + 1 >= MOST_REFUSALS) {
+function afterFailure({ operation, waited }: World): Next {
+  const { phase, from, failure, refusals = 0 } = operation;
+  if (endingOf(operation) !== 'refused' || refusals + 1 >= MOST_REFUSALS) {
     // The --force of an operation never overrides the checks of its switchover.
     const why = failure.replace(/use --force$/, 'run: pgcm failover --force');
     return end('stopped', `the primary is still ${from}: ${why}`);
   }
   if (waited < REFUSAL_PAUSE) return wait('pgcm can try the switchover again');
-  return step(phase, `${REFUSED}: ${failure}`, { failure: '' });
+  return step(phase, `${REFUSED}: ${failure}`, { failure: '', ending: undefined, refusals: refusals + 1 });
 }
 
 export const SWITCHOVER_EFFECT =

@@ -9,8 +9,9 @@ import { restart } from './kinds/restart.js';
 import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
-import { answerOf, end, has, named, orders, present, reportOf, step, waitAtMost } from './planning.js';
+import { answerOf, end, has, named, orders, present, reportOf, step, waitAtMost, wait } from './planning.js';
 import type { Next, Planner, World } from './planning.js';
+import { describeJob, isBrief, type ClusterJob } from '../domain/operations/jobs.js';
 
 /** To add an operation, write one file in kinds/, and add it here. */
 const planners: Readonly<Record<string, Planner | undefined>> = {
@@ -47,6 +48,12 @@ export function plan(world: World): Next {
         `revision ${world.spec.revision} is stored, but no member was restarted: ${next.message}`,
       )
     : next;
+}
+
+/** What an operation does instead of its next step, if another job is in the way of that. */
+export function planBehind({ phase }: World['operation'], other: ClusterJob): Next {
+  if (isBrief(other)) return wait(`another job has ended: ${describeJob(other)}`);
+  return end(phase === '' ? 'refused' : 'stopped', describeJob(other));
 }
 
 function choose(world: World): Next {

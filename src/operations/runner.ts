@@ -5,13 +5,21 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
-import { flagsAfter, isDryRun, MOVED_BACK, running, unfinished } from '../domain/operations/operation.js';
+import {
+  flagsAfter,
+  isDryRun,
+  MOVED_BACK,
+  running,
+  unfinished,
+  attemptOf,
+} from '../domain/operations/operation.js';
 import type {
   Journal,
   Leadership,
   Operation,
   OperationStore,
   SwitchoverJob,
+  SwitchoverResult,
 } from '../domain/operations/operation.js';
 import { EMPTY_SPEC, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -21,10 +29,11 @@ import { sleep, withEither } from '../util/time/deadline.js';
 import { LogOnce } from '../util/tasks/log-once.js';
 import type { Service } from '../util/tasks/service-group.js';
 import { WakeUp } from '../util/tasks/wake-up.js';
-import { plan } from './plan.js';
+import { plan, planBehind } from './plan.js';
 import type { Next, World } from './planning.js';
 import type { HostReports } from '../domain/operations/upkeep.js';
 import { Advances } from '../util/time/advances.js';
+import { BusyError, jobInWay, jobsIn, operationJob } from '../domain/operations/jobs.js';
 
 export interface RunnerOptions {
   readonly member: string;
@@ -38,8 +47,8 @@ export interface RunnerOptions {
   readonly store: Pick<OperationStore, 'lead'>;
   readonly journal: Pick<Journal, 'add' | 'addVersion'>;
   readonly hosts?: HostReports;
-  /** Runs a switchover to its end. Resolves with the reason if it has failed, and otherwise with ''. */
-  readonly switchover: (job: SwitchoverJob, flags: readonly string[]) => Promise<string>;
+  /** Runs a switchover to its end. */
+  readonly switchover: (job: SwitchoverJob, flags: readonly string[]) => Promise<SwitchoverResult>;
   readonly pauser: () => Promise<Pauser>;
   /** Whether the option sync-mode of this host is strict. */
   readonly strict: boolean;
@@ -111,7 +120,7 @@ export class OperationRunner implements Service {
 
   /** @returns false if no operation is due */
   async #turn(leadership: Leadership, signal: AbortSignal): Promise<boolean> {
-    const { shared, coordination } = this.#options;
+    const { shared, coordination, log } = this.#options;
     // Clients wait during a move, and every request to etcd costs them time.
     if ((shared.coordination?.moves.length ?? 0) > 0)
       return (await this.#wake.wait(INTERVAL, signal)) !== 'aborted';
@@ -124,16 +133,26 @@ export class OperationRunner implements Service {
     const rival = isDryRun(operation)
       ? unfinished(known.operations).find((one) => !isDryRun(one) && isDue(one))
       : undefined;
-    const next = plan({ ...this.#world(operation, known), hosts, rival });
-    const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
-    const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
-    const after = await this.#carryOut(told, next, signal);
-    const spec = 'spec' in next ? next.spec : undefined;
-    if (after !== operation) {
-      await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
-      await leadership.write(operation, after, spec, signal, next.record && { next: next.record, expected });
+    const take = async (next: Next): Promise<void> => {
+      const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
+      const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
+      const after = await this.#carryOut(told, next, signal);
+      const spec = 'spec' in next ? next.spec : undefined;
+      if (after !== operation) {
+        await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
+        const record = next.record && { next: next.record, expected };
+        const isStored = await leadership.write(operation, after, spec, signal, record);
+        if (isStored && next.kind === 'step' && next.text !== '')
+          log.info(events.operationStep, { id: operation.id, operation: operation.summary }, next.text);
+      }
+      if (next.kind === 'wait') await this.#wake.wait(INTERVAL, signal);
+    };
+    try {
+      await take(plan({ ...this.#world(operation, known), hosts, rival }));
+    } catch (error) {
+      if (!(error instanceof BusyError)) throw error;
+      await take(planBehind(operation, error.job));
     }
-    if (next.kind === 'wait') await this.#wake.wait(INTERVAL, signal);
     return true;
   }
 
@@ -176,7 +195,6 @@ export class OperationRunner implements Service {
       case 'wait':
         return next.what === operation.waitsFor ? operation : { ...operation, waitsFor: next.what };
       case 'step':
-        if (next.text !== '') log.info(events.operationStep, fields, next.text);
         return { ...operation, ...next.change, steps: [...operation.steps, next.text], waitsFor: '' };
       case 'pause':
         this.#pauser ??= await this.#options.pauser();
@@ -184,14 +202,14 @@ export class OperationRunner implements Service {
         return operation;
       case 'switchover': {
         // A switchover must not stop halfway, so it goes on if this process ends.
-        const attempt = `${operation.id}.${operation.steps.length}`;
+        const attempt = attemptOf(operation);
         const job = { kind: next.hasMoved ? 'result' : 'move', to: next.to, attempt } as const;
-        const failure = await unlessAborted(switchover(job, operation.flags), signal);
-        return { ...operation, failure: failure || MOVED_BACK, steps: [...operation.steps, ''] };
+        const { failure, ending } = await unlessAborted(switchover(job, operation.flags), signal);
+        return { ...operation, ending, failure: failure || MOVED_BACK, steps: [...operation.steps, ''] };
       }
       case 'trial':
       case 'rehearsal': {
-        const failure = await unlessAborted(switchover(next, operation.flags), signal);
+        const { failure } = await unlessAborted(switchover(next, operation.flags), signal);
         return { ...operation, failure, flags: flagsAfter(next, operation.flags) };
       }
       case 'end': {
@@ -234,7 +252,10 @@ export class OperationRunner implements Service {
 /** The operation to work on. One that is cancelled ends at once, even while another runs. */
 function dueIn(known: Coordination | undefined): Operation | undefined {
   const open = unfinished(known?.operations);
-  return open.find(({ isCancelled }) => isCancelled) ?? running(open) ?? open.find(isDue);
+  const due = open.filter(isDue);
+  // A new setting may be the cure for the host that an earlier operation waits for.
+  const free = due.find((one) => jobInWay(operationJob(one), jobsIn(known ?? {})) === undefined);
+  return open.find(({ isCancelled }) => isCancelled) ?? running(open) ?? free ?? due[0];
 }
 
 const isDue = ({ at }: Operation): boolean => at === undefined || Date.parse(at) <= Date.now();

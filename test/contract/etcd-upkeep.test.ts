@@ -11,8 +11,10 @@ import { EtcdTurnStore } from '../../src/adapters/etcd/stores/hosts/turn-store.j
 import { keyId } from '../../src/util/crypto/seal.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { begins, masterKey, takerPairs } from '../support/job-takers.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, forever } from './etcd-support.js';
+import { cancelSwitchover, EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';
 
 let servers: EtcdServers;
 let etcd: Etcd;
@@ -39,6 +41,26 @@ describe('the turn to go down', () => {
     await store.release(first, forever);
     assert.equal(await store.take({ host: 'd', what: 'reboots' }, 2_000, forever), undefined);
     await eventually(async () => (await store.read(forever)) === undefined, { limit: 30_000, every: 200 });
+  });
+});
+
+describe('jobs', () => {
+  it('of two that exclude each other and ask at once, exactly one begins', async () => {
+    for (const [one, other, expected] of takerPairs) {
+      const own = etcd.within(`/${one}-${other}`);
+      const results = await Promise.all([begins(one, own), begins(other, own)]);
+      assert.equal(results.filter(Boolean).length, expected, `${one} and ${other}`);
+    }
+  });
+
+  it('a switchover that is cancelled keeps its lock until it gives it back', async () => {
+    const holder = { id: 's1', host: 'a', pid: 1, since: '' };
+    const held = await new EtcdFailoverLock(etcd, masterKey, new FakeLog()).acquire(holder, forever);
+    await cancelSwitchover(etcd, masterKey, 's1', forever);
+    await eventually(() => held.cancelled?.aborted === true);
+    assert.equal(held.lost.aborted, false);
+    await held.release(forever);
+    assert.deepEqual((await etcd.getPrefix(`${masterKey}/`, forever)).kvs, []);
   });
 });
 

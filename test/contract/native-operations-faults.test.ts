@@ -54,7 +54,7 @@ describe('an operation whose planner or member is killed', () => {
       ...{ at: undefined, members: [], flags: ['restart'] },
       ...{ proposal: { ...spec, settings: { max_connections: String(limit) } }, ...request },
     });
-    await new EtcdOperationStore(etcd).request(operation, forever);
+    await new EtcdOperationStore(etcd, '/master').request(operation, forever);
     await eventually(() => last?.outcome !== undefined, { limit: 180_000, every: 50 })
       .catch(() => assert.fail(`${JSON.stringify(last)}\n${cluster.story()}`))
       .finally(() => ended.abort());

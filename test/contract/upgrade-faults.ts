@@ -58,7 +58,7 @@ async function run(
     ...{ at: undefined, members: [], flags, proposal: undefined },
     upgrade: { version: Number(NEW), limit: LIMIT, predicted: 0 },
   });
-  await new EtcdOperationStore(etcd).request(operation, forever);
+  await new EtcdOperationStore(etcd, '/master').request(operation, forever);
   await eventually(() => last?.outcome !== undefined, { limit: 240_000, every: 50 })
     .catch(() => assert.fail(`${JSON.stringify(last)}\n${cluster.story()}`))
     .finally(() => ended.abort());

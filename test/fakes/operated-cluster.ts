@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import {
-  AFTER_MOVE,
   flagsAfter,
   MOVED_BACK,
   NO_REPORT,
@@ -10,6 +9,7 @@ import {
   type Operation,
   type Outcome,
   type Request,
+  type SwitchoverResult,
 } from '../../src/domain/operations/operation.js';
 import {
   configurationOf,
@@ -41,8 +41,8 @@ export class SimulatedCluster {
   late = 0;
   /** This member rejects every setting when it tries it. */
   failsOn = '';
-  /** The next switchovers fail with these messages. */
-  failures: string[] = [];
+  /** The next switchovers fail in these ways. */
+  failures: SwitchoverResult[] = [];
   /** What the checks of a switchover refuse. */
   refusals: { readonly subject: string; readonly text: string }[] = [];
   /** What the rehearsal finds about a member that was restarted. */
@@ -87,8 +87,7 @@ export class SimulatedCluster {
       const { steps } = this.#operation;
       if (next.kind === 'step')
         this.#operation = { ...this.#operation, ...next.change, steps: [...steps, next.text] };
-      if (next.kind === 'switchover' && next.hasMoved)
-        this.#operation = { ...this.#operation, failure: NO_REPORT };
+      if (next.kind === 'switchover' && next.hasMoved) this.#operation = { ...this.#operation, ...NO_REPORT };
       else if (next.kind === 'switchover') this.#switchOver(next.to);
       if (next.kind === 'trial' || next.kind === 'rehearsal') {
         const failure =
@@ -175,9 +174,9 @@ export class SimulatedCluster {
   }
 
   #switchOver(to: string): void {
-    const failure = this.failures.shift();
-    this.#operation = { ...this.#operation, failure: failure ?? MOVED_BACK };
-    if (failure?.startsWith(AFTER_MOVE) === false) return;
+    const { ending = 'done', failure = MOVED_BACK } = this.failures.shift() ?? {};
+    this.#operation = { ...this.#operation, ending, failure };
+    if (ending === 'refused' || ending === 'failed') return;
     this.actions.push(`switchover ${to}`);
     this.#member(this.#primary).stopped = 2;
     this.#promote(to);

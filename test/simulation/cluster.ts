@@ -17,6 +17,7 @@ import { runSupervise } from './member.js';
 import { runProxy } from './proxy.js';
 import { Unit, type Main } from './world/unit.js';
 import { Process, type Host, type World } from './world/world.js';
+import { NO_REPORT, type SwitchoverResult } from '../../src/domain/operations/operation.js';
 
 /** What a scenario does not leave to the seed. */
 export interface Shape {
@@ -164,10 +165,10 @@ export class Cluster {
   }
 
   /** Like src/cli/switchover/switchover-child.ts, but without the dry runs before a move. */
-  async #switchover(host: Host, job: SwitchoverJob): Promise<string> {
-    if (job.kind === 'trial' || job.kind === 'rehearsal') return '';
-    const failure = await this.command(host, 'failover', (command) => moveForOperation(command, job));
-    return failure ?? 'pgcm failover has ended without a report';
+  async #switchover(host: Host, job: SwitchoverJob): Promise<SwitchoverResult> {
+    if (job.kind === 'trial' || job.kind === 'rehearsal') return { ending: 'done', failure: '' };
+    const result = await this.command(host, 'failover', (command) => moveForOperation(command, job));
+    return result ?? NO_REPORT;
   }
 
   #followEtcd(): void {

@@ -9,6 +9,8 @@ import {
   NO_REPORT,
   type Request,
   type SwitchoverJob,
+  idInAttempt,
+  type SwitchoverResult,
 } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, type Spec } from '../../src/domain/operations/spec.js';
 import type { SwitchoverPlan, SwitchoverReport } from '../../src/domain/cluster/switchover.js';
@@ -17,11 +19,7 @@ import { EtcdHistoryStore } from '../../src/adapters/etcd/stores/switchover/hist
 import { EtcdLockView } from '../../src/adapters/etcd/stores/switchover/lock-view.js';
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { createCluster } from '../../src/member/act/create.js';
-import {
-  failureOf,
-  idInAttempt,
-  resultOfAttempt,
-} from '../../src/operations/switchover/attempt-of-operation.js';
+import { resultOf, resultOfAttempt } from '../../src/operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
 import { dryRun } from '../../src/operations/switchover/dry-run.js';
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
@@ -82,18 +80,18 @@ export async function planSwitchover(command: Started, to: string): Promise<Swit
   return dryRun(await contextOf(command, to, randomUUID()), switchoverSteps, command.signal);
 }
 
-/** The process that the planner starts to move the primary. @returns why it has failed, or '' */
+/** The process that the planner starts to move the primary. */
 export async function moveForOperation(
   command: Started,
   { kind, to, attempt = '' }: Extract<SwitchoverJob, { kind: 'move' | 'result' }>,
-): Promise<string> {
+): Promise<SwitchoverResult> {
   const { config, etcd, signal } = command;
   const lockView = new EtcdLockView(etcd, config['etcd-postgres-master-key']);
   const begin = (): Promise<SwitchoverReport> =>
     switchOver(command, to, idInAttempt(attempt, randomUUID().slice(0, 8)));
   const sources = { lockView, history: new EtcdHistoryStore(etcd) };
   const report = await resultOfAttempt(sources, attempt, kind === 'move' ? begin : undefined, signal);
-  return report === undefined ? NO_REPORT : failureOf(report);
+  return report === undefined ? NO_REPORT : resultOf(report);
 }
 
 async function contextOf(command: Started, to: string, id: string): Promise<SwitchoverContext> {
@@ -115,6 +113,6 @@ export async function request(
     ...{ ...wish, members: [], proposal: change?.(spec), at: undefined },
     ...{ id: randomBytes(4).toString('hex'), by: 'root', requestedAt: new Date().toISOString() },
   });
-  await new EtcdOperationStore(etcd).request(operation, signal);
+  await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).request(operation, signal);
   return operation.id;
 }

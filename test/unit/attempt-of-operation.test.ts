@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { AFTER_MOVE } from '../../src/domain/operations/operation.js';
+import {
+  AFTER_MOVE,
+  idInAttempt,
+  endingOf,
+  MOVED_BACK,
+  NOT_BEGUN,
+} from '../../src/domain/operations/operation.js';
 import type { FoundLock } from '../../src/domain/stores.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import {
-  failureOf,
-  idInAttempt,
+  resultOf,
   resultOfAttempt,
   type AttemptSources,
 } from '../../src/operations/switchover/attempt-of-operation.js';
@@ -58,7 +63,17 @@ describe('the switchover of an operation whose planner has changed', () => {
       failed,
     );
     assert.equal(await resultOfAttempt(cluster, 'op.3', undefined, never), failed);
-    assert.equal(failureOf(failed), `${AFTER_MOVE}why`);
+    assert.deepEqual(resultOf(failed), { ending: 'failed-after-move', failure: `${AFTER_MOVE}why` });
+  });
+
+  it('counts as refused by the step that has failed, whatever the message says', () => {
+    const after = (name: string) => resultOf({ ...refused, steps: [{ name, ms: 1, error: 'why' }] }).ending;
+    assert.deepEqual(['check', 'lock', 'pause'].map(after), ['refused', 'refused', 'failed']);
+  });
+
+  it('keeps its ending if the planner of an earlier release has stored it', () => {
+    const endings = [MOVED_BACK, `${AFTER_MOVE}why`].map((failure) => endingOf({ ...NOT_BEGUN, failure }));
+    assert.deepEqual(endings, ['done', 'failed-after-move']);
   });
 
   it('counts instead of a second one that its lock has refused', async () => {
@@ -71,6 +86,6 @@ describe('the switchover of an operation whose planner has changed', () => {
     const cluster = Object.assign(new Cluster(), { holder: 'other' });
     assert.equal(await resultOfAttempt(cluster, 'op.3', () => Promise.resolve(refused), never), refused);
     assert.equal(await resultOfAttempt(cluster, 'op.3', undefined, never), undefined);
-    assert.equal(failureOf(refused), refused.message);
+    assert.equal(resultOf(refused).failure, refused.message);
   });
 });

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { advanced, type CaChange } from '../../src/domain/operations/upkeep.js';
+import { advanced, type CaChange, cancelled } from '../../src/domain/operations/upkeep.js';
 import { followChange, newChange } from '../../src/setup/certificates/authority-change.js';
 import { backdated } from '../../src/setup/certificates/backdate.js';
 import {
@@ -193,6 +193,15 @@ describe('a replacement of the CA', () => {
       new RegExp((next.key.split('\n')[2] ?? '').replaceAll('+', '\\+')),
     );
     assert.equal(changes.at(-1)?.key, '');
+  });
+
+  it('leaves each host as it was when it is cancelled', async () => {
+    const [former, host] = [await newAuthority(never), new Disk()];
+    await host.renew(former);
+    const [shown, change] = [host.shown, await newChange(former, await newAuthority(never), never)];
+    await follow(host, change);
+    await follow(host, cancelled(change, ''));
+    assert.deepEqual([await readAuthority(host), host.shown], [former, shown]);
   });
 
   it('works with CAs of the site that may sign no further CA', async () => {

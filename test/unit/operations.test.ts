@@ -52,11 +52,13 @@ describe('the planner of operations', () => {
   });
 
   it('repeats a switchover that was refused, but not for ever, and not one that has paused clients', () => {
-    const after = (...failures: string[]) =>
-      Object.assign(new SimulatedCluster(), { failures }).run({ kind: 'restart' }).result;
-    assert.equal(after('check: pgcm on a is down', 'lock: another switchover runs'), 'done');
-    assert.equal(after('check: broken', 'check: broken', 'check: broken'), 'stopped');
-    assert.equal(after('pause: a transaction is too long'), 'stopped');
+    const after = (...endings: string[]) => {
+      const failures = endings.map((ending) => ({ ending, failure: 'check: whatever the text says' }));
+      return Object.assign(new SimulatedCluster(), { failures }).run({ kind: 'restart' }).result;
+    };
+    assert.equal(after('refused', 'refused'), 'done');
+    assert.equal(after('refused', 'refused', 'refused'), 'stopped');
+    assert.equal(after('failed'), 'stopped');
   });
 
   it('does not begin an operation long after its time', () => {
@@ -143,7 +145,9 @@ describe('an operation does only what was asked, and says what has happened', ()
       { kind: 'restart' },
       { kind: 'switchover' },
     ]) {
-      const cluster = Object.assign(new SimulatedCluster(), { failures: [`${AFTER_MOVE}no rejoin`] });
+      const cluster = Object.assign(new SimulatedCluster(), {
+        failures: [{ ending: 'failed-after-move', failure: `${AFTER_MOVE}no rejoin` }],
+      });
       const { result, message } = cluster.run(request);
       assert.deepEqual([result, cluster.spec], ['stopped', EMPTY_SPEC]);
       assert.match(message, /is the primary now, but the switchover has failed .*no rejoin/);

@@ -19,7 +19,7 @@ import {
   postgresErrorFindings,
   successorFindings,
 } from './readiness.js';
-import { historyFindings, lockFindings, routeFindings, silentEtcdFindings } from './etcd.js';
+import { historyFindings, lockFindings, routeFindings, silentEtcdFindings, jobFindings } from './etcd.js';
 import { entitlementFindings, leftoverMoves, managerFindings, primaryApiFindings } from './manager.js';
 import { nodeFindings } from './nodes.js';
 import { poolFindings } from './pools.js';
@@ -68,6 +68,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...alarmFindings(facts),
     ...routeFindings(facts),
     ...lockFindings(facts, ownId),
+    ...jobFindings(facts, ownId, options.isOutage === true),
     ...historyFindings(facts, options.pauseExpiry),
     ...proxyFindings(facts, isLeftover),
     // For an upgrade, the proxies lift this limit.

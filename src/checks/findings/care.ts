@@ -7,21 +7,20 @@ import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 /** What `pgcm status` says about updates of the operating system. */
 export function careFindings(facts: Facts): readonly Finding[] {
-  const { reports = [], sortOrder, turn } = valueOf(facts.coordination) ?? {};
+  const { reports = [], sortOrder, turn, caChange } = valueOf(facts.coordination) ?? {};
   const hosts = (facts.hosts && valueOf(facts.hosts)) ?? [];
-  const change = facts.caChange && valueOf(facts.caChange);
   return [
     ...postgresFindings(reports),
     ...serviceFindings(hosts.filter(({ name }) => !isOff(name, facts))),
     ...sortFindings({ reports, ...(sortOrder && { sortOrder }) }),
-    ...changeFindings(change, hosts),
+    ...changeFindings(caChange, hosts),
     ...(turn === undefined
       ? []
       : [
           notice(
             'turn',
             '',
-            `${turn.host} ${turn.what}. Other hosts that reboot wait until it works again, for 10 minutes at most`,
+            `${turn.host} ${turn.what}. Other jobs wait until it works again, or has made no progress for 10 minutes`,
             '',
           ),
         ]),
@@ -129,7 +128,7 @@ function changeFindings(change: CaChange | undefined, hosts: readonly HostReport
       'ca-change',
       '',
       `the CA is being replaced${problems.join('')}`,
-      'to watch that, run: pgcm certificates replace-ca',
+      'to watch that, run: pgcm certificates replace-ca. To end it: pgcm cancel replace-ca',
     ),
   ];
 }

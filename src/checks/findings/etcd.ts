@@ -2,8 +2,9 @@ import type { FoundLock } from '../../domain/stores.js';
 import { reportedSteps, type ExpectedPause, type SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
-import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts } from '../observe.js';
+import { addressOf, primariesOf, silentInEtcd, valueOf, type Facts, isNative } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { jobInWay, jobsIn, switchoverJob } from '../../domain/operations/jobs.js';
 
 /**
  * Returns a finding for each value that could not be read from etcd. A switchover requires three values: the route (the
@@ -51,6 +52,18 @@ export function lockFindings({ lock }: Facts, ownId: string): readonly Finding[]
   const lease = found.holder === undefined ? '60s' : '10s';
   const wayOut = `wait until that failover ends. If its process has died, the lock expires after ${lease}. To remove such a stale lock sooner, run: pgcm cleanup`;
   return [finding('lock-held', '', `${describeHolder(found)} holds the failover lock`, wayOut)];
+}
+
+/** The job that this switchover must wait for. A host that goes down in any case moves its primary with --force. */
+export function jobFindings(facts: Facts, ownId: string, isForUpgrade: boolean): readonly Finding[] {
+  const { coordination } = facts;
+  if (coordination.kind === 'failure' && isNative(facts)) {
+    const text = `etcd did not say whether another job is running: ${coordination.error}`;
+    return [finding('other-job', '', text, 'repair etcd first')];
+  }
+  const known = valueOf(coordination) ?? {};
+  const other = jobInWay(switchoverJob(ownId, known, isForUpgrade), jobsIn(known));
+  return other === undefined ? [] : [finding('other-job', '', other.text, other.advice)];
 }
 
 export function describeHolder({ holder, key }: FoundLock): string {

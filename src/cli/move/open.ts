@@ -48,7 +48,19 @@ export async function withMoving(
   const etcd = await access.open();
   try {
     const store = new EtcdMoveInStore(etcd);
-    await work({ system, manager, host, cluster, etcd, store, externalEtcd: access, log: silentLog, signal });
+    const masterKey = config['etcd-postgres-master-key'];
+    await work({
+      masterKey,
+      system,
+      manager,
+      host,
+      cluster,
+      etcd,
+      store,
+      externalEtcd: access,
+      log: silentLog,
+      signal,
+    });
   } finally {
     etcd.close();
   }

@@ -1,21 +1,79 @@
 import { PgcmError } from '../../domain/errors.js';
+import type { ClusterJob } from '../../domain/operations/jobs.js';
+import type { Outcome } from '../../domain/operations/operation.js';
+import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
+import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
+import { EtcdLockView } from '../../adapters/etcd/stores/switchover/lock-view.js';
+import { cancelSwitchover } from '../../adapters/etcd/stores/switchover/lock.js';
+import { awaitReport, hasAskedForMove } from '../../operations/switchover/attempt-of-operation.js';
+import { cancelReplacement } from '../../operations/upkeep/replace-ca.js';
+import { System } from '../../setup/system.js';
 import { isAppEtcdUser } from '../app-host.js';
-import type { Command } from '../context.js';
-import { findOperation } from './operations.js';
-import { requireWords, withCluster } from './request.js';
+import type { Command, CommandContext } from '../context.js';
+import { requireRoot } from '../setup/setup.js';
+import { findOperation, otherJobs } from './operations.js';
+import { requireWords, withCluster, type Opened } from './request.js';
 import { showOutcome, watchOperation } from './watch.js';
 import { coordinationStore } from '../../daemons/parts.js';
+
+type Context = CommandContext<'cancel'>;
 
 export const run: Command<'cancel'> = async (context) => {
   const { config, log, signal, stdout, words = [] } = context;
   requireWords(words, [1, 1], 'pgcm cancel ID. To see the IDs, run: pgcm operations');
   if (await isAppEtcdUser(config)) throw new PgcmError('refused', 'run this command on a database host');
-  return withCluster(context, 'schedule', async ({ etcd, known }) => {
-    const operation = findOperation(known, words[0] ?? '');
-    await new EtcdOperationStore(etcd).cancel(operation.id, signal);
+  return withCluster(context, 'schedule', async (opened) => {
+    const [{ etcd, known }, [id = '']] = [opened, words];
+    const job = (await otherJobs(context, opened)).find((one) => one.id === id);
+    if (job !== undefined && job.partOf === undefined) {
+      const outcome = await cancelJob(job, context, opened);
+      const text = `${outcome.result === 'cancelled' ? 'Cancelled' : 'Not cancelled'}: ${outcome.message}`;
+      stdout.write(`${config.json ? JSON.stringify({ id, outcome }) : text}\n`);
+      return statusOf(outcome);
+    }
+    const operation = findOperation(known, job?.partOf ?? id);
+    await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).cancel(operation.id, signal);
     const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
     showOutcome(ended, config.json, stdout);
-    return ended.outcome?.result === 'cancelled' ? 0 : 3;
+    return statusOf(ended.outcome);
   });
 };
+
+const statusOf = (outcome: Outcome | undefined): number => (outcome?.result === 'cancelled' ? 0 : 3);
+
+const refused = (message: string): Outcome => ({ result: 'refused', message });
+
+async function cancelJob(job: ClusterJob, context: Context, { etcd, known }: Opened): Promise<Outcome> {
+  const { config, flags, signal } = context;
+  if (job.kind === 'switchover') return endSwitchover(job.id, context, etcd);
+  if (job.kind === 'replace-ca') {
+    requireRoot('cancel replace-ca');
+    return cancelReplacement(etcd, new System(signal), signal);
+  }
+  if (job.kind === 'move')
+    return refused(`${job.text}, and only each host can undo its part. Run on each: pgcm move-back`);
+  const host = known.turn?.host ?? '';
+  // In a configuration file, this option is meant for pgcm failover.
+  if (!config.force || flags?.has('force') !== true)
+    return refused(
+      `${job.text}, and pgcm cannot stop that. To let other jobs begin, and other hosts go down, before ${host} works again, add --force`,
+    );
+  await new EtcdTurnStore(etcd).release(host, signal);
+  return { result: 'cancelled', message: `other jobs no longer wait for ${host}` };
+}
+
+async function endSwitchover(
+  id: string,
+  { config, signal }: Context,
+  etcd: Opened['etcd'],
+): Promise<Outcome> {
+  const masterKey = config['etcd-postgres-master-key'];
+  await cancelSwitchover(etcd, masterKey, id, signal);
+  const sources = { lockView: new EtcdLockView(etcd, masterKey), history: new EtcdHistoryStore(etcd) };
+  const report = await awaitReport(sources, id, signal);
+  if (report === undefined) return refused('the switchover has left no report. See: pgcm status');
+  return hasAskedForMove(report)
+    ? refused(`it was too late, because a move must not stop halfway: ${report.message}`)
+    : { result: 'cancelled', message: report.message };
+}

@@ -95,8 +95,10 @@ export const operationTexts = {
     statuses: operationStatuses,
   },
   cancel: {
-    summary: 'cancel a running or scheduled operation',
-    about: ['A switchover that has begun is completed first. A stopped member is started again.'],
-    statuses: [...usual, ['3', 'the operation has ended before it could be cancelled'], interrupted],
+    summary: 'cancel an operation, or another running job',
+    about: [
+      '`pgcm operations` lists the IDs. An operation completes its switchover first, and starts a stopped member again.',
+    ],
+    statuses: [...usual, ['3', 'it is too late, and the message says why'], interrupted],
   },
 } as const satisfies Readonly<Record<string, CommandText>>;

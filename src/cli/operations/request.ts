@@ -9,7 +9,6 @@ import { oneLine } from '../../domain/one-line.js';
 import {
   isDryRun as isDry,
   newOperation,
-  running,
   type Operation,
   type Request,
 } from '../../domain/operations/operation.js';
@@ -20,6 +19,7 @@ import type { CommandContext } from '../context.js';
 import { coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { parseStart } from './time.js';
 import { showOutcome, watchOperation } from './watch.js';
+import { describeJob, isBrief, jobInWay, jobKindOf, jobsIn } from '../../domain/operations/jobs.js';
 
 /** What all commands that request an operation have in common. */
 export type Context = Omit<CommandContext<'reload'>, 'config'> & { readonly config: ConfigOf<'reload'> };
@@ -81,7 +81,7 @@ export async function request(
   if (why !== undefined) {
     return showOutcome({ ...operation, outcome: { result: 'refused', message: why } }, config.json, stdout);
   }
-  const store = new EtcdOperationStore(etcd);
+  const store = new EtcdOperationStore(etcd, config['etcd-postgres-master-key']);
   await store.request(operation, signal);
   if (operation.at !== undefined) return showOutcome(operation, config.json, stdout);
   const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
@@ -121,16 +121,17 @@ export function requireMembers({ members }: Coordination, names: readonly string
   throw new PgcmError('usage', `the cluster has no member ${JSON.stringify(unknown)}. ${others}`);
 }
 
-function whyNot({ reports, operations, newer }: Coordination, { at }: Operation): string | undefined {
+function whyNot(known: Coordination, operation: Operation): string | undefined {
+  const { reports, operations = [], newer } = known;
   const old = reports.filter(({ obeys }) => obeys === undefined).map(({ name }) => name);
   if (old.length > 0) return `pgcm on ${old.join(', ')} is too old for this command. Upgrade it first`;
   if (newer !== undefined) return newer.join('. ');
   if (reports.length === 0) return 'pgcm supervise runs on no member. See: pgcm status';
-  const other = running(operations);
+  if (operation.at !== undefined) return undefined;
   // A dry run makes way for a real operation, and another dry run waits for it.
-  if (other === undefined || isDry(other) || at !== undefined) return undefined;
-  const advice = `To watch it, run: pgcm operations ${other.id}. To end it, run: pgcm cancel ${other.id}`;
-  return `another operation is running (${other.summary}, for ${other.by}). ${advice}`;
+  const jobs = jobsIn({ ...known, operations: operations.filter((one) => !isDry(one)) });
+  const other = jobInWay({ kind: jobKindOf(operation) }, jobs);
+  return other === undefined || isBrief(other) ? undefined : describeJob(other);
 }
 
 /** The names of these options that are on. */

@@ -85,7 +85,7 @@ export function progressBar(percent: number): string {
 
 function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
-  if (phase === '') return 'waiting until another operation has ended';
+  if (phase === '') return `waiting until ${waitsFor || 'another operation has ended'}`;
   // In an upgrade, `spared` is the reserve, which matters only at the end.
   const isWatched = kind !== 'upgrade' || phase === 'rejoin';
   const { doing, progress: shown } = reports.find(({ name }) => isWatched && name === spared) ?? {};

@@ -60,6 +60,9 @@ export const run: Command<'certificates'> = async (context) => {
     withEtcd,
     log,
     signal,
+    masterKey: config['etcd-postgres-master-key'],
+    // In a configuration file, this option is meant for pgcm failover.
+    isForced: config.force && context.flags?.has('force') === true,
     isDryRun: config['dry-run'],
     isExternalEtcd: externalEtcdSettings(config) !== undefined,
     files: hasFiles ? { cert: config['ca-cert'], key: config['ca-key'] } : undefined,

@@ -5,14 +5,14 @@ import type { Milliseconds } from '../../domain/time.js';
 import { installedLoss } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { System } from '../../setup/system.js';
-import { takeTurn } from '../../operations/upkeep/turns.js';
+import { takeTurnToReboot } from '../../operations/upkeep/turns.js';
 import { until } from '../../util/time/until.js';
 import type { Command } from '../context.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { runSwitchover } from '../switchover/switchover-child.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
 
-/** The shutdown ends every transaction anyway. So a long one must not keep the other clients from a switchover. */
+/** The shutdown ends every transaction anyway. So neither a long one nor another job may prevent the switchover. */
 const FLAGS = ['failover:force:true', 'failover:terminate-blockers:10s'];
 
 /** systemd forces a reboot after 30 minutes. The switchover and the shutdown of PostgreSQL need the rest. */
@@ -47,9 +47,10 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   // A new host may have its name.
   if ((await installedLoss(log)) !== undefined) return say('the cluster was recovered without this host');
   const etcd = await openEtcd(config, log);
+  const masterKey = config['etcd-postgres-master-key'];
   // The reboot goes on in any case.
   if (await takesTurns(new System(signal)))
-    await takeTurn({ name, etcd, say, signal }, 'reboots', TURN_WAIT).catch((error: unknown) =>
+    await takeTurnToReboot({ name, etcd, masterKey, say, signal }, TURN_WAIT).catch((error: unknown) =>
       say(describeError(error)),
     );
   const found: { to?: string | undefined; whyNot: string } = { whyNot: 'no standby can take over' };
@@ -70,7 +71,7 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
   await until(isDecided, polling, signal).finally(() => etcd.close());
   if (found.to === undefined) return say(found.whyNot);
-  const failure = await runSwitchover({ kind: 'move', to: found.to }, FLAGS);
+  const { failure } = await runSwitchover({ kind: 'move', to: found.to }, FLAGS);
   say(failure || `${found.to} is the primary now`);
   return failure === '' ? 0 : 1;
 };

@@ -16,6 +16,7 @@ import type { Command } from '../context.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { requireRoot } from './setup.js';
+import type { ProcessesAtStage } from '../../operations/upkeep/ca-phase.js';
 
 const RETRY = { min: 1_000, max: 30_000 } satisfies Record<string, Milliseconds>;
 
@@ -31,6 +32,7 @@ export const run: Command<'upkeep'> = async ({ config, env, log, signal, stdout 
   };
   const isStopped = (): boolean => signal.aborted;
   const said = new LogOnce();
+  const processes: ProcessesAtStage = new Map();
   for (let pause = RETRY.min; !isStopped();) {
     const cert = await system.read(places.cert);
     if (cert === undefined) break;
@@ -51,13 +53,14 @@ export const run: Command<'upkeep'> = async ({ config, env, log, signal, stdout 
         kind,
         system,
         etcd,
+        masterKey: config['etcd-postgres-master-key'],
         isExternalEtcd,
         log,
         say,
         signal,
       };
       if ((await standDownIfLost(host, notices)) || (await wasRemoved(host, system))) break;
-      if ((await new Upkeep(host).run(ready)) === 'done') break;
+      if ((await new Upkeep(host, processes).run(ready)) === 'done') break;
       pause = RETRY.min;
     } catch (error) {
       if (!(error instanceof PgcmError)) throw error;

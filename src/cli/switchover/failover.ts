@@ -7,11 +7,7 @@ import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { PauseState } from '../../domain/operations/upgrade.js';
 import { scrubHistory } from '../../adapters/etcd/stores/scrub.js';
 import { nodeApi } from '../../adapters/grpc/client.js';
-import {
-  ATTEMPT_VARIABLE,
-  idInAttempt,
-  resultOfAttempt,
-} from '../../operations/switchover/attempt-of-operation.js';
+import { ATTEMPT_VARIABLE, resultOfAttempt } from '../../operations/switchover/attempt-of-operation.js';
 import type { SwitchoverContext } from '../../operations/switchover/context.js';
 import { describeDryRun, dryRun } from '../../operations/switchover/dry-run.js';
 import type { Interrupt } from '../../operations/switchover/outcome.js';
@@ -28,6 +24,7 @@ import type { Command, CommandContext } from '../context.js';
 import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { wireSwitchover, withFastPolls } from './wiring.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { idInAttempt } from '../../domain/operations/operation.js';
 
 export const run: Command<'failover'> = async (context) => {
   const { at, 'dry-run': isDryRun } = context.config;

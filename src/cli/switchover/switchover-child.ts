@@ -5,10 +5,10 @@ import type { Readable } from 'node:stream';
 import { setTimeout } from 'node:timers/promises';
 import { memberKinds } from '../../checks/findings/rehearsal.js';
 import { declaration, variableName } from '../../config/options.js';
-import { NO_REPORT, type SwitchoverJob } from '../../domain/operations/operation.js';
+import { NO_REPORT, type SwitchoverJob, type SwitchoverResult } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { switchoverReport } from '../../adapters/etcd/stores/switchover/history-store.js';
-import { ATTEMPT_VARIABLE, failureOf } from '../../operations/switchover/attempt-of-operation.js';
+import { ATTEMPT_VARIABLE, resultOf } from '../../operations/switchover/attempt-of-operation.js';
 import { exitStatus } from '../../operations/switchover/outcome.js';
 import { monotonic } from '../../util/time/clock.js';
 import { programFile } from '../../util/files/package-root.js';
@@ -21,12 +21,13 @@ import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 const TRIAL_PATIENCE: Milliseconds = 15_000;
 const TRIAL_INTERVAL: Milliseconds = 3_000;
 
+const DONE: SwitchoverResult = { ending: 'done', failure: '' };
+
 /**
  * Runs `pgcm failover` for an operation. As a process of its own, a switchover goes on if `supervise` dies, and its code
  * takes no memory in between. Each of its steps has a time limit.
- * @returns why it has failed, or ''
  */
-export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]): Promise<string> {
+export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]): Promise<SwitchoverResult> {
   if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), flags);
   if (job.kind === 'rehearsal')
     return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), flags);
@@ -35,11 +36,14 @@ export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]
     spawnFailover(args, flags, job.attempt && `${job.kind} ${job.attempt}`),
   );
   if (job.kind === 'result' && output.length === 0) return NO_REPORT;
-  if (status === 0) return '';
+  if (status === 0) return DONE;
   try {
-    return failureOf(switchoverReport.parse(output, 'the output of pgcm failover'));
+    return resultOf(switchoverReport.parse(output, 'the output of pgcm failover'));
   } catch {
-    return 'pgcm failover has ended without a report. See the log of pgcm supervise';
+    return {
+      ending: 'failed',
+      failure: 'pgcm failover has ended without a report. See the log of pgcm supervise',
+    };
   }
 }
 
@@ -47,17 +51,19 @@ async function whyRefused(
   to: string,
   counts: (finding: Finding) => boolean,
   flags: readonly string[],
-): Promise<string> {
+): Promise<SwitchoverResult> {
   const end = monotonic() + TRIAL_PATIENCE;
   for (;;) {
     const { status, output } = await outputOf(
       spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], flags),
     );
     // If the checks cannot even run, the switchover itself reports that.
-    if (status !== exitStatus.refused) return '';
+    if (status !== exitStatus.refused) return DONE;
     const { refusals } = switchoverPlan.parse(output, 'the output of pgcm failover');
-    const lasting = refusals.filter(counts);
-    if (lasting.length === 0 || monotonic() >= end) return lasting.map(describeFinding).join('; ');
+    // The job that such a dry run sees is the operation itself.
+    const lasting = refusals.filter((one) => one.kind !== 'other-job' && counts(one));
+    if (lasting.length === 0) return DONE;
+    if (monotonic() >= end) return { ending: 'refused', failure: lasting.map(describeFinding).join('; ') };
     await setTimeout(TRIAL_INTERVAL, undefined, { ref: false });
   }
 }

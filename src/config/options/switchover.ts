@@ -186,8 +186,24 @@ export const switchoverOptions = {
   force: option({
     kind: boolean(),
     default: false,
-    commands: ['failover', 'renew', 'init', 'create', 'recover', 'move-back', ...requesting],
+    commands: [
+      'failover',
+      'renew',
+      'init',
+      'create',
+      'recover',
+      'move-back',
+      'certificates',
+      'cancel',
+      ...requesting,
+    ],
     explain: `failover: ${FORCE.failover} renew: ${FORCE.renew} The other commands: ${FORCE_OTHERS}`,
-    explainFor: { ...FORCE, recover: FORCE_OTHERS, 'move-back': FORCE_OTHERS },
+    explainFor: {
+      ...FORCE,
+      recover: FORCE_OTHERS,
+      'move-back': FORCE_OTHERS,
+      certificates: FORCE_OTHERS,
+      cancel: FORCE_OTHERS,
+    },
   }),
 } as const;

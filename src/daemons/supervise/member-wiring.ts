@@ -105,7 +105,7 @@ export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapte
     readers: { count: countReaders, timeout: config['drain-timeout'] },
     strict: config['sync-mode'] === 'strict',
     operations: {
-      store: new EtcdOperationStore(etcd),
+      store: new EtcdOperationStore(etcd, config['etcd-postgres-master-key']),
       journal: new EtcdJournal(etcd),
       hosts: new EtcdHostReports(etcd),
       ...rest.operations,

@@ -9,9 +9,9 @@ import type {
   VerifyState,
 } from './backup.js';
 import type { Coordination } from '../cluster/coordination.js';
-import { running } from '../operations/operation.js';
 import { memberIn } from '../operations/spec.js';
 import type { Milliseconds } from '../time.js';
+import { jobInWay, jobsIn } from '../operations/jobs.js';
 
 /**
  * When backups and verifications are due. The answers follow from what the repository has. So a new primary repeats a
@@ -117,17 +117,9 @@ export function verifier({ reports, spec }: Coordination, primary: string): stri
   );
 }
 
-/** These operations stop no server, so a backup can go on beside them. */
-const HARMLESS: readonly string[] = ['configure', 'reload'];
-
 /** Whether backups and verifications must make way. */
-export function mustYield({ moves, operations, maintenance }: Coordination): boolean {
-  const operation = running(operations);
-  const isBusy =
-    operation !== undefined &&
-    !HARMLESS.includes(operation.kind) &&
-    !operation.flags.includes('dry-run') &&
-    // The new version has no backup yet, and ANALYZE can take hours.
-    operation.phase !== 'analyse';
-  return maintenance || isBusy || moves.length > 0;
+export function mustYield(known: Coordination): boolean {
+  return (
+    known.maintenance || jobInWay({ kind: 'backup' }, jobsIn(known)) !== undefined || known.moves.length > 0
+  );
 }

@@ -137,6 +137,7 @@ export const findingKinds = {
   'leftover-move': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 20_000 },
   'leftover-request': { status: 'problem', alert: 'critical' },
   'leftover-pause': { status: 'problem', alert: 'critical' },
+  'other-job': { switchover: 'overridable', wait: 20_000 },
   'lock-held': { switchover: 'forbids' },
   'application-host': { switchover: 'forbids' },
   blocker: { switchover: 'overridable' },

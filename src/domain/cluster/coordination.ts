@@ -8,9 +8,10 @@ import type { ReaderState } from '../routing/readers.js';
 import type { Exposure } from '../server.js';
 import type { Admission } from '../checks/serving.js';
 import type { SortOrder } from '../checks/sort-order.js';
-import type { Turn } from '../operations/upkeep.js';
+import type { CaChange, Turn } from '../operations/upkeep.js';
 import type { MoveRequest } from './move-request.js';
 import type { HostSize } from '../operations/sizing.js';
+import type { MoveIn } from '../move/move-in.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -124,6 +125,9 @@ export interface Coordination {
   /** Absent until an operation has stored one. */
   readonly spec?: Spec;
   readonly turn?: Turn;
+  /** These two stay after the end of their job. */
+  readonly caChange?: CaChange;
+  readonly moveIn?: MoveIn;
   /** Absent until a primary has stored it. */
   readonly sortOrder?: SortOrder;
   /** Absent if there is none. */

@@ -146,6 +146,12 @@ export function nextHosts(move: MoveIn): readonly string[] {
   return left.includes(primary) ? [primary] : left;
 }
 
+/** Whether the move keeps other jobs out. Two members are a cluster, and the missing host may be lost for good. */
+export function isUnderWay(move: MoveIn): boolean {
+  const isCluster = move.direction === 'in' && move.members.filter(({ isSetUp }) => isSetUp).length > 1;
+  return nextHosts(move).length > 0 && !isCluster;
+}
+
 /** The first spec of the cluster. Undefined if the defaults fit. Strict commits come later: they need a standby. */
 export function firstSpec({ members, syncStandbys }: MoveIn): Spec | undefined {
   const special = members.filter(

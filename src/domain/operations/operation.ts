@@ -124,6 +124,10 @@ export interface Progress {
   readonly settings: readonly string[];
   /** Why the last switchover has failed, or ''. */
   readonly failure: string;
+  /** How that switchover has ended. Read it with `endingOf`. */
+  readonly ending?: SwitchoverEnding | 'unknown' | undefined;
+  /** How often a switchover was refused, and tried again. */
+  readonly refusals?: number | undefined;
 }
 
 export const NOT_BEGUN: Progress = {
@@ -187,6 +191,24 @@ export type SwitchoverJob =
    */
   | { readonly kind: 'move' | 'result'; readonly to: string; readonly attempt?: string };
 
+/** Names the switchover that the operation runs in its current step. */
+export const attemptOf = ({ id, steps }: Operation): string => `${id}.${steps.length}`;
+
+/** The failover API accepts only letters, digits and hyphens in the id of a switchover, and at most 64. */
+export const idInAttempt = (attempt: string, unique: string): string =>
+  `op-${attempt.replace(/[^A-Za-z0-9]/g, '-').slice(-48)}-${unique}`;
+
+/** One that is `refused` has not got beyond its checks and its lock. */
+export const switchoverEndings = ['done', 'refused', 'failed', 'failed-after-move'] as const;
+
+export type SwitchoverEnding = (typeof switchoverEndings)[number];
+
+export interface SwitchoverResult {
+  readonly ending: SwitchoverEnding;
+  /** Empty if it is done. */
+  readonly failure: string;
+}
+
 const REHEARSED = 'rehearsed:';
 
 export const rehearsedFlag = (member: string): string => `${REHEARSED}${member}`;
@@ -203,8 +225,15 @@ export const AFTER_MOVE = 'the switchover has failed after the move had begun: '
 /** The `failure` of a switchover that has succeeded. It is shown only if the old primary is the primary again. */
 export const MOVED_BACK = 'it has moved back';
 
-/** The `failure` of a switchover whose host has died, or that a failover has made needless. */
-export const NO_REPORT = 'the switchover has left no report';
+/** For a switchover whose host has died, or that a failover has made needless. */
+export const NO_REPORT: SwitchoverResult = { ending: 'failed', failure: 'the switchover has left no report' };
+
+/** The planner of an earlier release stores no `ending`. Its format has the two marks above instead. */
+export function endingOf({ ending, failure }: Progress): Progress['ending'] {
+  if (failure === '') return undefined;
+  if (ending !== undefined) return ending;
+  return failure === MOVED_BACK ? 'done' : failure.startsWith(AFTER_MOVE) ? 'failed-after-move' : 'failed';
+}
 
 /** The one operation that may change the cluster now. */
 export function running(operations: readonly Operation[] = []): Operation | undefined {
@@ -238,7 +267,7 @@ export interface Leadership {
   /**
    * Replaces an operation, and the spec and the entitlement record with it.
    * @returns false if the operation is no longer `before`, or the record has another revision
-   * @throws PgcmError `lock-lost`
+   * @throws PgcmError `lock-lost`, or BusyError if `after` must wait for another job
    */
   write(
     before: Operation,

@@ -60,7 +60,20 @@ export interface CaChange {
   readonly key: string;
   /** The new CA, signed by the former one. With it, clients that know only the former CA can still connect. May be ''. */
   readonly bridge: string;
+  /** The IDs of the lost hosts that an administrator has given up with --force. */
+  readonly givenUp?: readonly string[] | undefined;
 }
+
+/**
+ * A replacement that is cancelled in the phase `trust`. It reads like one from the new CA to the present one that is
+ * done, so the hosts of an earlier release stop too.
+ * @param bridge that of the present CA
+ */
+export function cancelled({ id, former, next }: CaChange, bridge: string): CaChange {
+  return { id, phase: 'done', former: next, next: former, key: '', bridge };
+}
+
+export const wasCancelled = ({ phase, former }: CaChange): boolean => phase === 'done' && former !== '';
 
 export const stageOf = ({ id, phase }: CaChange): string => `${id} ${phase}`;
 

@@ -1,4 +1,4 @@
-import { AFTER_MOVE } from '../../domain/operations/operation.js';
+import { AFTER_MOVE, idInAttempt, type SwitchoverResult } from '../../domain/operations/operation.js';
 import type { HistoryStore, LockView } from '../../domain/stores.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -23,10 +23,6 @@ export interface AttemptSources {
   readonly history: Pick<HistoryStore, 'list'>;
 }
 
-/** The failover API accepts only letters, digits and hyphens in the id of a switchover, and at most 64. */
-export const idInAttempt = (attempt: string, unique: string): string =>
-  `op-${attempt.replace(/[^A-Za-z0-9]/g, '-').slice(-48)}-${unique}`;
-
 /**
  * @param begin runs the switchover. Undefined if the primary has moved already.
  * @returns undefined if there is no report
@@ -37,22 +33,32 @@ export async function resultOfAttempt(
   begin: (() => Promise<SwitchoverReport>) | undefined,
   signal: AbortSignal,
 ): Promise<SwitchoverReport | undefined> {
-  const earlier = await findReport(sources, attempt, begin === undefined ? REPORT_PATIENCE : 0, signal);
+  const prefix = idInAttempt(attempt, '');
+  const earlier = await findReport(sources, prefix, begin === undefined ? REPORT_PATIENCE : 0, signal);
   if (earlier !== undefined || begin === undefined) return earlier;
   const own = await begin();
   if (own.status !== exitStatus.refused) return own;
   // The earlier switchover may have been in its first check, where it has no lock yet.
-  return (await findReport(sources, attempt, 0, signal, own.id)) ?? own;
+  return (await findReport(sources, prefix, 0, signal, own.id)) ?? own;
+}
+
+/** Waits for the end of this switchover. */
+export function awaitReport(
+  sources: AttemptSources,
+  id: string,
+  signal: AbortSignal,
+): Promise<SwitchoverReport | undefined> {
+  return findReport(sources, id, REPORT_PATIENCE, signal);
 }
 
 async function findReport(
   { lockView, history }: AttemptSources,
-  attempt: string,
+  prefix: string,
   patience: Milliseconds,
   signal: AbortSignal,
   except = '',
 ): Promise<SwitchoverReport | undefined> {
-  const belongs = (id = ''): boolean => id.startsWith(idInAttempt(attempt, '')) && id !== except;
+  const belongs = (id = ''): boolean => id.startsWith(prefix) && id !== except;
   // If etcd does not answer, the checks of the switchover say so.
   const lockedBy = async (): Promise<string | undefined> =>
     (await lockView.owner(signal).catch(() => undefined))?.holder?.id;
@@ -68,9 +74,15 @@ async function findReport(
   }
 }
 
-/** The `failure` of the operation. */
-export function failureOf({ status, message, steps }: SwitchoverReport): string {
-  if (status === exitStatus.done) return '';
-  const isUndone = status === exitStatus['rolled-back'];
-  return !isUndone && steps.some(({ name }) => name === 'migrate') ? AFTER_MOVE + message : message;
+export const hasAskedForMove = ({ status, steps }: SwitchoverReport): boolean =>
+  status !== exitStatus['rolled-back'] && steps.some(({ name }) => name === 'migrate');
+
+/** What the operation stores about its switchover. */
+export function resultOf(report: SwitchoverReport): SwitchoverResult {
+  const { status, outcome, message, steps } = report;
+  if (status === exitStatus.done) return { ending: 'done', failure: '' };
+  if (hasAskedForMove(report)) return { ending: 'failed-after-move', failure: AFTER_MOVE + message };
+  const failed = steps.find(({ error }) => error !== '')?.name;
+  const isRefused = outcome !== 'interrupted' && (failed === 'check' || failed === 'lock');
+  return { ending: isRefused ? 'refused' : 'failed', failure: message };
 }

@@ -105,7 +105,9 @@ function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove 
 /** The primary ends the walsender of a dead host by itself, within this time. */
 const LOST_WALSENDER: Milliseconds = 5_000;
 
-function patienceFor({ kind, subject }: Finding, { facts }: SwitchoverContext): Milliseconds {
+function patienceFor({ kind, subject }: Finding, { facts, held }: SwitchoverContext): Milliseconds {
+  // The other job may need the lock for a switchover of its own.
+  if (kind === 'other-job' && held !== undefined) return 0;
   const isLost = facts?.absent?.some(({ member, down }) => member === subject && down === 'host') === true;
   return kind === 'stale-walsender' && isLost ? LOST_WALSENDER : (rowOf(kind).wait ?? 0);
 }

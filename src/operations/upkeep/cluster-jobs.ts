@@ -11,6 +11,7 @@ import { repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { hostStore, readRoster, type EtcdAccess } from '../../setup/programs/roster.js';
 import type { ThisHost } from './this-host.js';
 import { reportName } from '../../setup/join/app-names.js';
+import { lostHostsAtRisk } from './lost-hosts.js';
 
 /** The names of all hosts of the cluster, also those that are still joining. */
 export async function allHosts(access: EtcdAccess, signal: AbortSignal): Promise<readonly string[]> {
@@ -32,8 +33,11 @@ export async function doClusterJobs(host: ThisHost, change: CaChange | undefined
   if (change === undefined || change.phase === 'done') return;
   const [hosts, reports] = [await allHosts(host, signal), await new EtcdHostReports(etcd).list(signal)];
   if (awaited(change, hosts, reports).length > 0) return;
+  // The cluster was recovered meanwhile. `pgcm certificates replace-ca` asks the administrator.
+  if ((await lostHostsAtRisk(host, change)).length > 0) return;
   say(`all hosts have completed the phase "${change.phase}" of the replacement of the CA`);
-  const isUnchanged = (now: CaChange | undefined): boolean =>
-    now !== undefined && stageOf(now) === stageOf(change);
-  await new EtcdCertificateStore(etcd).putCaChange(advanced(change), isUnchanged, signal);
+  await new EtcdCertificateStore(etcd).updateCaChange(
+    (now) => (now !== undefined && stageOf(now) === stageOf(change) ? advanced(now) : undefined),
+    signal,
+  );
 }

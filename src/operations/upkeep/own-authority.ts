@@ -58,7 +58,7 @@ function chainProblem(cert: string): string | undefined {
   return undefined;
 }
 
-/** A replacement cannot be taken back, so the CA first signs a certificate for a test. */
+/** A replacement cannot be taken back once it signs, so the CA first signs a certificate for a test. */
 async function trialProblem(authority: Authority, signal: AbortSignal): Promise<string | undefined> {
   try {
     await sign(authority, publicKeyOf(newKey()), { commonName: DATABASE_HOST, addresses: ANY_HOST }, signal);

@@ -10,6 +10,7 @@ export interface ThisHost {
   readonly kind: 'database' | 'witness' | 'app';
   readonly system: System;
   readonly etcd: Etcd;
+  readonly masterKey: string;
   readonly isExternalEtcd: boolean;
   readonly log: Log;
   readonly say: (text: string) => void;

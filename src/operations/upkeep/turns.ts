@@ -9,6 +9,10 @@ import { until } from '../../util/time/until.js';
 import { ownMemberWorks } from './etcd-health.js';
 import type { ThisHost } from './this-host.js';
 import type { Advances } from '../../util/time/advances.js';
+import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
+import { BusyError, turnJob } from '../../domain/operations/jobs.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import { monotonic } from '../../util/time/clock.js';
 
 /** Hosts go down on purpose one at a time. A turn ends when its host works again, or after TURN_LIMIT without progress. */
 
@@ -18,25 +22,35 @@ const INTERVAL: Milliseconds = 1_000;
 /** An election, or the reboot of a host, silences etcd only for a moment. */
 const MOST_FAILURES = 5;
 
+type Taker = Pick<ThisHost, 'name' | 'etcd' | 'masterKey' | 'say' | 'signal'>;
+
+/** Takes nothing. @throws BusyError if this host could not take its turn now */
+export async function requireFreeTurn(host: Taker): Promise<void> {
+  await jobGate(host, turnJob({ host: host.name, what: '' }))(host.signal);
+}
+
 /**
  * @param what such as `reboots`
  * @throws PgcmError `timed-out` if the turn has not come, or an error of etcd
  */
 export async function takeTurn(
-  { name, etcd, say, signal }: Pick<ThisHost, 'name' | 'etcd' | 'say' | 'signal'>,
+  host: Taker,
   what: string,
   limit: Milliseconds,
+  kind: 'turn' | 'overdue-turn' = 'turn',
 ): Promise<void> {
-  const [store, said] = [new EtcdTurnStore(etcd), new LogOnce()];
+  const { name, etcd, say, signal } = host;
+  const [store, said, turn] = [new EtcdTurnStore(etcd), new LogOnce(), { host: name, what }];
   let [waitsFor, failures] = ['', 0];
   const isMine = async (): Promise<boolean> => {
     try {
-      const other = await store.take({ host: name, what }, TURN_LIMIT, signal);
+      const other = await store.take(turn, TURN_LIMIT, signal, jobGate(host, { ...turnJob(turn), kind }));
       if (other === undefined) return true;
-      [waitsFor, failures] = [`${other.host} ${other.what}`, 0];
+      [waitsFor, failures] = [turnJob(other).text, 0];
     } catch (error) {
-      if (++failures >= MOST_FAILURES) throw error;
-      waitsFor = `etcd does not answer (${describeError(error)})`;
+      if (error instanceof BusyError) [waitsFor, failures] = [error.job.text, 0];
+      else if (++failures >= MOST_FAILURES) throw error;
+      else waitsFor = `etcd does not answer (${describeError(error)})`;
     }
     if (said.isNew('turn', waitsFor)) say(`waiting, because ${waitsFor}`);
     return false;
@@ -45,24 +59,54 @@ export async function takeTurn(
   throw new PgcmError('timed-out', `${name} has not got its turn, because ${waitsFor}. See: pgcm status`);
 }
 
+/**
+ * A reboot goes on in any case. In the second half of its time, it no longer waits for long jobs. Otherwise all hosts
+ * that wait for such a job would go down together.
+ */
+export async function takeTurnToReboot(host: Taker, limit: Milliseconds): Promise<void> {
+  const began = monotonic();
+  try {
+    await takeTurn(host, 'reboots', limit / 2);
+  } catch (error) {
+    if (monotonic() - began < limit / 2) throw error;
+    await takeTurn(host, 'reboots', limit / 2, 'overdue-turn');
+  }
+}
+
+/** Runs restarts of services in this host's turn. An application host has neither a vote nor a member, and takes none. */
+export async function inTurn<T>(host: ThisHost, limit: Milliseconds, restart: () => Promise<T>): Promise<T> {
+  const { name, kind, etcd, log, signal } = host;
+  if (kind === 'app') return restart();
+  const before = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
+  await takeTurn(host, 'restarts its services', limit);
+  const result = await restart();
+  // `endTurn` would wait in vain for a member that did not work before, and keep out its repair.
+  if (before.turn?.host !== name && !postgresWorks(name, before) && (await ownMemberWorks(host)))
+    await new EtcdTurnStore(etcd).release(name, signal);
+  return result;
+}
+
 /** Ends this host's turn once its etcd and its PostgreSQL work again. @returns whether the turn still lasts */
 export async function endTurn(host: ThisHost, advances: Advances): Promise<boolean> {
   const { name, etcd, log, say, signal } = host;
   const store = new EtcdTurnStore(etcd);
   const turn = await store.read(signal);
   if (turn?.host !== name) return false;
-  const { members, reports, spec, maintenance } = await new EtcdCoordinationStore(etcd, reading, log).read(
-    signal,
-  );
-  const report = reports.find((one) => one.name === name);
-  if (advances.see(reports).get(name) === 0) await store.take(turn, TURN_LIMIT, signal);
-  const mayBeStopped = maintenance || memberIn(spec, name).maintenance || spec?.upgraded?.reserve === name;
-  const isNeeded = members.some((one) => one.name === name) && !mayBeStopped;
-  if (isNeeded && (report === undefined || (!report.streams && report.primaryOf === 0))) return true;
-  // A standby with much WAL left to replay could not take over yet. One that sorts differently never will.
-  if (isNeeded && report?.unfit !== undefined && report.sortsOtherwise === undefined) return true;
-  if (!(await ownMemberWorks(host))) return true;
+  const known = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
+  if (advances.see(known.reports).get(name) === 0)
+    await store.take(turn, TURN_LIMIT, signal, jobGate(host, turnJob(turn)));
+  if (!postgresWorks(name, known) || !(await ownMemberWorks(host))) return true;
   await store.release(name, signal);
   say('this host works again, so the next one may go down');
   return false;
+}
+
+/** True on a host where it need not run. */
+function postgresWorks(name: string, { members, reports, spec, maintenance }: Coordination): boolean {
+  const mayBeStopped = maintenance || memberIn(spec, name).maintenance || spec?.upgraded?.reserve === name;
+  if (mayBeStopped || !members.some((one) => one.name === name)) return true;
+  const report = reports.find((one) => one.name === name);
+  if (report === undefined || (!report.streams && report.primaryOf === 0)) return false;
+  // A standby with much WAL left to replay could not take over yet. One that sorts differently never will.
+  return report.unfit === undefined || report.sortsOtherwise !== undefined;
 }

@@ -1,6 +1,5 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 import { extraEndpoints, pooledEndpoint } from '../../setup/programs/endpoints.js';
 import { LOG_ADVICE, UNIT as ETCD_UNIT } from '../../setup/programs/etcd.js';
 import { insist } from '../../setup/steps.js';
@@ -8,7 +7,8 @@ import type { System } from '../../setup/system.js';
 import { runsReplacedCode } from '../../util/files/mapped-files.js';
 import { ownMemberWorks, voters, withMember, works } from './etcd-health.js';
 import type { ThisHost } from './this-host.js';
-import { takeTurn } from './turns.js';
+import { inTurn } from './turns.js';
+import type { EtcdMember } from '../../adapters/etcd/admin.js';
 
 /** The services of a host, apart from PostgreSQL, which its member looks after. */
 
@@ -23,11 +23,10 @@ const UNITS = [
   'pgcm-vip',
 ];
 
-const TURN_WAIT: Milliseconds = 120_000;
 const ETCD_START: Milliseconds = 120_000;
 
-/** The running units whose program or libraries an update has replaced. */
-export async function oldUnits(system: Pick<System, 'run'>): Promise<readonly string[]> {
+/** The main process of each unit, or 0. */
+export async function mainProcesses(system: Pick<System, 'run'>): Promise<ReadonlyMap<string, number>> {
   const shown = await system.run('systemctl', [
     'show',
     '--property=MainPID',
@@ -35,6 +34,12 @@ export async function oldUnits(system: Pick<System, 'run'>): Promise<readonly st
     ...UNITS.map((unit) => `${unit}.service`),
   ]);
   const pids = shown.split(/\s+/).map(Number);
+  return new Map(UNITS.map((unit, at) => [unit, pids[at] ?? 0]));
+}
+
+/** The running units whose program or libraries an update has replaced. */
+export async function oldUnits(system: Pick<System, 'run'>): Promise<readonly string[]> {
+  const pids = [...(await mainProcesses(system)).values()];
   const areOld = await Promise.all(pids.map(async (pid) => pid > 0 && runsReplacedCode(pid)));
   return UNITS.filter((_, at) => areOld[at] === true);
 }
@@ -42,13 +47,20 @@ export async function oldUnits(system: Pick<System, 'run'>): Promise<readonly st
 /**
  * Restarts those of the units that run. One that fails does not keep the others from their restart.
  * @param isForced restarts etcd even if it has too few members to keep a majority meanwhile
+ * @param patience how long to wait for this host's turn
  * @returns the problems, or ''
+ * @throws PgcmError if the turn has not come
  */
 export async function restartUnits(
   host: ThisHost,
   units: readonly string[],
   isForced: boolean,
+  patience: Milliseconds,
 ): Promise<string> {
+  return units.length === 0 ? '' : inTurn(host, patience, () => restartEach(host, units, isForced));
+}
+
+async function restartEach(host: ThisHost, units: readonly string[], isForced: boolean): Promise<string> {
   const { system, say, signal } = host;
   const problems: string[] = [];
   for (const unit of UNITS.filter((one) => units.includes(one))) {
@@ -66,23 +78,25 @@ export async function restartUnits(
 }
 
 async function restartEtcd(host: ThisHost, isForced: boolean): Promise<void> {
-  const { name, system, etcd, signal } = host;
-  await takeTurn(host, 'restarts etcd', TURN_WAIT);
-  try {
-    await prepareEtcd(host, isForced);
-  } catch (error) {
-    await new EtcdTurnStore(etcd).release(name, signal);
-    throw error;
-  }
+  const { name, system, signal } = host;
+  const own = await requireMajorityWithout(host, isForced);
+  // An election would stop writes to etcd for a moment.
+  if (own !== undefined) await withMember(host, own, (etcd) => etcd.moveLeader(signal));
   await system.run('systemctl', ['restart', ETCD_UNIT]);
   await insist(`starting etcd on ${name}`, ETCD_START, () => ownMemberWorks(host), LOG_ADVICE, signal);
 }
 
-/** @throws PgcmError `refused` if etcd has no majority without this host */
-async function prepareEtcd(host: ThisHost, isForced: boolean): Promise<void> {
+/**
+ * @returns this host's member of etcd, if it has a vote
+ * @throws PgcmError `refused` if etcd has no majority without this host
+ */
+export async function requireMajorityWithout(
+  host: ThisHost,
+  isForced: boolean,
+): Promise<EtcdMember | undefined> {
   const all = await voters(host);
   const own = all.find(({ name }) => name === host.name);
-  if (own === undefined) return;
+  if (own === undefined) return undefined;
   const others = all.filter((one) => one !== own);
   const answered = await Promise.all(others.map((one) => works(host, one)));
   const silent = others.filter((_, at) => answered[at] !== true).map(({ name }) => name);
@@ -97,6 +111,5 @@ async function prepareEtcd(host: ThisHost, isForced: boolean): Promise<void> {
       'refused',
       `${refusal}: it has fewer than three voting members. To accept a few seconds without failover, add --force`,
     );
-  // An election would stop writes to etcd for a moment.
-  await withMember(host, own, (etcd) => etcd.moveLeader(host.signal));
+  return own;
 }

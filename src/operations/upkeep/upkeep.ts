@@ -8,13 +8,13 @@ import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.j
 import { RecordReader } from '../../adapters/etcd/stores/json-record.js';
 import { operationKeys } from '../../adapters/etcd/stores/keys.js';
 import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
-import { isAbout } from '../../setup/certificates/authority-change.js';
+import { isAbout, trustsCancelled } from '../../setup/certificates/authority-change.js';
 import { reading } from '../../setup/programs/etcd.js';
 import { places } from '../../setup/places.js';
 import { keepRepositoryKeys, repositoryKeys } from '../../setup/certificates/repository-keys.js';
 import { keyId } from '../../util/crypto/seal.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import { completePhase } from './ca-phase.js';
+import { completePhase, type ProcessesAtStage } from './ca-phase.js';
 import { certificateEnds, serverCertificate } from './certificate-ends.js';
 import { doClusterJobs } from './cluster-jobs.js';
 import type { ThisHost } from './this-host.js';
@@ -22,11 +22,14 @@ import { endTurn } from './turns.js';
 import { oldUnits, restartUnits } from './units.js';
 import type { KeyValue } from '../../adapters/etcd/client/kv.js';
 import { Advances } from '../../util/time/advances.js';
+import { renewNow } from '../../setup/certificates/renew-now.js';
+import { BusyError } from '../../domain/operations/jobs.js';
 
 /** While the host has a turn, or the CA is being replaced. */
 const BUSY_INTERVAL: Milliseconds = 2_000;
 /** While old code waits for `pgcm restart --pending`. The order itself comes through a watch. */
 const IDLE_INTERVAL: Milliseconds = 60_000;
+const TURN_WAIT: Milliseconds = 120_000;
 
 /** `reconnect` means that the host has other certificates now. */
 export type Ending = 'done' | 'reconnect';
@@ -40,16 +43,19 @@ export class Upkeep {
   readonly #reports: EtcdHostReports;
   readonly #advances = new Advances();
   readonly #wake = new WakeUp();
+  readonly #processes: ProcessesAtStage;
   #operation: Operation | undefined;
 
-  constructor(host: ThisHost) {
+  /** @param processes must outlast a new connection to etcd */
+  constructor(host: ThisHost, processes: ProcessesAtStage) {
+    this.#processes = processes;
     this.#host = host;
     this.#reports = new EtcdHostReports(host.etcd);
   }
 
   /** @param onReport called when the first report is stored */
   async run(onReport: () => Promise<void>): Promise<Ending> {
-    const { signal } = this.#host;
+    const { system, say, signal } = this.#host;
     const watching = new AbortController();
     let watch: Promise<void> | undefined;
     let report = await this.#report(await this.#reports.read(this.#host.name, signal));
@@ -61,7 +67,9 @@ export class Upkeep {
         const change = await this.#caChange();
         const isChanging = change !== undefined && change.phase !== 'done';
         if (isChanging && report.stage !== stageOf(change)) {
-          const problem = await this.#attempt(() => completePhase(this.#host, change));
+          const problem = await this.#attempt(() => completePhase(this.#host, change, this.#processes));
+          if (problem !== '' && problem !== report.problem)
+            say(`the replacement of the CA waits: ${problem}`);
           report = await this.#report({
             ...report,
             problem,
@@ -69,6 +77,8 @@ export class Upkeep {
           });
           if (problem === '') return 'reconnect';
         }
+        if (change !== undefined && (await trustsCancelled(system, change))) await renewNow(system);
+        if (!isChanging && report.problem !== '') report = await this.#report({ ...report, problem: '' });
         report = await this.#obey(report);
         const hasTurn = this.#host.kind !== 'app' && (await endTurn(this.#host, this.#advances));
         if (this.#host.kind === 'database') await doClusterJobs(this.#host, change);
@@ -121,7 +131,8 @@ export class Upkeep {
     const order = this.#order;
     if (order === undefined || order === report.answer?.order) return report;
     const isForced = this.#operation?.flags.includes('force') === true;
-    const problem = await restartUnits(this.#host, await oldUnits(this.#host.system), isForced);
+    const units = await oldUnits(this.#host.system);
+    const problem = await this.#attempt(() => restartUnits(this.#host, units, isForced, TURN_WAIT));
     return this.#report({ ...report, answer: { order, problem } });
   }
 
@@ -141,7 +152,9 @@ export class Upkeep {
       return await work();
     } catch (error) {
       if (!(error instanceof PgcmError) || this.#host.signal.aborted) throw error;
-      return describeError(error);
+      return error instanceof BusyError
+        ? `another job must end first: ${error.job.text}`
+        : describeError(error);
     }
   }
 }

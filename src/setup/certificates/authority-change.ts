@@ -1,7 +1,7 @@
 import { createPrivateKey, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { PgcmError } from '../../domain/errors.js';
-import type { CaChange } from '../../domain/operations/upkeep.js';
+import { wasCancelled, type CaChange } from '../../domain/operations/upkeep.js';
 import { certificatesOfPem, hasIssued } from '../../util/crypto/chains.js';
 import { derivedKey, seal, unseal } from '../../util/crypto/seal.js';
 import { bridgeTo, type Authority } from './certificates.js';
@@ -25,6 +25,12 @@ export async function newChange(former: Authority, next: Authority, signal: Abor
 
 export function trustedIn({ phase, former, next }: CaChange): string {
   return phase === 'trust' || phase === 'issue' ? `${former.trimEnd()}\n${next}` : next;
+}
+
+/** Whether this host still has the file that it wrote before `pgcm cancel`. */
+export async function trustsCancelled(system: Pick<System, 'read'>, change: CaChange): Promise<boolean> {
+  const before = trustedIn({ ...change, phase: 'trust', former: change.next, next: change.former });
+  return wasCancelled(change) && (await system.read(places.ca)) === before;
 }
 
 export const needsNewCertificate = ({ phase }: CaChange): boolean => phase === 'issue' || phase === 'retire';
@@ -55,7 +61,8 @@ export async function followChange(system: Pick<System, 'read' | 'write'>, chang
       `${places.caKey} on ${hostname()} is not the key of the cluster's CA. Copy it from another database host`,
     );
   // Afterwards, the file is the administrator's again.
-  if (phase !== 'done' && (await system.read(places.ca)) !== trustedIn(change)) {
+  const isOurs = phase !== 'done' || (await trustsCancelled(system, change));
+  if (isOurs && (await system.read(places.ca)) !== trustedIn(change)) {
     await system.write(places.reloadPending, '', worldReadable);
     await system.write(places.ca, trustedIn(change), worldReadable);
   }

@@ -22,8 +22,10 @@ import {
 } from './join-protocol.js';
 import { hostStore, isRemovedApp, type EtcdAccess } from '../programs/roster.js';
 import type { Tokens } from './tokens.js';
-import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
 import { numberOf } from '../versions.js';
+import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
+import { reading } from '../programs/etcd.js';
+import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';
 
 export interface JoinServiceOptions extends EtcdAccess {
   readonly authority: Authority;
@@ -114,12 +116,10 @@ async function admit(
   const { kind, name, publicKey } = request;
   let tree: ConfigTree = { entries: [], elsewhere: [] };
   await tokens.use(request, { kind, publicKey }, Date.now(), async (hasUsedToken) => {
-    const change = await new EtcdCertificateStore(options.etcd).caChange(signal);
-    if (change !== undefined && change.phase !== 'done')
-      throw new PgcmError(
-        'refused',
-        'the CA is being replaced. Join afterwards, with a new token. To watch it, run on a database host: pgcm certificates replace-ca',
-      );
+    const known = await new EtcdCoordinationStore(options.etcd, reading, options.log).read(signal);
+    const other = jobInWay({ kind: kind === 'app' ? 'app-join' : 'join' }, jobsIn(known));
+    if (other !== undefined)
+      throw new PgcmError('refused', `${other.text}. Join afterwards, with a new token. ${other.advice}`);
     if (request.kind === 'database') {
       requireVersions(options, request);
       if (request.isWitness !== true) tree = await readConfigTree(secrets.place, signal);

@@ -17,6 +17,7 @@ export interface Moving extends InitOptions {
   /** As it was at the start of this run. */
   readonly cluster: FormerCluster;
   readonly etcd: Etcd;
+  readonly masterKey: string;
   readonly store: EtcdMoveInStore;
 }
 

@@ -24,6 +24,8 @@ import { insist, type Step } from '../steps.js';
 import { startFormer } from './former-unit.js';
 import { launchNow } from './moving-host.js';
 import { ask, isSupervised, lookAgain, note, startUnmanaged, SUPERVISE, type Moving } from './moving.js';
+import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
+import { moveJob } from '../../domain/operations/jobs.js';
 
 export interface MovingBack extends Moving {
   /** As it will be once this run has turned it. */
@@ -55,7 +57,7 @@ export async function turning(given: Moving): Promise<(move: MoveIn) => MoveIn> 
 export function turnStep(given: Moving): Step {
   return {
     what: 'note the way back in etcd',
-    run: async () => given.store.change(await turning(given), given.signal),
+    run: async () => given.store.change(await turning(given), given.signal, jobGate(given, moveJob('back'))),
   };
 }
 

@@ -15,6 +15,8 @@ import type { Examined } from '../takeover/obstacles.js';
 import { stopFormer } from './former-unit.js';
 import { launchNow, readMovingHost, writeMovingHost } from './moving-host.js';
 import { ask, isSupervised, note, type Moving } from './moving.js';
+import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
+import { moveJob } from '../../domain/operations/jobs.js';
 
 export interface MovingIn extends Moving, Pick<JoinOptions, 'via' | 'token'> {
   readonly examined: Examined;
@@ -45,7 +47,7 @@ function release(given: MovingIn): readonly Step[] {
       run: async () => {
         if ((await readMovingHost(system)) === undefined)
           await writeMovingHost(system, { ...host, settings: examined.existing.takeover.settings });
-        await store.begin(move, signal);
+        await store.begin(move, signal, jobGate(given, moveJob('in')));
         await note(given, 'in', 'between');
       },
     },

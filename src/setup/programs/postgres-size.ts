@@ -98,7 +98,7 @@ export async function fitSettings(
       );
     if (!isCurrent && running(operations) === undefined) {
       asked = requestFor(spec, name, lowered);
-      await new EtcdOperationStore(etcd).request(asked, signal);
+      await new EtcdOperationStore(etcd, '/master').request(asked, signal);
     }
     return false;
   };

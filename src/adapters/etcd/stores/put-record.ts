@@ -1,5 +1,9 @@
 import type { Etcd } from '../client/client.js';
 import type { StoredRecord } from './stored-record.js';
+import type { Compare } from '../client/kv.js';
+
+/** Is asked before each attempt to write. It throws, or returns further conditions for the write. */
+export type WriteGate = (signal: AbortSignal) => Promise<readonly Compare[]>;
 
 export async function readRecord<T>(
   etcd: Etcd,
@@ -21,13 +25,15 @@ export async function changeRecord<T>(
   record: StoredRecord<T>,
   change: (read: () => T | undefined) => T | undefined,
   signal: AbortSignal,
+  gate?: WriteGate,
 ): Promise<void> {
   for (;;) {
     const { kv } = await etcd.get(key, signal);
     const wanted = change(() => kv && record.parse(kv.value, key));
     const value = wanted === undefined ? undefined : record.stored(wanted, kv);
     if (value === undefined || kv?.value.toString('utf8') === value) return;
-    const txn = { compare: [{ key, modRevision: kv?.modRevision ?? 0n }], then: [{ put: key, value }] };
+    const compare = [{ key, modRevision: kv?.modRevision ?? 0n }, ...((await gate?.(signal)) ?? [])];
+    const txn = { compare, then: [{ put: key, value }] };
     if ((await etcd.repeatableTxn(txn, signal)).succeeded) return;
   }
 }

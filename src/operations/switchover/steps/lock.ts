@@ -24,6 +24,8 @@ export const lock: SwitchoverStep<SwitchoverContext> = {
     context.held = await acquire(context, signal);
     log.info(events.etcdLockAcquired, { revision: context.held.revision });
     stopWhenLost(context, context.held);
+    const { cancelled } = context.held;
+    cancelled?.addEventListener('abort', () => context.stop(cancelled.reason), { once: true });
     await runWithDeadline(
       'repeating the check while holding the failover lock',
       growsWith(proxiesLimit(context) + settleTimeout(options), 'health-check-timeout'),

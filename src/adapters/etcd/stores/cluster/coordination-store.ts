@@ -22,13 +22,15 @@ import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
 import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
 import { readMarker } from '../change-marker.js';
 import { RecordReader } from '../json-record.js';
-import { backupKeys, careKeys, keys, memberKeys, operationKeys } from '../keys.js';
+import { backupKeys, careKeys, keys, memberKeys, operationKeys, moveInKey } from '../keys.js';
 import { lockPrefix, ownerOf, parseHolder } from '../switchover/lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from '../operations/operation-records.js';
 import { refuseNewer, whyNewer } from '../stored-record.js';
 import { sortOrderRecord } from './sort-order-store.js';
 import { turnRecord } from '../hosts/turn-store.js';
+import { caChange } from '../hosts/certificate-store.js';
+import { moveInRecord } from '../hosts/move-in-store.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
 
@@ -56,7 +58,7 @@ export class EtcdCoordinationStore implements CoordinationStore {
   async read(signal: AbortSignal): Promise<Coordination> {
     const range = { prefix: keys.coordination };
     const { kvs } = await this.#etcd.read(range, signal, this.#options.getTimeout);
-    return new Reader(this.#log).read(kvs);
+    return coordinationIn(kvs, this.#log);
   }
 
   async follow(onCoordination: (coordination: Coordination) => void, signal: AbortSignal): Promise<void> {
@@ -242,6 +244,8 @@ export function memberRegistration(
   return new LeasedRegistration<MemberReport>(etcd, options, log);
 }
 
+export const coordinationIn = (kvs: readonly KeyValue[], log: Log): Coordination => new Reader(log).read(kvs);
+
 class Reader {
   readonly #log: Log;
   readonly #members = new RecordReader(listedMember, memberKeys.members, (member) => member.name);
@@ -251,6 +255,8 @@ class Reader {
   readonly #operations = new RecordReader(operationRecord, operationKeys.operations, ({ id }) => id);
   readonly #sortOrder = new RecordReader(sortOrderRecord, careKeys.sortOrder);
   readonly #turn = new RecordReader(turnRecord, careKeys.turn);
+  readonly #caChange = new RecordReader(caChange, careKeys.authority);
+  readonly #moveIn = new RecordReader(moveInRecord, moveInKey);
   readonly #backups = new RecordReader(backupState, backupKeys.state);
   readonly #verified = new RecordReader(verifyState, backupKeys.verified);
   readonly #requests = new RecordReader(backupRequest, backupKeys.requests, ({ kind }) => kind);
@@ -266,7 +272,11 @@ class Reader {
     const runner = kvs.find(({ key }) => key === operationKeys.runner)?.value.toString('utf8');
     const [sortOrder] = this.#values(this.#sortOrder, careKeys.sortOrder, kvs);
     const [turn] = this.#values(this.#turn, careKeys.turn, kvs);
+    const [change] = this.#values(this.#caChange, careKeys.authority, kvs);
+    const [moveIn] = this.#values(this.#moveIn, moveInKey, kvs);
     const found = {
+      ...(change && { caChange: change }),
+      ...(moveIn && { moveIn }),
       ...(turn && { turn }),
       ...(sortOrder && { sortOrder }),
       ...(spec && { spec }),

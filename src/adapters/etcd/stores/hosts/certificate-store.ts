@@ -3,7 +3,7 @@ import { caPhases, type CaChange } from '../../../../domain/operations/upkeep.js
 import type { Etcd } from '../../client/client.js';
 import { choice, id, list, object } from '../json-record.js';
 import { careKeys } from '../keys.js';
-import { changeRecord, putRecord, readRecord } from '../put-record.js';
+import { changeRecord, putRecord, readRecord, type WriteGate } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
 
 /** A DNS name, perhaps with a wildcard, or an IPv4 address. */
@@ -28,10 +28,17 @@ export const caChange = new StoredRecord<CaChange>(
       caPhases,
       'The hosts trust both CAs, get new certificates, and then trust only the new CA.',
     ),
-    former: pem('The certificate of the former CA. Empty at the end.'),
+    former: pem(
+      'The certificate of the former CA. Empty at the end. After `pgcm cancel`, the two CAs have changed places.',
+    ),
     next: pem('The certificate of the new CA.'),
     key: pem("The new CA's private key, encrypted with that of the former CA. Empty at the end."),
     bridge: pem('The new CA, signed by the former one. Empty if that was not possible.'),
+    given_up: list(
+      id(''),
+      100,
+      'The IDs of the lost hosts that `--force` has given up. May be omitted.',
+    ).optional(),
   }),
 );
 
@@ -55,18 +62,12 @@ export class EtcdCertificateStore {
     return readRecord(this.#etcd, careKeys.authority, caChange, signal);
   }
 
-  /** Stores `next` if `isDue` holds for what is stored now. */
-  putCaChange(
-    next: CaChange,
-    isDue: (now: CaChange | undefined) => boolean,
+  /** Stores what `update` makes of the present record, unless that is undefined. */
+  updateCaChange(
+    update: (now: CaChange | undefined) => CaChange | undefined,
     signal: AbortSignal,
+    gate?: WriteGate,
   ): Promise<void> {
-    return changeRecord(
-      this.#etcd,
-      careKeys.authority,
-      caChange,
-      (read) => (isDue(read()) ? next : undefined),
-      signal,
-    );
+    return changeRecord(this.#etcd, careKeys.authority, caChange, (read) => update(read()), signal, gate);
   }
 }

@@ -7,7 +7,7 @@ import type { Etcd } from '../../client/client.js';
 import { choice, count, decimal, flag, list, object, text } from '../json-record.js';
 import { keys, moveInKey, operationKeys } from '../keys.js';
 import { clusterSpec } from '../operations/operation-records.js';
-import { changeRecord, readRecord } from '../put-record.js';
+import { changeRecord, readRecord, type WriteGate } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
@@ -51,12 +51,12 @@ export class EtcdMoveInStore {
   }
 
   /** Does nothing if another host was faster. */
-  begin(move: MoveIn, signal: AbortSignal): Promise<void> {
-    return changeRecord(this.#etcd, moveInKey, moveInRecord, (read) => read() ?? move, signal);
+  begin(move: MoveIn, signal: AbortSignal, gate?: WriteGate): Promise<void> {
+    return changeRecord(this.#etcd, moveInKey, moveInRecord, (read) => read() ?? move, signal, gate);
   }
 
   /** A compare-and-set. If `change` throws, nothing is written. */
-  change(change: (move: MoveIn) => MoveIn, signal: AbortSignal): Promise<void> {
+  change(change: (move: MoveIn) => MoveIn, signal: AbortSignal, gate?: WriteGate): Promise<void> {
     const changed = (read: () => MoveIn | undefined): MoveIn => {
       const move = read();
       if (move !== undefined) return change(move);
@@ -65,7 +65,7 @@ export class EtcdMoveInStore {
         `${this.#etcd.name} no longer has the key ${moveInKey}. Run this command again`,
       );
     };
-    return changeRecord(this.#etcd, moveInKey, moveInRecord, changed, signal);
+    return changeRecord(this.#etcd, moveInKey, moveInRecord, changed, signal, gate);
   }
 
   /** Does nothing if the cluster has a spec. No operation can store one before the cluster exists. */

@@ -2,7 +2,7 @@ import type { Milliseconds } from '../../../../domain/time.js';
 import type { Etcd } from '../../client/client.js';
 import { object, text } from '../json-record.js';
 import { careKeys } from '../keys.js';
-import { readRecord } from '../put-record.js';
+import { readRecord, type WriteGate } from '../put-record.js';
 import { StoredRecord } from '../stored-record.js';
 import type { Turn } from '../../../../domain/operations/upkeep.js';
 
@@ -28,15 +28,21 @@ export class EtcdTurnStore {
   }
 
   /** @returns the turn of another host, or undefined if `wanted` is stored now */
-  async take(wanted: Turn, limit: Milliseconds, signal: AbortSignal): Promise<Turn | undefined> {
+  async take(
+    wanted: Turn,
+    limit: Milliseconds,
+    signal: AbortSignal,
+    gate?: WriteGate,
+  ): Promise<Turn | undefined> {
     const key = careKeys.turn;
     for (;;) {
       const { kv } = await this.#etcd.get(key, signal);
       const known = kv && turnRecord.parse(kv.value, key);
       if (known !== undefined && known.host !== wanted.host) return known;
+      const conditions = (await gate?.(signal)) ?? [];
       const { id: lease } = await this.#etcd.grantLease(limit / 1_000, signal);
       const then = [{ put: key, value: turnRecord.stored(wanted), lease }];
-      const compare = [{ key, modRevision: kv?.modRevision ?? 0n }];
+      const compare = [{ key, modRevision: kv?.modRevision ?? 0n }, ...conditions];
       if ((await this.#etcd.repeatableTxn({ compare, then }, signal)).succeeded) return undefined;
     }
   }

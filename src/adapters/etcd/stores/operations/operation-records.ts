@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
-import { orderKinds, results } from '../../../../domain/operations/operation.js';
+import { orderKinds, results, switchoverEndings } from '../../../../domain/operations/operation.js';
 import type { JournalEntry, Operation, SpecVersion } from '../../../../domain/operations/operation.js';
 import { SETTING_NAME } from '../../../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, type Spec } from '../../../../domain/operations/spec.js';
@@ -143,6 +143,8 @@ export const operationRecord = new StoredRecord<Operation>(
       lowers: flag('Whether the promotion lowers limits such as max_connections.'),
       settings: settingNames('The settings that wait for a restart.'),
       failure: text(4_000, 'Why the last switchover has failed.'),
+      ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
+      refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
       steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
       waits_for: text(500, 'What the operation waits for.'),
       is_cancelled: flag('Set by `pgcm cancel`.'),
@@ -150,6 +152,8 @@ export const operationRecord = new StoredRecord<Operation>(
     }),
     'target',
     'upgrade',
+    'ending',
+    'refusals',
   ),
 );
 

@@ -13,6 +13,8 @@ import { Lease } from '../../client/lease.js';
 import { entitlement } from '../cluster/entitlement-store.js';
 import { keys, operationKeys } from '../keys.js';
 import { clusterSpec, operationRecord } from './operation-records.js';
+import { jobGate } from './job-gate.js';
+import { jobsIn } from '../../../../domain/operations/jobs.js';
 
 /** If the member that runs the planner dies, another one continues after this many seconds. */
 const RUNNER_TTL = 5;
@@ -22,8 +24,10 @@ const OUTCOME_TTL = 60;
 
 export class EtcdOperationStore implements OperationStore {
   readonly #etcd: Etcd;
+  readonly #masterKey: string;
 
-  constructor(etcd: Etcd) {
+  constructor(etcd: Etcd, masterKey: string) {
+    this.#masterKey = masterKey;
     this.#etcd = etcd;
   }
 
@@ -54,7 +58,8 @@ export class EtcdOperationStore implements OperationStore {
       const then = [{ put: key, value: member, lease: lease.id }];
       await this.#etcd.repeatableTxn({ compare: [{ key, createRevision: 0n }], then }, signal);
       const { kv } = await this.#etcd.get(key, signal);
-      if (kv?.lease === lease.id) leadership = new EtcdLeadership(this.#etcd, lease, kv.createRevision);
+      if (kv?.lease === lease.id)
+        leadership = new EtcdLeadership(this.#etcd, this.#masterKey, lease, kv.createRevision);
       return leadership;
     } finally {
       // If this fails, the lease expires.
@@ -67,8 +72,10 @@ class EtcdLeadership implements Leadership {
   readonly #etcd: Etcd;
   readonly #lease: Lease;
   readonly #created: Revision;
+  readonly #masterKey: string;
 
-  constructor(etcd: Etcd, lease: Lease, created: Revision) {
+  constructor(etcd: Etcd, masterKey: string, lease: Lease, created: Revision) {
+    this.#masterKey = masterKey;
     this.#etcd = etcd;
     this.#lease = lease;
     this.#created = created;
@@ -100,6 +107,10 @@ class EtcdLeadership implements Leadership {
       { key, modRevision: kv.modRevision },
       { key: operationKeys.runner, createRevision: this.#created },
     ];
+    // An operation takes its place when it begins, and again when it turns into another kind of job.
+    const [[held], [wanted]] = [jobsIn({ operations: [before] }), jobsIn({ operations: [after] })];
+    if (wanted !== undefined && wanted.kind !== held?.kind)
+      compare.push(...(await jobGate({ etcd, masterKey: this.#masterKey }, wanted)(signal)));
     const lease =
       after.outcome === undefined ? {} : { lease: (await etcd.grantLease(OUTCOME_TTL, signal)).id };
     const then: Write[] = [{ put: key, value: operationRecord.stored(after, kv), ...lease }];

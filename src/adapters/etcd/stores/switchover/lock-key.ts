@@ -4,7 +4,7 @@ import { hasCode, PgcmError } from '../../../../domain/errors.js';
 import type { LockHolder } from '../../../../domain/stores.js';
 import type { LeaseId } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
-import { count, id, object, text } from '../json-record.js';
+import { count, id, object, text, flag, sparse } from '../json-record.js';
 import { StoredRecord, whyNewer } from '../stored-record.js';
 
 /**
@@ -31,15 +31,19 @@ export function ownerOf(keys: readonly KeyValue[]): KeyValue | undefined {
   );
 }
 
-export const lockHolder = new StoredRecord(
+export const lockHolder = new StoredRecord<LockHolder>(
   'holder of the failover lock',
   4_096,
-  object({
-    id: id('The id of the switchover.'),
-    host: text(256, 'The host on which the command runs.'),
-    pid: count('The process id of the command.'),
-    since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
-  }),
+  sparse(
+    object({
+      id: id('The id of the switchover.'),
+      host: text(256, 'The host on which the command runs.'),
+      pid: count('The process id of the command.'),
+      since: text(64, 'The time at which the command requested the lock (RFC 3339).'),
+      is_cancelled: flag('Set by `pgcm cancel`. Otherwise omitted.').optional(),
+    }),
+    'isCancelled',
+  ),
 );
 
 /**

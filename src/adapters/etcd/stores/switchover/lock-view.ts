@@ -87,7 +87,7 @@ export class EtcdLockView implements LockView {
   }
 }
 
-function lockIn(kvs: readonly KeyValue[]): FoundLock | undefined {
+export function lockIn(kvs: readonly KeyValue[]): FoundLock | undefined {
   const owner = ownerOf(kvs);
   return owner && { holder: parseHolder(owner.value), revision: owner.createRevision, key: owner.key };
 }

@@ -10,7 +10,7 @@ import type { Etcd, LeaseId } from '../../client/client.js';
 import type { KeyValue } from '../../client/kv.js';
 import { Lease } from '../../client/lease.js';
 import { follow } from '../../client/watch.js';
-import { describeOwner, lockHolder, lockKey, lockPrefix, ownerOf } from './lock-key.js';
+import { describeOwner, lockHolder, lockKey, lockPrefix, ownerOf, parseHolder } from './lock-key.js';
 
 /** If the holder dies, the lock expires within this time. */
 const TTL: Milliseconds = 10_000;
@@ -148,6 +148,21 @@ export class EtcdFailoverLock implements FailoverLock {
   }
 }
 
+/** Asks this switchover to stop, as Ctrl-C does. It keeps the lock, because it may have to finish its move. */
+export async function cancelSwitchover(
+  etcd: Etcd,
+  masterKey: string,
+  id: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const owner = ownerOf((await etcd.getPrefix(lockPrefix(masterKey), signal)).kvs);
+  const holder = owner && parseHolder(owner.value);
+  if (owner === undefined || holder?.id !== id) return;
+  const { key, createRevision, lease } = owner;
+  const then = [{ put: key, value: lockHolder.stored({ ...holder, isCancelled: true }, owner), lease }];
+  await etcd.repeatableTxn({ compare: [{ key, createRevision }], then }, signal);
+}
+
 function lostError(lease: Lease): PgcmError {
   const reason: unknown = lease.lost.reason;
   return reason instanceof PgcmError ? reason : new PgcmError('lock-lost', describeError(reason));
@@ -166,6 +181,8 @@ export class EtcdHeldLock implements HeldLock {
   readonly revision: Revision;
   readonly #lease: Lease;
   readonly #lost = new AbortController();
+  readonly #cancelled = new AbortController();
+  readonly cancelled = this.#cancelled.signal;
   readonly #stop = new AbortController();
   readonly #following: Promise<void>;
 
@@ -182,6 +199,8 @@ export class EtcdHeldLock implements HeldLock {
       etcd,
       options,
       ({ kvs }) => {
+        if (kvs.some(({ value }) => parseHolder(value)?.isCancelled === true))
+          this.#cancelled.abort(new PgcmError('aborted', 'pgcm cancel has asked this switchover to stop'));
         if (kvs[0]?.createRevision === this.revision) return;
         this.#lose(
           new PgcmError(

@@ -112,8 +112,12 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   const native = isNative(facts);
   const findings = members.flatMap((member) => {
     const text = whatIsWrong(member, native);
+    const ifNative =
+      member.online === false
+        ? 'start that host, or run there: systemctl status pgcm-supervise'
+        : "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log";
     const wayOut = native
-      ? "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log"
+      ? ifNative
       : 'see the status of the cluster manager, and the log of PostgreSQL on this member';
     return text === undefined ? [] : [finding('member-down', member.name, text, wayOut)];
   });

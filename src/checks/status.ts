@@ -37,11 +37,14 @@ import { duringMove } from './during-move.js';
 import type { MoveIn } from '../domain/move/move-in.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
 import { finding, notice, type Finding } from '../domain/checks/finding.js';
+import { losesMajority } from './findings/majority.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus extends HealthVerdict {
   /** An RFC 3339 timestamp. */
   readonly takenAt: string;
+  /** Whether etcd would lose its majority together with the host of the primary. */
+  readonly losesMajority?: boolean;
   /** What the disks of the members rule out. */
   readonly limits: readonly string[] | undefined;
   /** The published address of the primary. Undefined if it is unknown, or if etcd has no valid address. */
@@ -173,6 +176,7 @@ export async function clusterStatus(
   return {
     ...judge(duringMove(all, move, sources.isNativeHost === true)),
     takenAt: now().toISOString(),
+    losesMajority: losesMajority(facts),
     backups: backups.picture,
     limits: valueOf(facts.coordination)?.reports.flatMap(({ name, limits = [] }) =>
       limits.map(({ text }) => oneLine(`${name}: ${text}`)),
@@ -225,6 +229,11 @@ function gapsIn(facts: Facts): readonly Finding[] {
   // pgcm learns from an endpoint's answer which member the endpoint belongs to. If an endpoint is silent, its member
   // only seems to have no endpoint. So report missing endpoints only if every endpoint answers.
   const missing = silent.length > 0 ? [] : membersOf(facts).filter(({ api }) => api === '');
+  // These texts begin with endpoints.
+  const named = (gap: Finding): Finding => {
+    const endpoints = gap.text.split(': ', 1).join('').split(', ');
+    return { ...gap, subject: endpoints.map((endpoint) => memberAt(endpoint, facts)).join(', ') };
+  };
   const unreadable = [
     ...(valueOf(facts.proxies)?.problems ?? []),
     ...(valueOf(facts.history)?.problems ?? []),
@@ -236,8 +245,12 @@ function gapsIn(facts: Facts): readonly Finding[] {
       silentInEtcd(facts),
       `run on the hosts of etcd: systemctl status pgcm-etcd etcd${ifLost}`,
     ),
-    ...advised('no-answer', silent, 'start that host, or run there: systemctl status pgcm-supervise'),
-    ...advised('not-known', unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise'),
+    ...advised('no-answer', silent, 'start that host, or run there: systemctl status pgcm-supervise').map(
+      named,
+    ),
+    ...advised('not-known', unknownOnNodes(facts), 'run on that host: journalctl --unit pgcm-supervise').map(
+      named,
+    ),
     ...advised('unreadable', unreadable),
     ...advised(
       'no-endpoint',
@@ -245,6 +258,15 @@ function gapsIn(facts: Facts): readonly Finding[] {
       'add HOST:PORT of its pgcm supervise to that option',
     ),
   ];
+}
+
+function memberAt(endpoint: string, facts: Facts): string {
+  const host = endpoint.replace(/:\d+$/, '');
+  const members = [...(valueOf(facts.coordination)?.members ?? []), ...membersOf(facts)];
+  return (
+    (members.find(({ api }) => api === endpoint) ?? members.find(({ address }) => address === host))?.name ??
+    host
+  );
 }
 
 function routeOf(facts: Facts): ClusterStatus['route'] {

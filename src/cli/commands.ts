@@ -288,8 +288,8 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   status: {
     summary: 'show the members, the primary, the proxies, and what is wrong',
     about: [
-      'Queries etcd and every Postgres node, and changes nothing. The first line is the verdict. Then come the members, who ' +
-        'may be promoted, and whether clients wait. Each problem comes with what to do next.',
+      'Queries etcd and every Postgres node, and changes nothing. The first line is the verdict. If something is wrong, the next ' +
+        'lines say whether clients can write, whether data is at risk, and whether a failover would work. Each cause comes with what to do next.',
       'On a terminal, the output has colours, unless the environment variable NO_COLOR is set.',
     ],
     statuses: [

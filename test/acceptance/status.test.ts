@@ -56,7 +56,7 @@ describe('pgcm status and pgcm history on a real cluster', () => {
         note,
         /cannot pool prepared statements|^pgcm makes no backups|^pg01: PostgreSQL runs from the files/,
       );
-    const lines = stdout.split('\n').filter((line) => !json.notes.includes(line.replace(/^Note +/, '')));
+    const lines = stdout.split('\n').filter((line) => !line.startsWith('Note '));
     assert.match(stdout, new RegExp(`^All is well\\. ${primary} is the primary`));
     assert.ok(stdout.trimEnd().split('\n').length <= 12, stdout);
     for (const line of lines) assert.ok(line.length <= 80, line);

@@ -95,7 +95,9 @@ describe('looking at a real cluster', () => {
     await terminal.shows(/^All is well.*work\.\n[^]*Latest events[^]*to quit\.$/);
 
     await cluster.etcd.killAll();
-    await terminal.shows(/^Not (well|sure).*\n[^]*^pg02 [^]*etcd did not return[^]*Next: [^]*Latest events/m);
+    await terminal.shows(
+      /^Not (well|sure).*\n(?=[^]*Next: )[^]*etcd did not return[^]*^pg02 [^]*Latest events/m,
+    );
     assert.doesNotMatch(display.text, /All is well/);
     const broken = await report('broken.tar.gz');
     assert.match(broken.stdout, /could not be read:\n {2}history\.json: etcd/);

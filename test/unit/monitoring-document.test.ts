@@ -81,6 +81,14 @@ describe('the table of findings', () => {
     }
   });
 
+  it('has only known causes, and none that explains itself', () => {
+    const check = (kind: string, way: readonly string[]): void => {
+      assert.ok(kind in findingKinds && !way.includes(kind), [...way, kind].join());
+      for (const cause of rowOf(kind).follows ?? []) check(cause, [...way, kind]);
+    };
+    for (const kind of Object.keys(findingKinds)) check(kind, []);
+  });
+
   it('takes the kind of a newer release for a problem', () => {
     assert.deepEqual(judge([finding('constructor' as FindingKind, '', 'new')]).wrong, ['new']);
   });

@@ -10,7 +10,7 @@ import type { JournalEntry } from '../../src/domain/operations/operation.js';
 import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { judge } from '../../src/domain/checks/verdict.js';
-import { finding, notice } from '../../src/domain/checks/finding.js';
+import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
 
 const standby = { role: 'standby', online: true, streaming: true, lag: 0, timeline: 4 } as const;
 const at = (number: number): Pick<MemberStatus, 'name' | 'address' | 'api'> => ({
@@ -37,7 +37,10 @@ const healthy: ClusterStatus = {
   members: [pg01, pg02, pg03],
   proxies: ['pg01', 'pg02', 'pg03', 'app1'].map((id) => proxyOf(id)),
   ...{ vanished: [], lock: 'free', request: 'none', moves: [], entitled: ['pg01', 'pg02'], obstacles: [] },
-  doing: [pg01, pg02, pg03].map(({ name, role }) => ({ member: name, text: `this member is a ${role}` })),
+  doing: [pg01, pg02, pg03].map(({ name, role }) => ({
+    member: name,
+    text: `this member is ${role === 'primary' ? 'the' : 'a'} ${role}`,
+  })),
   certificates: [{ host: 'pg01', expires: '2027-01-01T00:00:00Z' }],
   allCertificates: [{ host: 'pg01', kind: 'host', expires: '2027-01-01T00:00:00Z' }],
   history: [reportOf('a')],
@@ -102,10 +105,10 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
       ...judge([finding('member-down', 'pg01', 'is offline', 'run: this')]),
     });
     assert.match(text, /^Not well: 1 problem\. pgcm sees no primary, and 12 clients wait\.\n/);
-    assert.match(text, /^Failover {2}pg01 \(offline\) or pg02 \(stopped\) may be promoted$/m);
+    assert.match(text, /^Failover {2}not known; pg01 \(offline\) or pg02 \(stopped\) may be promoted$/m);
     assert.match(text, /^Clients {3}1 of 2 proxies leads to pg01, and 12 clients wait$/m);
     assert.match(text, /\nWrong\n {2}pg01: is offline\n {4}Next: run: this\n/);
-    assert.match(text, /^ {2}pg03 {2}this member is a standby$/m);
+    assert.doesNotMatch(text, /this member is a standby/);
     assert.match(text, /^app1 .*held: no primary +12 /m);
     assert.doesNotMatch(text, /^app2 /m);
   });
@@ -149,10 +152,63 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.ok(text.split('\n').length < 35, text);
     assert.match(
       text,
-      /proxy app2: holds\n {4}Next: start a primary\n {2}proxy app999: has no template\n {2}and 997 more/,
+      /proxy app4 and 995 more: holds\n {4}Next: start a primary\n {2}proxy app999: has no template\n/,
     );
     assert.match(text, /^and 995 more: pgcm status --verbose$/m);
     assert.equal(shown(change, true).match(/: holds$/gm)?.length, 1_000);
+  });
+
+  it('answers first whether clients can write, whether data is at risk, and whether a failover would work', () => {
+    const cases: readonly (readonly [Finding, RegExp, Partial<ClusterStatus>?])[] = [
+      [finding('maintenance', '', ''), /can write\n.*synchronous standby\n.*would not work \(maintenance\)/],
+      [finding('backup', '', ''), /can write\n.*at risk \(backup\)\n.*should work/],
+      [finding('read-only', 'pg01', ''), /cannot write/],
+      [finding('read-only', 'pg02', ''), /can write\n.*\n.*may not work/],
+      [finding('clients-held', 'proxy app1', ''), /may be unable to write/],
+      [finding('vanished-proxy', 'proxy app1', ''), /may not work/],
+      [finding('member-down', 'pg03', ''), /should work/],
+      [finding('member-down', 'pg02', ''), /may not work/],
+      [finding('member-down', 'pg03', ''), /would not work \(etcd/, { losesMajority: true }],
+      [finding('no-sync-standby', '', ''), /at risk: .*only on pg01/, { members: [pg01, pg03] }],
+      [finding('no-primary', '', ''), /cannot write.*\n.*not known\n.*has not happened/, { members: [pg03] }],
+    ];
+    for (const [found, expected, more] of cases)
+      assert.match(
+        shown({ ...judge([found]), ...more })
+          .split('\n')
+          .slice(1, 4)
+          .join('\n'),
+        expected,
+      );
+  });
+
+  it('has one message for one wrong password, but two for two errors on one host', () => {
+    const refused = [pg01, pg02, pg03].map(({ name, address }, _, all) => {
+      const others = all.flatMap((one) => (one.name === name ? [] : one.name)).join(', ');
+      return (name === 'pg03' ? notice : finding)(
+        'replication-shut-out',
+        name,
+        `${others} cannot reach "${address}": wrong password`,
+      );
+    });
+    assert.deepEqual(shown(judge(refused)).match(/password.*/g), ['password. Likewise: pg02, pg03']);
+    assert.equal(shown(judge(refused), true).match(/password/g)?.length, 3);
+    const errors = [1, 2].map((line) => finding('config-error', 'pg01', `line ${line}`));
+    assert.match(shown(judge(errors)), /pg01: line 1\n {2}pg01: line 2\n/);
+  });
+
+  it('puts the consequences of a lost host under it, but not the trouble of another host', () => {
+    const found = [
+      finding('etcd-member-down', 'pg03', 'is silent'.repeat(30), 'repair etcd'),
+      finding('member-down', 'pg03', 'is offline', 'start it'),
+      finding('vanished-proxy', 'proxy pg03.example.com', 'is gone', 'start the proxy'),
+      finding('no-answer', 'pg03', 'no connection'),
+      finding('vanished-proxy', 'proxy app1', 'is gone', 'start the proxy'),
+    ];
+    assert.match(
+      shown(judge(found)),
+      /\nWrong\n {2}pg03: is offline\n {4}Next: start it\n( {4}Also: .{1,90}\n){3} {2}proxy app1: is gone\n/,
+    );
   });
 
   it('lets no name or message forge a line', () => {

@@ -1,8 +1,9 @@
 import { paragraphs, type Line } from '../terminal/lines.js';
 import { counted, plain } from '../text/format.js';
 import type { ClusterList, ListedCluster } from './clusters.js';
-import { problemLines } from './problems.js';
+import { problemLines, eachAlone } from './problems.js';
 import { table } from './tables.js';
+import { finding } from '../../domain/checks/finding.js';
 
 /** The text of `pgcm status --all`. */
 export function clusterLines({ clusters, complete }: ClusterList): readonly Line[] {
@@ -14,12 +15,12 @@ export function clusterLines({ clusters, complete }: ClusterList): readonly Line
   const problems = clusters.flatMap((one) => {
     const subject = labelOf(one);
     const wayOut = 'run on a host of that cluster: pgcm status';
-    return one.problems.map((text) => ({ kind: 'not-known' as const, subject, text, wayOut }));
+    return one.problems.map((text) => finding('not-known', subject, text, wayOut));
   });
   return paragraphs(
     [verdictOf(clusters)],
     rows.length === 0 ? [] : table(heads, rows),
-    problemLines({ title: 'Wrong', tone: 'bad' }, problems, true),
+    problemLines({ title: 'Wrong', tone: 'bad' }, eachAlone(problems)),
     complete
       ? []
       : [{ text: 'Clusters may be missing: this etcd user may not read all keys.', tone: 'doubtful' }],

@@ -5,8 +5,12 @@ import { eventText, type ClusterEvent } from './events.js';
 import { isServing } from './tables.js';
 import { clientsWaiting, waitText } from './verdict.js';
 import { describeCertificate } from '../../domain/operations/upkeep.js';
+import { isWell } from '../../domain/checks/verdict.js';
+import { firstAnswers } from '../../checks/answers.js';
+import { describeAlike, type Cause } from '../../domain/checks/causes.js';
+import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
-/** The lines with a label below the table of members. */
+/** The lines with a label. */
 
 const WIDTH = 80;
 
@@ -14,10 +18,20 @@ function fact(label: string, text: string): Line {
   return { text: `${label.padEnd(10)}${plainUpTo(LONGEST_ENTRY, text)}` };
 }
 
+/** "All is well" answers all of these. */
+export function answerFacts(status: ClusterStatus): readonly Line[] {
+  if (isWell(status)) return [];
+  const { writes, data, failover } = firstAnswers(status);
+  const successors = status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status)}`;
+  return [fact('Writes', writes), fact('Data', data), fact('Failover', failover + successors)];
+}
+
 export function mainFacts(status: ClusterStatus): readonly Line[] {
   const { entitled, lock } = status;
   return [
-    ...(entitled === undefined ? [] : [fact('Failover', successorsText(entitled, status))]),
+    ...(entitled === undefined || !isWell(status)
+      ? []
+      : [fact('Failover', successorsText(entitled, status))]),
     fact('Clients', clientsText(status)),
     ...backupFacts(status),
     ...(typeof lock === 'object' ? [fact('Running', holderText(lock, status.takenAt))] : []),
@@ -43,8 +57,15 @@ export function lastEventFact(events: readonly ClusterEvent[] | undefined, now: 
   return last === undefined ? [] : [cut(fact('Latest', eventText(last, now)), WIDTH)];
 }
 
-export function noteFacts({ notes }: ClusterStatus): readonly Line[] {
-  return notes.map((note) => ({ ...fact('Note', note), tone: 'doubtful' }));
+export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
+  return notes.map((note) => {
+    const { kind, text } = note.first;
+    const isRunning =
+      ['turn', 'ca-change', 'moving'].includes(kind) ||
+      (kind === 'operation' && text.includes('" is running'));
+    const line = describeFinding({ ...note.first, subject: '', text: describeAlike(note) });
+    return { ...fact(isRunning ? 'Running' : 'Note', line), tone: 'doubtful' };
+  });
 }
 
 export function verboseFacts(status: ClusterStatus): readonly Line[] {

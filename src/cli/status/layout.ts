@@ -2,12 +2,13 @@ import type { ClusterStatus } from '../../checks/status.js';
 import { paragraphs, type Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
-import { lastEventFact, mainFacts, noteFacts, verboseFacts } from './facts.js';
-import { problemLines } from './problems.js';
+import { lastEventFact, mainFacts, noteFacts, verboseFacts, answerFacts } from './facts.js';
+import { problemLines, eachAlone } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
 import { verdict } from './verdict.js';
-import type { Finding } from '../../domain/checks/finding.js';
-import { isWell } from '../../domain/checks/verdict.js';
+import { isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
+import { rowOf } from '../../domain/checks/finding-kinds.js';
+import { causesOf } from '../../domain/checks/causes.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -23,26 +24,37 @@ export function statusLines(status: ClusterStatus, { verbose, events }: Layout):
     ...mainFacts(status),
     ...(verbose ? verboseFacts(status) : lastEventFact(events, status.takenAt)),
   ];
-  const notes = noteFacts(status);
-  const of = (level: string): readonly Finding[] => status.findings.filter((one) => one.level === level);
+  const urgent = [...status.findings].sort((a, b) => rankOf(a) - rankOf(b));
+  const causes = verbose ? eachAlone(urgent) : causesOf(urgent);
+  const of = (level: JudgedFinding['level']): typeof causes =>
+    causes.filter(({ first }) => first.level === level);
   return paragraphs(
-    [verdict(status)],
+    [verdict(status), ...answerFacts(status)],
+    problemLines({ title: 'Wrong', tone: 'bad' }, of('problem')),
+    problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
     memberTable(status, verbose),
-    isWell(status) ? [...facts, ...notes] : facts,
-    problemLines({ title: 'Wrong', tone: 'bad' }, of('problem'), verbose),
-    problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown'), verbose),
+    [...facts, ...noteFacts(of('note'))],
     doingLines(status, verbose),
     proxyTable(status, verbose),
-    isWell(status) ? [] : notes,
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],
   );
 }
+
+function rankOf({ kind, level, severity }: JudgedFinding): number {
+  if (level === 'note') return 3;
+  if (kind === 'moving' || rowOf(kind).harms === 'writes') return 0;
+  return severity === 'critical' ? 1 : 2;
+}
+
+const SAYS_NOTHING = /^this member is (?:a standby|the primary)$/;
 
 /** If all is well, the table of members says enough about the primary and the streaming standbys. */
 function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const isAtRest = (member: string): boolean =>
     status.members.some(({ name, role, streaming }) => name === member && (role === 'primary' || streaming));
-  const shown = status.doing.filter(({ member }) => verbose || !isWell(status) || !isAtRest(member));
+  const shown = status.doing.filter(
+    ({ member, text }) => verbose || !(SAYS_NOTHING.test(text) || (isWell(status) && isAtRest(member))),
+  );
   if (shown.length === 0) return [];
   return [
     { text: 'What pgcm does with PostgreSQL', tone: 'strong' },

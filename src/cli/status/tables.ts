@@ -64,7 +64,7 @@ export function proxyTable(status: ClusterStatus, verbose: boolean): readonly Li
         cells: proxyCells(proxy, status.route),
         tone: isServing(proxy, status) ? undefined : 'doubtful',
       })),
-    ...status.vanished.map(({ id, host }): TableRow => ({
+    ...(verbose ? status.vanished : []).map(({ id, host }): TableRow => ({
       cells: [id, host, 'gone', '-', '-', '-'],
       tone: 'bad',
     })),

@@ -77,6 +77,18 @@ export const clusterStatus = new JsonRecord(
     wrong: list(text(2_000, ''), 1_000, 'What is wrong.'),
     unknown: list(text(2_000, ''), 1_000, 'What could not be found out, and why.'),
     notes: list(text(2_000, ''), 100, 'Information for the administrator. Notes are not problems.'),
+    findings: list(
+      object({
+        kind: text(64, 'One of the kinds in docs/reference/findings.md.'),
+        level: choice(['problem', 'unknown', 'note'], 'Which of the three lists has this finding.'),
+        severity: choice(['critical', 'warning', 'none'], 'The severity of its alert.'),
+        subject: text(256, 'The hosts or proxies concerned. Empty for the whole cluster.'),
+        text: text(2_000, 'What was found.'),
+        way_out: text(2_000, 'What to do. May be empty.'),
+      }),
+      2_000,
+      'The entries of "wrong", "unknown" and "notes", for programs.',
+    ),
     limits: list(
       text(2_000, ''),
       500,

@@ -11,24 +11,30 @@ export interface KindRow {
   readonly switchover?: 'forbids' | 'overridable' | 'target' | 'notice';
   /** For Prometheus and for notifications. Each problem needs one, or the reason why it has none. */
   readonly alert?: Severity | { readonly none: string };
+  /** What it takes away. `clients`: the writes of some. `spare`: nothing yet. Without this, a failover is in doubt. */
+  readonly harms?: 'writes' | 'clients' | 'data' | 'failover' | 'spare';
+  /** The kinds that explain this one, if they are about the same host or about the whole cluster. */
+  readonly follows?: readonly string[];
   /** Whether a healthy cluster has this for a moment, as after a switchover. `pgcm status` then looks again. */
   readonly transient?: true;
   /** How long a switchover waits for it to end. */
   readonly wait?: Milliseconds;
 }
 
+const [HOST, PRIMARY, ETCD] = ['member-down', 'no-primary', 'no-quorum'];
+
 /** docs/reference/findings.md says what each kind means. */
 // prettier-ignore
 export const findingKinds = {
   // The cluster manager
-  'no-quorum': { status: 'problem', switchover: 'forbids', alert: 'critical' },
-  'no-primary': { status: 'problem', switchover: 'forbids', alert: 'critical' },
-  'two-primaries': { status: 'problem', switchover: 'forbids', alert: 'critical' },
-  'two-writers': { status: 'problem', alert: 'critical' },
-  'nobody-entitled': { status: 'problem', alert: 'critical' },
-  'unusable-record': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'no-quorum': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
+  'no-primary': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'writes', follows: [ETCD, 'nobody-entitled'] },
+  'two-primaries': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'data', follows: ['two-writers'] },
+  'two-writers': { status: 'problem', alert: 'critical', harms: 'data' },
+  'nobody-entitled': { status: 'problem', alert: 'critical', harms: 'writes' },
+  'unusable-record': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
   'needs-upgrade': { status: 'problem', switchover: 'forbids', alert: 'warning' },
-  maintenance: { status: 'problem', switchover: 'forbids', alert: 'warning' },
+  maintenance: { status: 'problem', switchover: 'forbids', alert: 'warning', harms: 'failover' },
   'manager-silent': { switchover: 'forbids' },
   'failed-action': { status: 'problem', switchover: 'forbids', alert: 'warning' },
   'pending-action': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 10_000 },
@@ -41,9 +47,9 @@ export const findingKinds = {
   'strict-mode': { switchover: 'notice' },
   nosync: { switchover: 'notice' },
   // Hosts and members
-  'member-down': { status: 'problem', alert: 'warning', transient: true },
-  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
-  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning' },
+  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD] },
+  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, ETCD] },
+  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST] },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
   unreachable: { switchover: 'forbids', wait: 3_000 },
   unhealthy: { switchover: 'forbids' },
@@ -52,18 +58,18 @@ export const findingKinds = {
   'host-just-lost': { switchover: 'overridable', wait: 12_000 },
   'supervise-down': { switchover: 'notice' },
   'standby-down': { switchover: 'overridable' },
-  'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical' },
-  'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning' },
+  'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'clients' },
+  'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
   'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true },
   'second-machine': { status: 'note' },
   'returned-host': { status: 'note' },
   'needless-failovers': { status: 'note' },
   // Commits and replication
-  'commits-wait': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true },
-  'read-only': { status: 'needed', switchover: 'target', alert: 'critical' },
-  'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000 },
+  'commits-wait': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, harms: 'writes' },
+  'read-only': { status: 'needed', switchover: 'target', alert: 'critical', harms: 'writes' },
+  'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, harms: 'failover', follows: [PRIMARY] },
   'not-a-candidate': { switchover: 'forbids' },
-  unfit: { status: 'needed', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000 },
+  unfit: { status: 'needed', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, follows: ['config-error', 'disk-fault'] },
   lag: { switchover: 'forbids', wait: 5_000 },
   'stale-walsender': { switchover: 'forbids' },
   'replay-paused': { status: 'needed', switchover: 'target', alert: 'critical' },
@@ -80,9 +86,9 @@ export const findingKinds = {
   'member-setting': { status: 'note' },
   'not-checked': { status: 'needed', switchover: 'notice', alert: 'warning', transient: true },
   // The rehearsal
-  'clients-shut-out': { status: 'needed', switchover: 'target', alert: 'critical', transient: true },
+  'clients-shut-out': { status: 'needed', switchover: 'target', alert: 'critical', transient: true, harms: 'clients' },
   'replication-shut-out': { status: 'needed', switchover: 'target', alert: 'critical', transient: true, wait: 3_000 },
-  'database-shut': { status: 'needed', switchover: 'target', alert: 'critical' },
+  'database-shut': { status: 'needed', switchover: 'target', alert: 'critical', harms: 'clients' },
   'library-missing': { status: 'needed', switchover: 'target', alert: 'warning' },
   'promotion-fails': { status: 'needed', switchover: 'target', alert: 'critical' },
   'cannot-follow': { status: 'problem', switchover: 'overridable', alert: 'critical' },
@@ -91,43 +97,43 @@ export const findingKinds = {
   'disk-fault': { status: 'problem', switchover: 'notice', alert: 'critical' },
   'disk-slow': { status: 'note', switchover: 'notice' },
   'disk-full': { status: 'needed', switchover: 'target', alert: 'critical' },
-  'archive-failing': { status: 'note', switchover: 'notice', alert: 'warning' },
+  'archive-failing': { status: 'note', switchover: 'notice', alert: 'warning', harms: 'data' },
   'archive-slow': { status: 'note', switchover: 'notice' },
-  backup: { status: 'problem', alert: 'warning' },
+  backup: { status: 'problem', alert: 'warning', harms: 'data' },
   // etcd
-  'etcd-silent': { status: 'unknown', switchover: 'forbids', alert: 'critical' },
-  'etcd-alarm': { status: 'problem', switchover: 'forbids', alert: 'critical' },
-  'etcd-member-down': { status: 'problem', alert: 'warning' },
-  'etcd-majority': { status: 'problem', alert: 'warning' },
+  'etcd-silent': { status: 'unknown', switchover: 'forbids', alert: 'critical', follows: [ETCD] },
+  'etcd-alarm': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
+  'etcd-member-down': { status: 'problem', alert: 'warning', harms: 'spare', follows: [HOST, ETCD] },
+  'etcd-majority': { status: 'problem', alert: 'warning', harms: 'failover' },
   'etcd-unreached': { status: 'needed', alert: 'critical' },
   'etcd-link': { status: 'problem', alert: 'warning' },
   unreadable: { status: 'unknown', alert: 'warning' },
-  'no-route': { status: 'problem', switchover: 'forbids', alert: 'critical' },
-  'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical' },
+  'no-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients', follows: [PRIMARY] },
+  'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients' },
   // PgBouncer and the proxies
-  'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000 },
-  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical' },
-  'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical' },
-  'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning' },
+  'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000, harms: 'clients', follows: [PRIMARY] },
+  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients' },
+  'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients' },
+  'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning', follows: [HOST] },
   'unread-proxy': { switchover: 'overridable' },
   'pause-failed': { status: 'problem', alert: 'warning' },
   'session-pooling': { switchover: 'overridable' },
   'query-wait-timeout': { switchover: 'overridable' },
-  'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning' },
+  'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
   'endpoint-full': { status: 'note' },
-  'connections-used': { status: 'problem', alert: 'critical' },
+  'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },
   'reserved-name': { status: 'note' },
   'prepared-statements': { status: 'note' },
   'needs-session': { status: 'note' },
-  'virtual-address': { status: 'note', alert: 'warning' },
+  'virtual-address': { status: 'note', alert: 'warning', harms: 'clients' },
   // Updates, certificates and planned work
   'mixed-program': { status: 'problem', alert: 'critical' },
   'exposed-program': { status: 'note' },
   'old-code': { status: 'note' },
   'builds-differ': { status: 'note', switchover: 'notice' },
-  'sort-order': { status: 'problem', alert: 'critical' },
-  'stale-indexes': { status: 'problem', alert: 'warning' },
+  'sort-order': { status: 'problem', alert: 'critical', harms: 'data' },
+  'stale-indexes': { status: 'problem', alert: 'warning', harms: 'data' },
   certificate: { status: 'problem', alert: 'warning' },
   'ca-change': { status: 'note' },
   turn: { status: 'note' },
@@ -135,9 +141,9 @@ export const findingKinds = {
   moving: { status: 'problem', alert: { none: 'it is planned work' } },
   // A switchover itself
   'leftover-move': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 20_000 },
-  'leftover-request': { status: 'problem', alert: 'critical' },
-  'leftover-pause': { status: 'problem', alert: 'critical' },
   'other-job': { switchover: 'overridable', wait: 20_000 },
+  'leftover-request': { status: 'problem', alert: 'critical', harms: 'clients' },
+  'leftover-pause': { status: 'problem', alert: 'critical', harms: 'clients', follows: ['leftover-request'] },
   'lock-held': { switchover: 'forbids' },
   'application-host': { switchover: 'forbids' },
   blocker: { switchover: 'overridable' },

@@ -1,0 +1,65 @@
+import { rowOf, type KindRow } from '../domain/checks/finding-kinds.js';
+import type { JudgedFinding } from '../domain/checks/verdict.js';
+import { answersAsPrimary } from './members.js';
+import type { ClusterStatus } from './status.js';
+import { hostsOf } from '../domain/checks/causes.js';
+
+/** What somebody who was just woken up asks first. */
+export interface FirstAnswers {
+  readonly writes: string;
+  readonly data: string;
+  readonly failover: string;
+}
+
+export function firstAnswers(status: ClusterStatus): FirstAnswers {
+  const { findings, members } = status;
+  const primary = members.find(answersAsPrimary)?.name;
+  const serious = findings.filter(({ level, severity }) => level !== 'note' || severity !== 'none');
+  const harmOf = ({ kind, subject }: JudgedFinding): KindRow['harms'] => {
+    const { status: weight, harms } = rowOf(kind);
+    // Without etcd, nobody is confirmed as the primary, but the last one goes on.
+    if (kind === 'no-primary' && primary !== undefined) return 'failover';
+    // On a standby, it would harm clients only after a failover.
+    return weight === 'needed' && subject !== primary ? undefined : harms;
+  };
+  const harming = (what: KindRow['harms']): string =>
+    [...new Set(serious.filter((one) => harmOf(one) === what).map(({ kind }) => kind))].join(', ');
+  const copies = members.filter(
+    ({ syncState, online }) => online !== false && (syncState === 'sync' || syncState === 'quorum'),
+  );
+
+  function writes(): string {
+    if (harming('writes')) return `clients cannot write (${harming('writes')})`;
+    if (primary === undefined) return 'not known: no primary answers this host';
+    if (harming('clients')) return `clients may be unable to write (${harming('clients')})`;
+    return status.proxies === undefined
+      ? `${primary} accepts writes, but the proxies are not known`
+      : 'clients can write';
+  }
+
+  function data(): string {
+    if (harming('data')) return `at risk (${harming('data')})`;
+    if (serious.some(({ kind }) => kind === 'nobody-entitled'))
+      return 'at risk: no running member has every commit';
+    if (primary === undefined) return 'not known';
+    return copies.length === 0
+      ? `at risk: a new commit may be only on ${primary}`
+      : `commits are on ${primary} and on a synchronous standby`;
+  }
+
+  function failover(): string {
+    if (harming('failover')) return `would not work (${harming('failover')})`;
+    if (primary === undefined) return harming('writes') ? 'has not happened' : 'not known';
+    if (status.losesMajority === true) return 'would not work (etcd would lose its majority)';
+    const down = serious.flatMap((one) => (one.kind === 'member-down' ? hostsOf(one) : []));
+    const isHarmless = (one: JudgedFinding): boolean =>
+      one.level === 'note' ||
+      one.kind === 'backup' ||
+      harmOf(one) === 'spare' ||
+      (one.subject !== '' && hostsOf(one).every((host) => down.includes(host)));
+    const hasSuccessor = copies.some(({ name }) => !down.includes(hostsOf({ subject: name })[0] ?? name));
+    return hasSuccessor && serious.every(isHarmless) ? 'should work' : 'may not work';
+  }
+
+  return { writes: writes(), data: data(), failover: failover() };
+}

@@ -213,6 +213,14 @@ groups:
           summary: '{{ $labels.instance }} has used 90 % of max_connections. Run `pgcm status`.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#no-connection-is-free
 
+      # The verdict of pgcm status. The severity comes with each kind of finding: see docs/reference/findings.md.
+      - alert: PgcmFinding
+        expr: max by (job, kind, severity) (pgcm_findings{severity!="none"})
+        for: 2m
+        annotations:
+          summary: '{{ $labels.job }} has the finding {{ $labels.kind }}. `pgcm status` says what to do.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#fix-a-problem
+
       - alert: PgcmDown
         expr: up{job=~"pgcm.*"} == 0
         for: 1m

@@ -41,6 +41,7 @@ import {
   recoveryNotice,
   signedNotice,
 } from '../../src/adapters/etcd/stores/cluster/recovery-records.js';
+import { notifyState } from '../../src/adapters/etcd/stores/operations/notify-store.js';
 
 export interface RecordEntry {
   readonly title: string;
@@ -170,6 +171,13 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm supervise` on that machine writes this key, with a lease. On a witness, `pgcm upkeep` does.',
     record: twinReport,
+  },
+  {
+    title: 'Notifications',
+    where: '/pgcm/cluster/notify/state',
+    about:
+      '`pgcm notify setup` and the sending host write this key. Each host that can send has a key with a lease under `notify/senders/`. The URLs are the options of the repository record `notify`.',
+    record: notifyState,
   },
   {
     title: 'The sort order',

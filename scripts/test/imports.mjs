@@ -33,8 +33,20 @@ const layers = {
   'operations/upkeep': ['setup', 'adapters/etcd'],
   setup: ['config', 'managers/registry.js', 'adapters/etcd', 'adapters/pgbouncer', 'adapters/postgres'],
   web: ['checks', 'operations/switchover/report.js', 'adapters/telemetry/http-server.js'],
+  notify: ['web/conceal.js'],
   daemons: [
-    ...['member', 'proxy', 'operations', 'checks', 'managers', 'adapters', 'setup', 'web', 'config'],
+    ...[
+      'member',
+      'proxy',
+      'operations',
+      'checks',
+      'managers',
+      'adapters',
+      'setup',
+      'web',
+      'notify',
+      'config',
+    ],
     // A daemon is a command, and runs a switchover as a child command.
     ...['cli/context.js', 'cli/switchover/switchover-child.js', 'cli/switchover/pause-child.js'],
   ],

@@ -38,6 +38,7 @@ import type { MoveIn } from '../domain/move/move-in.js';
 import { adviceAfterReturn, describeLostCommits, type LostCommits } from '../domain/replication/recovery.js';
 import { finding, notice, type Finding } from '../domain/checks/finding.js';
 import { losesMajority } from './findings/majority.js';
+import { plannedIn } from './planned-work.js';
 
 /** The result of `pgcm status`. If a field is undefined, its value is not known. */
 export interface ClusterStatus extends HealthVerdict {
@@ -174,7 +175,7 @@ export async function clusterStatus(
     }),
   ];
   return {
-    ...judge(duringMove(all, move, sources.isNativeHost === true)),
+    ...judge(duringMove(all, move, sources.isNativeHost === true), plannedIn(known)),
     takenAt: now().toISOString(),
     losesMajority: losesMajority(facts),
     backups: backups.picture,

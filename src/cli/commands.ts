@@ -307,6 +307,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: [...usual, interrupted],
   },
+  notify: {
+    summary: 'send failovers and problems to a webhook',
+    about: [
+      "setup sends a test message in Slack's format to URL, and stores the URL if the receiver takes it. The cluster then " +
+        'reports each failover, each lasting problem, and their end. It calls HEARTBEAT_URL about once a minute while all is well.',
+      "To keep a URL out of the shell's history, give the absolute path of a file that has it. See docs/notifications.md.",
+    ],
+    statuses: [...usual, interrupted],
+  },
   report: {
     summary: 'write an archive for a bug report, without secrets',
     about: [
@@ -372,6 +381,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   maintenance: '[MEMBER]',
   operations: '[ID]',
   cancel: 'ID',
+  notify: '[show | setup URL [HEARTBEAT_URL] | test | off]',
 };
 
 export const topics = Object.keys(commandTexts) as readonly Topic[];

@@ -31,6 +31,7 @@ export const allCommands: Commands = {
   token: () => import('./setup/token.js'),
   'move-in': () => import('./move/move-in.js'),
   'move-back': () => import('./move/move-back.js'),
+  notify: () => import('./status/notify.js'),
   vip: () => import('./setup/vip.js'),
   leave: () => import('./setup/leave.js'),
   remove: () => import('./setup/remove.js'),

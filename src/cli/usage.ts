@@ -7,7 +7,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Run the daemons', topics: ['supervise', 'proxy'] },
   {
     task: 'Look at the cluster',
-    topics: ['status', 'history', 'operations', 'report', 'show-uri', 'show-config', 'version'],
+    topics: ['status', 'history', 'operations', 'notify', 'report', 'show-uri', 'show-config', 'version'],
   },
   {
     task: 'Operate it',
@@ -110,6 +110,14 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   operations: { examples: ['pgcm operations'], options: ['json'] },
   cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['json'] },
+  notify: {
+    examples: [
+      'pgcm notify setup https://chat.example.com/hooks/SECRET',
+      'pgcm notify test',
+      'pgcm notify off',
+    ],
+    options: [],
+  },
   vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },
   cleanup: { examples: ['pgcm cleanup', 'pgcm cleanup --forget-proxy app1'], options: ['forget-proxy'] },
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },

@@ -19,13 +19,12 @@ const DIRECTION_MARKS = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** A view as JSON. Treats every text in it alike, so that a new field cannot be forgotten. */
 export function viewText(view: PageView): string {
-  return JSON.stringify(view, (_, value: unknown) =>
-    typeof value === 'string' ? withoutSecrets(withoutStatements(value)) : value,
-  );
+  return JSON.stringify(view, (_, value: unknown) => (typeof value === 'string' ? concealed(value) : value));
 }
 
-function withoutSecrets(text: string): string {
-  const line = oneLine(text.slice(0, 2 * LONGEST_TEXT)).replace(DIRECTION_MARKS, '');
+/** One line without statements and passwords. */
+export function concealed(text: string): string {
+  const line = oneLine(withoutStatements(text).slice(0, 2 * LONGEST_TEXT)).replace(DIRECTION_MARKS, '');
   const hidden = SECRETS.reduce((rest, [pattern, by]) => rest.replace(pattern, by), line);
   return hidden.length > LONGEST_TEXT ? `${hidden.slice(0, LONGEST_TEXT)}…` : hidden;
 }

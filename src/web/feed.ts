@@ -11,7 +11,10 @@ import { WakeUp } from '../util/tasks/wake-up.js';
 export interface FeedOptions {
   /** The program that collects the views. It gets `input` as its first message, and sends each view as JSON. */
   readonly program: string;
+  readonly args?: readonly string[];
   readonly input: object;
+  /** What the log says if the program fails. By default, it speaks of the web page. */
+  readonly loss?: string;
   readonly log: Log;
   readonly limits?: FeedLimits;
 }
@@ -61,7 +64,7 @@ export class Feed implements Service {
         continue;
       }
       const text = 'the web page gets no new data. pgcm tries again while the page is open';
-      this.#options.log.warn(events.webPageError, { error }, text);
+      this.#options.log.warn(events.webPageError, { error }, this.#options.loss ?? text);
       await sleep(this.#limits.tick, signal);
     }
   }
@@ -89,8 +92,8 @@ export class Feed implements Service {
   }
 
   #start(onEnd: (why: string) => void): ChildProcess {
-    const { program, input } = this.#options;
-    const child = fork(program, [], {
+    const { program, args = [], input } = this.#options;
+    const child = fork(program, args, {
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       serialization: 'advanced',
       execArgv: ['--optimize-for-size'],

@@ -83,10 +83,10 @@ describe('the first page of the manual, as it is written', () => {
   });
 
   it('opens the metrics of every daemon to Prometheus', async () => {
-    await follow('9. Set up alerts');
+    await follow('10. Set up Prometheus');
     await run('pg01', 'test -f /usr/share/pgcm/monitoring/alerts.yml');
     await untilWell(hosts, 'pg01');
-    const targets = blocksOf('9. Set up alerts')[1]?.match(/[\d.]+:\d+/g) ?? [];
+    const targets = blocksOf('10. Set up Prometheus')[1]?.match(/[\d.]+:\d+/g) ?? [];
     assert.equal(targets.length, 7);
     for (const target of targets) {
       const script = `fetch('http://${target}/metrics').then((one) => one.text()).then(console.log)`;

@@ -8,6 +8,7 @@ import { Draw } from '../support/property.js';
 import { databaseHosts, patiently, primaryOf, sql, targetOf, untilWell } from './installed-cluster.js';
 import { mistakesFor, preparation, TABLESPACE, type Mistake, type Roles } from './mistakes.js';
 import { bootReadmeCluster } from './readme-disks.js';
+import { untilAllAgree } from './verdicts.js';
 
 /** `all`, a regular expression for the names of the mistakes, or nothing for a few that the seed chooses. */
 const WANTED = process.env['PGCM_TEST_MISTAKES'];
@@ -75,9 +76,12 @@ for (const name of chosen) {
         ? 'named in a note'
         : 'not named';
     test.diagnostic(`${outcome}: ${name}`);
+    let isKilled = false;
     try {
+      await untilAllAgree(hosts, roles.other);
       if (!isPromised) return;
       await hosts.kill(roles.primary);
+      isKilled = true;
       await eventually(writes, {
         limit: 45_000,
         every: 500,
@@ -86,8 +90,8 @@ for (const name of chosen) {
     } finally {
       // One of the commands may be meant for a primary, and meet a standby.
       for (const [host, command] of mistake.undo)
-        if (!isPromised || host !== roles.primary) await hosts.run(host, command);
-      if (isPromised) await hosts.start(roles.primary);
+        if (!isKilled || host !== roles.primary) await hosts.run(host, command);
+      if (isKilled) await hosts.start(roles.primary);
       await untilWell(hosts, 'app1');
     }
   });

@@ -4,6 +4,9 @@ import { describe, it } from 'node:test';
 import { packageFile } from '../../src/util/files/package-root.js';
 import { temporaryFile } from '../support/config.js';
 import { textOf } from '../support/manual.js';
+import { finding } from '../../src/domain/checks/finding.js';
+import { judge, type HealthVerdict } from '../../src/domain/checks/verdict.js';
+import { findingSamples } from '../../src/member/metrics/finding-metrics.js';
 
 export const needsPackages = 'test/contract/monitoring.txt';
 
@@ -33,6 +36,14 @@ const moved = {
   'pg01 pgcm_route_revision': changes(5, 9, 5),
   'app01 pgcm_route_applied_revision': changes(5, 9, 5),
 };
+
+const seriesOf = ({ findings }: HealthVerdict): Series =>
+  Object.fromEntries(
+    findingSamples(findings).map(({ labels = {}, value }) => [
+      ['pg01 pgcm_findings', ...Object.entries(labels).map((label) => label.join('='))].join(' '),
+      value,
+    ]),
+  );
 
 /** What differs from a healthy cluster, and the only alert that may then fire. */
 const cases: readonly (readonly [alert: string | undefined, Series])[] = [
@@ -85,6 +96,9 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmSortOrderDiffers', { 'pg01 pgcm_sort_order_problems': 1 }],
   [undefined, { 'pg01 pgcm_connections_used': 80, 'pg01 pgcm_connections_limit': 97 }],
   ['PgcmConnectionsScarce', { 'pg01 pgcm_connections_used': 90, 'pg01 pgcm_connections_limit': 97 }],
+  ['PgcmFinding', seriesOf(judge([finding('maintenance', '', '')]))],
+  ['PgcmFinding', seriesOf(judge([finding('no-quorum', '', '')]))],
+  [undefined, seriesOf(judge([finding('member-down', 'pg02', '')], () => true))],
   ['PgcmDown', { 'pg01 up': 0 }],
 ];
 

@@ -17,7 +17,7 @@ becomeServerUser();
 export const needsPackages = 'test/contract/monitoring.txt';
 
 const collectors = (): number =>
-  execFileSync('ps', ['-eo', 'args'], { encoding: 'utf8' }).split('web-collector.js').length - 1;
+  execFileSync('ps', ['-eo', 'args'], { encoding: 'utf8' }).split('web-collector.js\n').length - 1;
 
 describe('the web page in Chromium, with a real cluster', () => {
   let monitored: MonitoredCluster, browser: Browser, tab: Tab;

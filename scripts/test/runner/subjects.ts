@@ -163,9 +163,9 @@ export const subjects: readonly Subject[] = [
   subject('packages', ['package|npm-package|lintian|pgbouncer-backport'], 'package/', 'scripts/package/'),
   subject(
     'status',
-    ['status|native-status|mistakes|http|(monitoring|web)-.*'],
+    ['status|native-status|(native-)?notify|mistakes|http|(monitoring|web)-.*'],
     src(
-      'checks/ domain/checks/ cli/status/ cli/report/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
+      'checks/ domain/checks/ cli/status/ cli/report/ notify/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
     ),
     postgres('checkup/ rehearsal/'),
     'monitoring/',

@@ -13,7 +13,7 @@ export type Rights = Readonly<Partial<Record<Right, readonly KeyArea[]>>>;
 export const etcdRights = {
   supervise: {
     readwrite: ['route', 'topology', 'entitlement', 'coordination', 'journal'],
-    // Only the web page reads the last two.
+    // Only the checks of health read the last two.
     read: ['lock', 'history', 'repositories', 'upkeep', 'proxies', 'proxiesSeen', 'request'],
   },
   proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
@@ -27,6 +27,7 @@ export const etcdRights = {
   maintenance: { readwrite: ['coordination'] },
   config: { readwrite: ['coordination'], read: ['journal'] },
   backup: { readwrite: ['coordination', 'repositories'], read: ['entitlement'] },
+  notify: { readwrite: ['coordination', 'repositories'], read: ['journal'] },
   adopt: { readwrite: ['entitlement', 'topology'], read: ['coordination'] },
   recover: {
     readwrite: ['entitlement', 'topology', 'coordination', 'journal', 'proxies', 'proxiesSeen', 'upkeep'],

@@ -1,6 +1,6 @@
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
-import { topologyOf, type Facts } from '../observe.js';
+import { topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
 import { differenceFindings } from './differences.js';
@@ -40,6 +40,7 @@ import { failoverFindings, rehearsalFindings } from './rehearsal.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { levelOf } from '../../domain/checks/verdict.js';
 import { asNotice, finding, type Finding } from '../../domain/checks/finding.js';
+import { notifyFindings } from '../../domain/checks/notifications.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -150,6 +151,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...unreadySlotFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),
+    ...notifyFindings(valueOf(facts.coordination)?.notify),
   ].flatMap((one): readonly Finding[] => {
     const { status } = rowOf(one.kind);
     const isNote = levelOf(one) === 'note' || (status === 'needed' && spare.has(one.subject));

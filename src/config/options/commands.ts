@@ -29,6 +29,7 @@ export const commandNames = [
   'recover-data',
   'status',
   'history',
+  'notify',
   'report',
   'show-uri',
   'cluster-config',

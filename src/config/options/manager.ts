@@ -51,6 +51,7 @@ export const managerOptions = {
       'hand-over',
       'repair-etcd',
       'proxy',
+      'notify',
     ],
     explain:
       'Only if pgcm runs PostgreSQL: the name of this member. This includes clusters that use Pacemaker ' +

@@ -41,6 +41,8 @@ import type { PostgresMonitor } from '../../member/observe/postgres-monitor.js';
 import type { Certificates } from '../../util/crypto/certificates.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { Vitals } from '../../util/tasks/vitals.js';
+import type { HealthWatch } from './health-watch.js';
+import { findingMetrics } from '../../member/metrics/finding-metrics.js';
 
 export interface SuperviseHttpParts {
   readonly config: Pick<
@@ -53,6 +55,7 @@ export interface SuperviseHttpParts {
   readonly hosts?: CheckupWatchOptions['hosts'];
   readonly vitals: Vitals;
   readonly version: string;
+  readonly findings: HealthWatch['samples'];
   readonly certificates: readonly Certificates[];
   readonly log: Log;
   readonly bouncers: readonly Bouncer[];
@@ -95,6 +98,7 @@ export function remoteHttp(parts: RemoteHttpParts): SuperviseHttp | undefined {
     metrics: remoteMetricsOf({
       version,
       certificates: parts.certificates,
+      findings: parts.findings,
       vitals,
       etcd,
       publisher,
@@ -141,6 +145,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
     ready: () => answers.ready(),
     metrics: superviseMetricsOf({
       certificates: parts.certificates,
+      findings: parts.findings,
       version,
       vitals,
       etcd,
@@ -169,6 +174,7 @@ export function superviseHttp(parts: SuperviseHttpParts): SuperviseHttp | undefi
 
 export interface SuperviseMetricsParts extends SuperviseMetricsSources {
   readonly version: string;
+  readonly findings: HealthWatch['samples'];
   readonly certificates: readonly Certificates[];
   readonly vitals: Vitals;
   readonly etcd: Pick<Etcd, 'heardAt'>;
@@ -197,6 +203,7 @@ export function superviseMetricsOf(parts: SuperviseMetricsParts): readonly Metri
     ...superviseMetrics(parts),
     alarmMetric(parts),
     votersMetric(parts),
+    ...findingMetrics(parts.findings),
     ...checkupMetrics(parts),
     ...connectionMetrics(parts),
     ...careMetrics(parts),
@@ -217,6 +224,7 @@ export function remoteMetricsOf(
     | 'janitor'
     | 'history'
     | 'checkups'
+    | 'findings'
   >,
 ): readonly Metric[] {
   return [
@@ -227,6 +235,7 @@ export function remoteMetricsOf(
     ...clusterMetrics(parts),
     alarmMetric(parts),
     votersMetric(parts),
+    ...findingMetrics(parts.findings),
   ];
 }
 

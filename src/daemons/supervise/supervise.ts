@@ -46,6 +46,7 @@ import { Vitals } from '../../util/tasks/vitals.js';
 import { buildId, version } from '../../util/version.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { commonParts, wireSupervise } from './wiring.js';
+import { healthWatch, type HealthWatch } from './health-watch.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {
@@ -69,7 +70,8 @@ export const run: Command<'supervise'> = async (given) => {
   const deciders = await decidersOf(config, log, () =>
     nativeOptions(config, etcd, { identity, tls: toPostgres, vitals, recovery, log }),
   );
-  const opened = { context, etcd, vitals, toPostgres, apiTls, etcdTls, deciders, recovery };
+  const health = healthWatch(config, etcd, coordination, log);
+  const opened = { context, health, etcd, vitals, toPostgres, apiTls, etcdTls, deciders, recovery };
   try {
     const { manager } = deciders;
     return await (manager?.remote === undefined
@@ -108,6 +110,7 @@ interface Opened {
   readonly apiTls: Certificates | undefined;
   readonly etcdTls: Certificates | undefined;
   readonly deciders: Deciders;
+  readonly health: HealthWatch;
   /** Only in a native cluster. */
   readonly recovery: MemberRecovery | undefined;
 }
@@ -156,6 +159,7 @@ async function besidePostgres(opened: Opened): Promise<number> {
     daemon,
     local: { doctor, report },
     hosts: new EtcdHostReports(etcd),
+    findings: opened.health.samples,
     web: webPage(config, await buildId(), log),
     version: await version(signal),
     certificates: certificatesOf(opened),
@@ -207,6 +211,7 @@ async function forRemoteMembers(
     daemon,
     vitals,
     history: new EtcdHistoryStore(etcd),
+    findings: opened.health.samples,
     web: webPage(config, given.build, log),
     version: await version(signal),
     certificates: certificatesOf(opened),
@@ -238,7 +243,7 @@ async function serve(
     pause: () => extraSilence(member?.observing.host.silence),
   });
   return await runDaemon(
-    [server, ...services, apiTls, etcdTls, ...(http?.services ?? []), watchdog],
+    [server, ...services, apiTls, etcdTls, ...(http?.services ?? []), ...opened.health.services, watchdog],
     log,
     signal,
   );

@@ -1,4 +1,7 @@
-/** The process that collects the data of the web page. `pgcm supervise` starts and ends it: see src/web/feed.ts. */
+/**
+ * The process that collects the data of the web page. With the argument `health`, it runs the same checks less often,
+ * for the metrics and the notifications. `pgcm supervise` starts and ends it: see src/web/feed.ts.
+ */
 import { once } from 'node:events';
 import { hostname } from 'node:os';
 import parent from 'node:process';
@@ -11,10 +14,12 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { runServices } from '../../util/tasks/service-group.js';
-import { Collector, type CollectorSources } from '../../web/collecting/collector.js';
+import { Collector, type CollectorSources, type CollectorPace } from '../../web/collecting/collector.js';
 import { viewText } from '../../web/conceal.js';
 import { apiEndpoints, certificates, openEtcd, POLL_INTERVAL } from '../parts.js';
 import { statusSources } from '../status-sources.js';
+import { notifications } from './notifications.js';
+import { findingSamples } from '../../member/metrics/finding-metrics.js';
 
 type Config = ConfigOf<'supervise'>;
 
@@ -26,12 +31,15 @@ interface Input {
 /** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
 const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
 
+const HEALTH_PACE: CollectorPace = { gap: 10_000, interval: 10_000, patience: 3_000, frame: 200 };
+
 async function collect({ config, patience }: Input): Promise<never> {
   const [apiTls, etcdTls] = [await certificates('api', config, log), await certificates('etcd', config, log)];
   const etcd = await openEtcd(config, log, etcdTls);
   const masterKey = config['etcd-postgres-master-key'];
   const following = { pollInterval: POLL_INTERVAL, getTimeout: config['etcd-timeout'], log };
-  const collector = new Collector({
+  const notifying = parent.argv[2] === 'health' && (await notifications(config, etcd, () => collector.live));
+  const collector: Collector = new Collector({
     sources: {
       apis: keptApis(config, etcd, { tls: apiTls, token: config['api-token'] || undefined }),
       followLock: (onLock, signal) => followLock(etcd, masterKey, following, onLock, signal),
@@ -43,9 +51,19 @@ async function collect({ config, patience }: Input): Promise<never> {
       patience,
     },
     host: config['member-name'] || hostname(),
-    onView: (view) => parent.send?.(viewText(view)),
+    ...(notifying
+      ? {
+          pace: HEALTH_PACE,
+          onStatus: ({ findings }) => {
+            notifying.notifier.see(findings);
+            parent.send?.(JSON.stringify(findingSamples(findings)));
+          },
+        }
+      : { onView: (view) => parent.send?.(viewText(view)) }),
   });
-  const services = [...collector.services, apiTls, etcdTls].filter((one) => one !== undefined);
+  const services = [...collector.services, ...(notifying ? notifying.services : []), apiTls, etcdTls].filter(
+    (one) => one !== undefined,
+  );
   const [failure] = await runServices(services, new AbortController().signal);
   throw failure?.error;
 }
@@ -68,6 +86,6 @@ function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): Collect
 parent.once('disconnect', () => parent.exit(0));
 const [input] = (await once(parent, 'message')) as [Input];
 await collect(input).catch((error: unknown) => {
-  parent.stderr.write(`pgcm: could not collect the data of the web page: ${describeError(error)}\n`);
+  parent.stderr.write(`pgcm: could not check the cluster: ${describeError(error)}\n`);
   parent.exit(1);
 });

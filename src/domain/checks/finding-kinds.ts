@@ -17,6 +17,8 @@ export interface KindRow {
   readonly follows?: readonly string[];
   /** Whether a healthy cluster has this for a moment, as after a switchover. `pgcm status` then looks again. */
   readonly transient?: true;
+  /** Whether work that stops a host or the cluster on purpose causes this. It then has no alert. */
+  readonly planned?: true;
   /** How long a switchover waits for it to end. */
   readonly wait?: Milliseconds;
 }
@@ -28,16 +30,16 @@ const [HOST, PRIMARY, ETCD] = ['member-down', 'no-primary', 'no-quorum'];
 export const findingKinds = {
   // The cluster manager
   'no-quorum': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
-  'no-primary': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'writes', follows: [ETCD, 'nobody-entitled'] },
+  'no-primary': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'writes', follows: [ETCD, 'nobody-entitled'], planned: true },
   'two-primaries': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'data', follows: ['two-writers'] },
   'two-writers': { status: 'problem', alert: 'critical', harms: 'data' },
-  'nobody-entitled': { status: 'problem', alert: 'critical', harms: 'writes' },
+  'nobody-entitled': { status: 'problem', alert: 'critical', harms: 'writes', planned: true },
   'unusable-record': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
   'needs-upgrade': { status: 'problem', switchover: 'forbids', alert: 'warning' },
   maintenance: { status: 'problem', switchover: 'forbids', alert: 'warning', harms: 'failover' },
   'manager-silent': { switchover: 'forbids' },
   'failed-action': { status: 'problem', switchover: 'forbids', alert: 'warning' },
-  'pending-action': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 10_000 },
+  'pending-action': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 10_000, planned: true },
   'unclean-node': { status: 'problem', switchover: 'forbids', alert: 'critical' },
   'unsupported-agent': { status: 'problem', switchover: 'forbids', alert: 'warning' },
   preference: { status: 'problem', switchover: 'forbids', alert: 'warning' },
@@ -47,9 +49,9 @@ export const findingKinds = {
   'strict-mode': { switchover: 'notice' },
   nosync: { switchover: 'notice' },
   // Hosts and members
-  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD] },
-  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, ETCD] },
-  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST] },
+  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD], planned: true },
+  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, ETCD], planned: true },
+  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST], planned: true },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
   unreachable: { switchover: 'forbids', wait: 3_000 },
   unhealthy: { switchover: 'forbids' },
@@ -60,14 +62,14 @@ export const findingKinds = {
   'standby-down': { switchover: 'overridable' },
   'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'clients' },
   'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
-  'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true },
+  'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, planned: true },
   'second-machine': { status: 'note' },
   'returned-host': { status: 'note' },
   'needless-failovers': { status: 'note' },
   // Commits and replication
   'commits-wait': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, harms: 'writes' },
   'read-only': { status: 'needed', switchover: 'target', alert: 'critical', harms: 'writes' },
-  'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, harms: 'failover', follows: [PRIMARY] },
+  'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, harms: 'failover', follows: [PRIMARY], planned: true },
   'not-a-candidate': { switchover: 'forbids' },
   unfit: { status: 'needed', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, follows: ['config-error', 'disk-fault'] },
   lag: { switchover: 'forbids', wait: 5_000 },
@@ -103,7 +105,7 @@ export const findingKinds = {
   // etcd
   'etcd-silent': { status: 'unknown', switchover: 'forbids', alert: 'critical', follows: [ETCD] },
   'etcd-alarm': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'failover' },
-  'etcd-member-down': { status: 'problem', alert: 'warning', harms: 'spare', follows: [HOST, ETCD] },
+  'etcd-member-down': { status: 'problem', alert: 'warning', harms: 'spare', follows: [HOST, ETCD], planned: true },
   'etcd-majority': { status: 'problem', alert: 'warning', harms: 'failover' },
   'etcd-unreached': { status: 'needed', alert: 'critical' },
   'etcd-link': { status: 'problem', alert: 'warning' },
@@ -111,15 +113,15 @@ export const findingKinds = {
   'no-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients', follows: [PRIMARY] },
   'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients' },
   // PgBouncer and the proxies
-  'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000, harms: 'clients', follows: [PRIMARY] },
-  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients' },
-  'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients' },
-  'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning', follows: [HOST] },
+  'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000, harms: 'clients', follows: [PRIMARY], planned: true },
+  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', planned: true },
+  'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', planned: true },
+  'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning', follows: [HOST], planned: true },
   'unread-proxy': { switchover: 'overridable' },
   'pause-failed': { status: 'problem', alert: 'warning' },
   'session-pooling': { switchover: 'overridable' },
   'query-wait-timeout': { switchover: 'overridable' },
-  'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
+  'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare', planned: true },
   'endpoint-full': { status: 'note' },
   'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },
@@ -139,6 +141,7 @@ export const findingKinds = {
   turn: { status: 'note' },
   operation: { status: 'note' },
   moving: { status: 'problem', alert: { none: 'it is planned work' } },
+  'notify-failing': { status: 'problem', alert: 'warning', harms: 'spare' },
   // A switchover itself
   'leftover-move': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 20_000 },
   'other-job': { switchover: 'overridable', wait: 20_000 },

@@ -20,10 +20,10 @@ export function levelOf({ kind, weight }: Finding): JudgedFinding['level'] {
   return weight === 'notice' ? 'note' : status === 'needed' ? 'problem' : status;
 }
 
-export function judge(all: readonly Finding[]): HealthVerdict {
+export function judge(all: readonly Finding[], isPlanned?: (found: Finding) => boolean): HealthVerdict {
   const findings = all.map((one): JudgedFinding => {
     const [level, { status, alert }] = [levelOf(one), rowOf(one.kind)];
-    const isHarmless = level === 'note' && status !== 'note';
+    const isHarmless = (level === 'note' && status !== 'note') || isPlanned?.(one) === true;
     return { ...one, level, severity: typeof alert === 'string' && !isHarmless ? alert : 'none' };
   });
   return {

@@ -12,6 +12,7 @@ import type { CaChange, Turn } from '../operations/upkeep.js';
 import type { MoveRequest } from './move-request.js';
 import type { HostSize } from '../operations/sizing.js';
 import type { MoveIn } from '../move/move-in.js';
+import type { NotifyReading } from '../checks/notifications.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -125,6 +126,8 @@ export interface Coordination {
   /** Absent until an operation has stored one. */
   readonly spec?: Spec;
   readonly turn?: Turn;
+  /** Absent while notifications are off. */
+  readonly notify?: NotifyReading;
   /** These two stay after the end of their job. */
   readonly caChange?: CaChange;
   readonly moveIn?: MoveIn;

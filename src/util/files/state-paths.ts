@@ -34,6 +34,7 @@ export type StateEntry =
   | 'etcd-members.json' // on an application host, the members of etcd
   | 'etcd-copy.json' // the keys from which pgcm recover starts a new etcd
   | 'lost-commits.json' // the commits of this returned member that the cluster lacks
+  | 'notify.json' // the URLs for notifications, for a start without etcd
   | 'salvage' // the socket and the log of pgcm salvage
   | `restored-${string}` // a file that restore_command has just fetched
   | 'rebuild' // the socket and the log of a server that prepares new data for a rebuild

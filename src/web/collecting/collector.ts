@@ -1,5 +1,5 @@
 import { ask, valueOf, type Timeouts } from '../../checks/observe.js';
-import { clusterStatus, type StatusSources } from '../../checks/status.js';
+import { clusterStatus, type StatusSources, type ClusterStatus } from '../../checks/status.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
 import type { Journal } from '../../domain/operations/operation.js';
@@ -16,7 +16,7 @@ import type {
 } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep } from '../../util/time/deadline.js';
+import { sleep, untilAborted } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import type { PageView } from '../view.js';
@@ -56,7 +56,8 @@ export interface CollectorOptions {
   readonly sources: CollectorSources;
   readonly timeouts: Timeouts;
   readonly host: string;
-  readonly onView: (view: PageView) => void;
+  readonly onView?: (view: PageView) => void;
+  readonly onStatus?: (status: ClusterStatus) => void;
   readonly pace?: CollectorPace;
 }
 
@@ -75,6 +76,10 @@ export class Collector {
   constructor(options: CollectorOptions) {
     this.#options = options;
     this.#pace = options.pace ?? PACE;
+  }
+
+  get live(): Live {
+    return this.#live;
   }
 
   get services(): readonly Service[] {
@@ -109,6 +114,7 @@ export class Collector {
     while (!signal.aborted) {
       this.#checkNow.clear();
       this.#checked = { ...(await this.#check(signal)), at: monotonic() };
+      this.#options.onStatus?.(this.#checked.status);
       this.#drawNow.now();
       await sleep(gap, signal);
       await this.#checkNow.wait(interval - gap, signal);
@@ -165,6 +171,7 @@ export class Collector {
 
   async #drawForever(signal: AbortSignal): Promise<void> {
     const { host, onView } = this.#options;
+    if (onView === undefined) return untilAborted(signal);
     while (!signal.aborted) {
       const [checked, now] = [this.#checked, Date.now()];
       const switchover = this.#switchover.view(checked?.reports ?? [], now);

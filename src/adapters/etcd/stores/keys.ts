@@ -68,6 +68,14 @@ export const vipKeys = {
   reports: `${keys.coordination}vip/hosts/`,
 } as const;
 
+export const notifyKeys = {
+  all: `${keys.coordination}notify/`,
+  state: `${keys.coordination}notify/state`,
+  senders: `${keys.coordination}notify/senders/`,
+  /** The id of a record among the repositories, so that the URLs get the same rights and encryption. */
+  receivers: 'notify',
+} as const;
+
 export const journalKeys = {
   events: `${keys.journal}events/`,
   specs: `${keys.journal}specs/`,

@@ -31,6 +31,7 @@ import { sortOrderRecord } from './sort-order-store.js';
 import { turnRecord } from '../hosts/turn-store.js';
 import { caChange } from '../hosts/certificate-store.js';
 import { moveInRecord } from '../hosts/move-in-store.js';
+import { notifyIn } from '../operations/notify-store.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
 
@@ -274,7 +275,9 @@ class Reader {
     const [turn] = this.#values(this.#turn, careKeys.turn, kvs);
     const [change] = this.#values(this.#caChange, careKeys.authority, kvs);
     const [moveIn] = this.#values(this.#moveIn, moveInKey, kvs);
+    const notify = notifyIn(kvs);
     const found = {
+      ...(notify && { notify }),
       ...(change && { caChange: change }),
       ...(moveIn && { moveIn }),
       ...(turn && { turn }),

@@ -9,7 +9,7 @@ import { PgcmError } from '../../../../domain/errors.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
 import { backupRequest, backupState, MOST_BACKUPS, repositoryRecord, verifyState } from './backup-records.js';
-import { backupKeys, keys, operationKeys, memberKeys } from '../keys.js';
+import { backupKeys, keys, operationKeys, memberKeys, notifyKeys } from '../keys.js';
 import { clusterSpec } from './operation-records.js';
 import type { StoredRecord } from '../stored-record.js';
 import { hostname } from 'node:os';
@@ -76,7 +76,7 @@ export class EtcdBackupStore implements BackupStore {
   async keepOnly(ids: readonly string[], signal: AbortSignal): Promise<void> {
     const { kvs } = await this.#etcd.read({ prefix: keys.repositories, keysOnly: true }, signal);
     const then = kvs
-      .filter(({ key }) => !ids.includes(key.slice(keys.repositories.length)))
+      .filter(({ key }) => ![...ids, notifyKeys.receivers].includes(key.slice(keys.repositories.length)))
       .map(({ key }) => ({ delete: key }));
     if (then.length > 0) await this.#etcd.repeatableTxn({ compare: [], then }, signal);
   }

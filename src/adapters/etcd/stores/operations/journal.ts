@@ -5,6 +5,7 @@ import { RecordReader } from '../json-record.js';
 import { journalKeys } from '../keys.js';
 import { journalEntry, specVersion } from './operation-records.js';
 import { whyNewer, type StoredRecord } from '../stored-record.js';
+import { follow, type FollowOptions } from '../../client/watch.js';
 
 const MOST_ENTRIES = 200;
 const MOST_VERSIONS = 50;
@@ -25,6 +26,23 @@ export class EtcdJournal implements Journal {
 
   entries(signal: AbortSignal): Promise<readonly JournalEntry[]> {
     return this.#list(journalKeys.events, journalEntry, signal);
+  }
+
+  follow(
+    options: Omit<FollowOptions, 'range'>,
+    onEntries: (entries: readonly JournalEntry[]) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const [range, reader] = [
+      { prefix: journalKeys.events },
+      new RecordReader(journalEntry, journalKeys.events),
+    ];
+    return follow(
+      this.#etcd,
+      { ...options, range },
+      ({ kvs }) => onEntries(reader.read(newestFirst(kvs)).values),
+      signal,
+    );
   }
 
   addVersion(version: SpecVersion, signal: AbortSignal): Promise<void> {

@@ -1,0 +1,31 @@
+import { hostsOf } from '../domain/checks/causes.js';
+import { rowOf } from '../domain/checks/finding-kinds.js';
+import type { Finding } from '../domain/checks/finding.js';
+import type { Coordination } from '../domain/cluster/coordination.js';
+import { running } from '../domain/operations/operation.js';
+
+/** Tells the findings that planned work explains. They stay in the status, but alert nobody. */
+export function plannedIn(known: Partial<Coordination>): (found: Finding) => boolean {
+  const { members = [], reports = [], spec, turn } = known;
+  const ordered = (...kinds: readonly string[]): readonly string[] =>
+    (running(known.operations)?.orders ?? []).flatMap(({ kind, member }) =>
+      kinds.includes(kind) ? member : [],
+    );
+  const away = [
+    ...(spec?.members ?? []).flatMap(({ name, maintenance }) => (maintenance ? name : [])),
+    ...ordered('restart', 'restart-services', 'rebuild'),
+    // A new member copies the data. A standby that replays instead of streaming could do so for ever.
+    ...reports.flatMap(({ name, state, progress }) =>
+      progress === undefined || state === 'standby' ? [] : name,
+    ),
+    ...(turn === undefined ? [] : [turn.host]),
+  ];
+  const hosts = hostsOf({ subject: away.join(', ') });
+  const isOutage = ordered('halt', 'swap', 'convert', 'restart-primary').length > 0;
+  const hasNoStandby = away.length > 0 && members.filter(({ name }) => !away.includes(name)).length < 2;
+  return (found) => {
+    if (rowOf(found.kind).planned !== true) return false;
+    if (isOutage || (found.kind === 'no-sync-standby' && hasNoStandby)) return true;
+    return found.subject !== '' && hostsOf(found).every((host) => hosts.includes(host));
+  };
+}

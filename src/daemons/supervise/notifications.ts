@@ -1,0 +1,65 @@
+import { readFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { z } from 'zod';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { LeasedRegistration } from '../../adapters/etcd/client/registration.js';
+import { notifyKeys } from '../../adapters/etcd/stores/keys.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { EtcdNotifyStore } from '../../adapters/etcd/stores/operations/notify-store.js';
+import { removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
+import { callWebhook } from '../../adapters/telemetry/webhook.js';
+import type { ConfigOf } from '../../config/options.js';
+import { clusterIn } from '../../domain/cluster/cluster-name.js';
+import { silentLog as log } from '../../domain/log.js';
+import { lastFailover, primaryChanges } from '../../notify/failovers.js';
+import { Notifier, type KnownReceivers, type SeenFailover } from '../../notify/notifier.js';
+import { statePath } from '../../util/files/state-paths.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { Live } from '../../web/collecting/live.js';
+import { backupStoreOf, POLL_INTERVAL, topologyStore } from '../parts.js';
+
+const keptReceivers = z.object({ id: z.string(), webhook: z.string(), heartbeat: z.string() });
+
+/** Builds the notifier of this host. It runs in the process of web-collector.ts. */
+export async function notifications(
+  config: ConfigOf<'supervise'>,
+  etcd: Etcd,
+  live: () => Live,
+): Promise<{ readonly notifier: Notifier; readonly services: readonly Service[] }> {
+  const [host, file] = [
+    config['member-name'] || hostname(),
+    statePath(config['agent-state-dir'], 'notify.json'),
+  ];
+  const registration = new LeasedRegistration<string>(
+    etcd,
+    { key: notifyKeys.senders + host, serialise: String },
+    log,
+  );
+  const kept = await readFile(file, 'utf8')
+    .then((text) => keptReceivers.parse(JSON.parse(text)))
+    .catch(() => undefined);
+  let writing = Promise.resolve();
+  // Nothing waits for the disk. Without the file, only a start without etcd stays silent.
+  const keep = (receivers: KnownReceivers | undefined): void => {
+    registration.set(host);
+    const write = (): Promise<void> =>
+      receivers ? replaceDurably(file, JSON.stringify(receivers)) : removeDurably(file);
+    writing = writing.then(write).catch(() => undefined);
+  };
+  if (kept !== undefined) registration.set(host);
+  const [store, cluster] = [
+    new EtcdNotifyStore(etcd, backupStoreOf(etcd)),
+    clusterIn(config['etcd-namespace']) ?? '',
+  ];
+  const notifier = new Notifier({ host, cluster, store, call: callWebhook, kept, keep });
+  const see = (failover: SeenFailover | undefined): void => failover && notifier.seeFailover(failover);
+  const following = { pollInterval: POLL_INTERVAL, getTimeout: config['etcd-timeout'], log };
+  const run = (signal: AbortSignal): Promise<void> =>
+    config['cluster-manager'] === 'native'
+      ? new EtcdJournal(etcd).follow(following, (entries) => see(lastFailover(entries)), signal)
+      : topologyStore(etcd, config, log).follow(
+          primaryChanges(() => live().lock !== undefined, see),
+          signal,
+        );
+  return { notifier, services: [registration, { name: 'failovers', run }, ...notifier.services] };
+}

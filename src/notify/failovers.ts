@@ -1,0 +1,24 @@
+import type { PublishedTopology } from '../domain/cluster/published-topology.js';
+import type { JournalEntry } from '../domain/operations/operation.js';
+import type { SeenFailover } from './notifier.js';
+
+/** In a native cluster. The newest entry comes first, and its text begins with the new primary. */
+export function lastFailover(journal: readonly JournalEntry[]): SeenFailover | undefined {
+  const entry = journal.find(({ kind }) => kind === 'failover');
+  return entry && { id: entry.id, text: entry.text, primary: entry.text.split(' ', 1).join('') };
+}
+
+/** Other cluster managers write no journal. So each new primary counts, unless a switchover of pgcm runs. */
+export function primaryChanges(
+  isSwitchover: () => boolean,
+  onFailover: (failover: SeenFailover) => void,
+): (topology: Pick<PublishedTopology, 'primary'> | undefined) => void {
+  let old = '';
+  return (topology) => {
+    if (topology === undefined) return;
+    const { name, since } = topology.primary;
+    if (old !== '' && name !== old && !isSwitchover())
+      onFailover({ id: `${name} ${since}`, primary: name, text: `${name} has replaced ${old}` });
+    old = name;
+  };
+}

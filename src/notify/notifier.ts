@@ -1,0 +1,194 @@
+import {
+  firstNotifyState,
+  type NotifyReading,
+  type NotifyState,
+  type NotifyStore,
+  type OpenProblem,
+  type Receivers,
+} from '../domain/checks/notifications.js';
+import type { JudgedFinding } from '../domain/checks/verdict.js';
+import { describeError } from '../domain/errors.js';
+import type { Milliseconds } from '../domain/time.js';
+import { periodically } from '../util/tasks/periodically.js';
+import type { Service } from '../util/tasks/service-group.js';
+import { monotonic } from '../util/time/clock.js';
+import { Episodes, FAILOVER, keyOf } from './episodes.js';
+import { messageOf, type MessageOrigin, type Notification } from './message.js';
+
+export interface KnownReceivers extends Receivers {
+  readonly id: string;
+}
+
+export interface SeenFailover {
+  readonly id: string;
+  readonly text: string;
+  readonly primary: string;
+}
+
+export interface NotifierOptions extends MessageOrigin {
+  readonly store: NotifyStore;
+  readonly call: (url: string, body: string | undefined, signal: AbortSignal) => Promise<void>;
+  /** What `keep` was last given on this host. */
+  readonly kept: KnownReceivers | undefined;
+  readonly keep: (receivers: KnownReceivers | undefined) => void;
+}
+
+type Change = (state: NotifyState) => NotifyState;
+
+const INTERVAL: Milliseconds = 2_000;
+const RETRY: Milliseconds = 30_000;
+const HEARTBEAT: Milliseconds = 60_000;
+
+/**
+ * Every host follows the cluster's health, and one of them sends. It records a message in etcd only after the receiver
+ * has taken it. A host without etcd sends by itself. So a message may come twice, but is not lost.
+ */
+export class Notifier {
+  readonly #options: NotifierOptions;
+  readonly #episodes = new Episodes();
+  /** What etcd has not taken yet. Applying a change twice does no harm. */
+  #unsaved: readonly Change[] = [];
+  #state: NotifyReading | undefined;
+  #receivers: KnownReceivers | undefined;
+  /** Until a host has told it. */
+  #failover: SeenFailover | undefined;
+  #seenFailover = '';
+  #failedAt: Milliseconds = -Infinity;
+  #wellAt: Milliseconds = -Infinity;
+  #beatAt: Milliseconds = -Infinity;
+
+  constructor(options: NotifierOptions) {
+    this.#options = options;
+    this.#receivers = options.kept;
+    this.#state = options.kept && { ...firstNotifyState(options.kept.id), senders: [] };
+  }
+
+  get services(): readonly Service[] {
+    const schedule = { interval: INTERVAL, first: 'at once' } as const;
+    return [
+      { name: 'notifications', run: (signal) => periodically(schedule, signal, () => this.#turn(signal)) },
+      { name: 'heartbeat', run: (signal) => periodically(schedule, signal, () => this.#beat(signal)) },
+    ];
+  }
+
+  see(findings: readonly JudgedFinding[]): void {
+    this.#episodes.see(findings, monotonic());
+    const isWell = findings.every(({ level, severity }) => level === 'note' || severity === 'none');
+    this.#wellAt = isWell ? monotonic() : -Infinity;
+  }
+
+  seeFailover(failover: SeenFailover): void {
+    if (failover.id === this.#seenFailover) return;
+    this.#episodes.seeFailover(monotonic());
+    [this.#failover, this.#seenFailover] = [failover, failover.id];
+  }
+
+  async #turn(signal: AbortSignal): Promise<void> {
+    const state = await this.#read(signal);
+    if (state === undefined) return;
+    if (state.failover === this.#failover?.id) this.#failover = undefined;
+    // Every host fetches the URLs now, because it needs them most when etcd is gone.
+    const receivers = await this.#receiversOf(state, signal).catch(describeError);
+    if (this.#isSender(state) && monotonic() - this.#failedAt >= RETRY)
+      await this.#send(state, receivers, signal);
+    const changes = this.#unsaved;
+    if (changes.length === 0) return;
+    await this.#options.store
+      .change(state.id, (stored) => applied(changes, stored), signal)
+      .then(
+        () => (this.#unsaved = this.#unsaved.slice(changes.length)),
+        () => undefined,
+      );
+  }
+
+  async #read(signal: AbortSignal): Promise<NotifyReading | undefined> {
+    const stored = await this.#options.store
+      .read(signal)
+      .catch(() => this.#state && { ...this.#state, senders: [] });
+    if (stored?.id !== this.#state?.id) [this.#unsaved, this.#failedAt] = [[], -Infinity];
+    if (stored === undefined && this.#receivers !== undefined)
+      this.#options.keep((this.#receivers = undefined));
+    return (this.#state = stored && { ...stored, ...applied(this.#unsaved, stored) });
+  }
+
+  async #receiversOf({ id }: NotifyState, signal: AbortSignal): Promise<Receivers> {
+    if (this.#receivers?.id === id) return this.#receivers;
+    this.#receivers = { ...(await this.#options.store.receivers(signal)), id };
+    this.#options.keep(this.#receivers);
+    return this.#receivers;
+  }
+
+  #isSender({ senders, sender, failure }: NotifyReading): boolean {
+    // The registration of a lost sender stays for a while. The new primary certainly lives.
+    const first = failure === '' ? this.#failover?.primary : undefined;
+    const chosen = [first ?? '', sender, ...senders].find((name) => senders.includes(name));
+    return chosen === undefined || chosen === this.#options.host;
+  }
+
+  async #send(state: NotifyReading, receivers: Receivers | string, signal: AbortSignal): Promise<void> {
+    const { host, call } = this.#options;
+    const [news, record] = this.#due(state) ?? [];
+    const error =
+      typeof receivers === 'string'
+        ? receivers
+        : news &&
+          (await call(receivers.webhook, messageOf(news, this.#options), signal).then(
+            () => undefined,
+            describeError,
+          ));
+    if (error !== undefined) {
+      this.#failedAt = monotonic();
+      // Another host may reach the receiver.
+      const sender = state.senders[(state.senders.indexOf(host) + 1) % state.senders.length] ?? host;
+      this.#record((now) => ({ ...now, sender, failure: `on ${host}, ${error}` }));
+    } else if (record !== undefined) this.#record((now) => ({ ...record(now), sender: host, failure: '' }));
+  }
+
+  #due({ open, failure }: NotifyState): readonly [Notification, Change] | undefined {
+    const last = this.#failover;
+    if (last !== undefined) {
+      const text = `Failover: ${last.text}. Run: pgcm status`;
+      return [{ event: 'failover', text }, (now) => ({ ...opened(now, [FAILOVER]), failover: last.id })];
+    }
+    const begun = this.#episodes.begun(open);
+    if (begun.length > 0) return [{ event: 'problem', findings: begun }, (now) => opened(now, begun)];
+    const ended = this.#episodes.ended(open);
+    if (ended.length > 0)
+      return [
+        { event: 'resolved', findings: ended, left: open.length - ended.length },
+        (now) => closed(now, ended),
+      ];
+    const text = 'Notifications arrive again. You may have missed a problem that has ended.';
+    return failure === '' ? undefined : [{ event: 'resumed', text }, (now) => now];
+  }
+
+  async #beat(signal: AbortSignal): Promise<void> {
+    const [state, url, { host, call }] = [this.#state, this.#receivers?.heartbeat, this.#options];
+    // Each call needs a new verdict, so checks that hang stop the heartbeat too.
+    if (!state || !url || !this.#isSender(state) || this.#wellAt <= this.#beatAt + HEARTBEAT) return;
+    this.#beatAt = this.#wellAt;
+    const heartbeatFailure = await call(url, undefined, signal).then(
+      () => '',
+      (error: unknown) => `on ${host}, ${describeError(error)}`,
+    );
+    if (heartbeatFailure !== state.heartbeatFailure) this.#record((now) => ({ ...now, heartbeatFailure }));
+  }
+
+  #record(change: Change): void {
+    this.#unsaved = [...this.#unsaved, change];
+    this.#state &&= { ...this.#state, ...change(this.#state) };
+  }
+}
+
+const applied = (changes: readonly Change[], state: NotifyState): NotifyState =>
+  changes.reduce((now, change) => change(now), state);
+
+function closed(state: NotifyState, problems: readonly OpenProblem[]): NotifyState {
+  const keys = new Set(problems.map(keyOf));
+  return { ...state, open: state.open.filter((one) => !keys.has(keyOf(one))) };
+}
+
+function opened(state: NotifyState, problems: readonly OpenProblem[]): NotifyState {
+  const all = [...state.open, ...problems].map(({ kind, subject }) => ({ kind, subject }));
+  return { ...state, open: [...new Map(all.map((one) => [keyOf(one), one])).values()] };
+}

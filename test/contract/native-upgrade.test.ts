@@ -30,13 +30,16 @@ describe(`an upgrade from PostgreSQL ${OLD} to ${NEW}`, () => {
     await site.sql('DROP VIEW gone');
   });
 
-  it('names tablespaces, columns that pg_upgrade rejects, and a pause that would be too long', async () => {
+  it('names in-place tablespaces, columns that pg_upgrade rejects, and a pause that would be too long', async () => {
     const client = (await site.cluster.primary()).client();
     await client.connect();
     await client.query('SET allow_in_place_tablespaces = on');
     await client.query(`CREATE TABLESPACE fast LOCATION ''`);
     await client.end();
-    assert.match(await site.upgrade(3, '--dry-run'), /pg01: there are tablespaces: fast\. Move/);
+    assert.match(
+      await site.upgrade(3, '--dry-run'),
+      /pg01: these tablespaces have no absolute path: fast\. Move/,
+    );
     await site.sql('DROP TABLESPACE fast');
     await site.sql('CREATE TABLE legacy (handler regproc)');
     const found = await site.upgrade(3, '--dry-run');

@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { after, afterEach, beforeEach, describe, it } from 'node:test';
+import { after, afterEach, beforeEach, describe, it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { requireApart, requireUsable, restartCopy, startCopy } from '../../src/operations/restore/copies.js';
 import { logicalLosses } from '../../src/operations/restore/logical.js';
@@ -19,6 +19,10 @@ import { MemberData } from '../../src/operations/restore/member-data.js';
 import { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
 import { findRoute } from '../../src/operations/restore/route.js';
 import { killRestored } from '../../src/operations/restore/separate-server.js';
+import { RepositoryProbe } from '../../src/operations/backup/probe.js';
+import { backupSetup } from '../../src/operations/kinds/backup-setup.js';
+import type { World } from '../../src/operations/planning.js';
+import type { Operation } from '../../src/domain/operations/operation.js';
 import { verify } from '../../src/operations/backup/verify.js';
 import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
 import type { Target } from '../../src/domain/backup/restore-target.js';
@@ -138,21 +142,90 @@ describe('a restore beside a live server', () => {
     );
   }
 
-  it('keeps its files when the repository fails during the copy, and again during the replay', async (test) => {
-    await sql('CREATE TABLE t AS SELECT 42 AS n');
-    const [last, path] = [await archive(), process.env['PATH'] ?? ''];
-    const script = `#!/bin/sh
-      PATH='${path}'
-      case "$*" in
-        *--delta*) ;;
-        *' restore '*) pgbackrest "$@"; ln ${at('copy/data/PG_VERSION')} ${at('first')}; exit 49 ;;
-        *'archive-get ${last}'*) mkdir ${at('copy/failed')} && exit 49 ;;
-      esac
-      exec pgbackrest "$@"`;
+  /** Puts a script in front of a program. @param cases for a `case` on its arguments */
+  function intercept(test: TestContext, program: string, cases: string): void {
+    const path = process.env['PATH'] ?? '';
+    const script = `#!/bin/sh\nPATH='${path}'\ncase "$*" in ${cases}\nesac\nexec ${program} "$@"`;
     mkdirSync(at('programs'));
-    writeFileSync(at('programs/pgbackrest'), script, { mode: 0o700 });
+    writeFileSync(at('programs', program), script, { mode: 0o700 });
     process.env['PATH'] = `${at('programs')}:${path}`;
     test.after(() => void (process.env['PATH'] = path));
+  }
+
+  it('fetches WAL ahead, outlasts a fetch that is late, and leaves none of it behind', async (test) => {
+    await sql('CREATE TABLE t AS SELECT 42 AS n');
+    const [first, late] = [await archive(), await archive()];
+    await sql('UPDATE t SET n = 43', `SELECT pg_create_restore_point('here')`);
+    for (let count = 0; count < 5; count += 1) await archive();
+    // The replay stands still until a later file has arrived.
+    intercept(
+      test,
+      'pgbackrest',
+      `
+      *'archive-get ${first}'*) timeout 30 sh -c 'until find pg_wal | grep -q ${late}; do sleep 0.1; done' || exit 2 ;;
+      *--archive-async*'archive-get ${late}'*) exit 82 ;;`,
+    );
+    const { ask } = await copyAt({ kind: 'point', name: 'here' });
+    assert.equal(await ask('SELECT n FROM public.t'), 43);
+    assert.ok(!existsSync(at('copy/data/pg_wal/pgcm_fetched')));
+    assert.equal(await ask(`SELECT pg_size_bytes(current_setting('shared_buffers')) > 2 ^ 27`), true);
+    assert.equal(await ask(`SELECT pg_read_file('/proc/self/oom_score_adj')::int`), 1_000);
+  });
+
+  it('ends a verification where the archive ended when its replay began', async (test) => {
+    const [last, asked] = [await archive(), at('data.pgcm-verify/asked')];
+    intercept(
+      test,
+      'pgbackrest',
+      `*archive-get*) echo "$*" >>${asked}; until [ -e ${at('go')} ]; do sleep 0.1; done ;;`,
+    );
+    let segments: string[] = [];
+    const verified = verification(never, (step) => {
+      if (step === 'checking the data') segments = readFileSync(asked, 'utf8').match(/[\dA-F]{24}/g) ?? [];
+    });
+    await eventually(() => existsSync(asked), { limit: 60_000 });
+    await archive();
+    writeFileSync(at('go'), '');
+    await verified;
+    assert.equal(segments.sort().at(-1), last);
+  });
+
+  it('warns at the setup of backups if it has no sandbox', async (test) => {
+    const probe = new RepositoryProbe(live.options, {
+      store: {
+        repository: (id) => Promise.resolve({ id, options: { path: at('repository') }, authority: '' }),
+      },
+      record: { read: () => Promise.resolve({ kind: 'record', record: record() } as EntitlementReading) },
+    });
+    const setup = {
+      id: 'a',
+      flags: ['force'],
+      todo: [],
+      orders: [{ id: '1', member: 'pg01' }],
+      proposal: { backup: { repository: 'r', keep: '9' } },
+    } as unknown as Operation;
+    const said = async () => {
+      const answer = { order: '1', problem: '', warnings: await probe.carryOut('write-probe', setup, never) };
+      return backupSetup['write']?.({
+        operation: setup,
+        reports: [{ name: 'pg01', answer }],
+      } as unknown as World).lines;
+    };
+    assert.deepEqual(await said(), []);
+    intercept(test, 'bwrap', '*) exit 127 ;;');
+    assert.match(String(await said()), /^Warning: pg01: no backup can be verified.*apt install bubblewrap/);
+  });
+
+  it('keeps its files when the repository fails during the copy, and again during the replay', async (test) => {
+    await sql('CREATE TABLE t AS SELECT 42 AS n');
+    intercept(
+      test,
+      'pgbackrest',
+      `
+        *--delta*) ;;
+        *' restore '*) pgbackrest "$@"; ln ${at('copy/data/PG_VERSION')} ${at('first')}; exit 49 ;;
+        *'archive-get ${await archive()}'*) mkdir ${at('copy/failed')} && exit 49 ;;`,
+    );
     const { ask } = await copyAt(END);
     assert.deepEqual(
       [await ask('SELECT n FROM public.t'), statSync(at('first')).nlink, existsSync(at('copy/failed'))],

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { newOperation, type Operation, type OrderKind } from '../../src/domain/operations/operation.js';
-import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import type { Upgraded } from '../../src/domain/operations/upgrade-state.js';
 import { plan } from '../../src/operations/plan.js';
 import type { Next, World } from '../../src/operations/planning.js';
@@ -19,6 +19,11 @@ const converted = {
   checkpoint: '0/50',
   finalTimeline: 4,
   finalCheckpoint: '0/28',
+};
+
+const upgraded: Upgraded = {
+  ...{ id: 'x', at: '', from: 15, to: 17, system: '17', reserve: 'c', isBack: false },
+  former: { system: '15', timeline: 4, highest: 4, checkpoint: '0/28' },
 };
 
 /** A healthy cluster whose members have all answered their orders of this kind. */
@@ -131,11 +136,70 @@ describe('the planner of a major upgrade', () => {
     });
   }
 
+  it('says "all members" only if it has reached all', () => {
+    const spec = { ...EMPTY_SPEC, upgraded: { ...upgraded, reserve: '' } };
+    const upToDate = { b: { record: 4 }, c: { record: 4 } };
+    for (const [change, expected] of [
+      [{}, /all members run PostgreSQL/],
+      [{ reports: reports({ ...upToDate, c: undefined }) }, /runs on a, b\. Left out.*: c\./],
+      [{ spec: withMember(spec, 'c', { maintenance: true }) }, /runs on a, b\. Left out.*: c\./],
+    ] as const) {
+      const at = (phase: string, orders: Operation['orders'] = []): Next =>
+        plan(
+          world(
+            phase,
+            'forget',
+            { spec, reports: reports(upToDate), ...change },
+            { flags: ['force'], orders },
+          ),
+        );
+      const next = at('rejoin');
+      assert.ok(next.kind === 'step');
+      assert.match(
+        said(
+          at(
+            'forget',
+            next.change.orders?.map((order) => ({ ...order, id: '1' })),
+          ),
+        ),
+        expected,
+      );
+      assert.match(said(at('copy')), expected);
+    }
+  });
+
+  it('finishes a second time only with --force', () => {
+    const begin = (...flags: string[]) => phaseOf(plan(world('begin', 'look', {}, { flags })));
+    assert.deepEqual(
+      [begin('finish'), begin('back', 'force'), begin('finish', 'force')],
+      ['end', 'end', 'rejoin'],
+    );
+  });
+
+  it('does not go back to a reserve that cannot be copied', () => {
+    const limited = reports({ c: { limits: [{ prevents: ['copy-source'], text: 'closed' }] } });
+    const change = { spec: { ...EMPTY_SPEC, upgraded }, reports: limited };
+    assert.match(said(plan(world('begin', 'look', change, { flags: ['back'] }))), /c: closed/);
+  });
+
+  it('names a member whose release would leave the tablespaces behind', () => {
+    const found = (tablespaces?: number) =>
+      ({
+        answer: { order: '1', problem: '', upgrade: { canRehearse: true, tablespaces } },
+      }) as Partial<MemberReport>;
+    const trial = { kind: 'ended', problems: [], notices: [], elapsed: 0 } as const;
+    const lines = (count: number) =>
+      plan(
+        world('survey', 'survey', {
+          trial,
+          reports: reports({ a: found(count), b: found(count), c: found() }),
+        }),
+      ).lines;
+    assert.deepEqual(lines(0), []);
+    assert.match(String(lines(1)), /^Obstacle: c: pgcm is too old/);
+  });
+
   describe('if the new version does not start', () => {
-    const upgraded: Upgraded = {
-      ...{ id: 'x', at: '', from: 15, to: 17, system: '17', reserve: 'c', isBack: false },
-      former: { system: '15', timeline: 4, highest: 4, checkpoint: '0/28' },
-    };
     const stuck = (timeline: number): Next =>
       plan(
         world('start', 'convert', {

@@ -79,6 +79,15 @@ export interface Contents extends Inventory {
   readonly allBackups: readonly Backup[];
 }
 
+/** Where a background process keeps the WAL files that a replay needs next, and how much of them. */
+export interface ReadAhead {
+  readonly folder: string;
+  readonly bytes: number;
+}
+
+/** The exit status when the background process has not delivered within archive-timeout. */
+const NOT_DELIVERED = 82;
+
 export type OnPercent = (percent: number) => void;
 
 /** Runs pgBackRest. Its secrets are only in its configuration file, which only the owner can read. */
@@ -97,11 +106,20 @@ export class PgBackRest {
   }
 
   /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */
-  restoreCommand(data: string): string {
-    const words = [`--config=${this.#file}`, `--pg1-path=${data}`].map((word) =>
-      shellWord(word).replaceAll('%', '%%'),
+  restoreCommand(data: string, ahead?: ReadAhead): string {
+    const get = (...more: readonly string[]): string => {
+      const words = [`--config=${this.#file}`, `--pg1-path=${data}`, ...more].map((word) =>
+        shellWord(word).replaceAll('%', '%%'),
+      );
+      return `pgbackrest ${words.join(' ')} ${STANZA} archive-get %f "%p"`;
+    };
+    if (ahead === undefined) return `${get()} || exit $(($? == 1 ? 1 : 255))`;
+    const parallel = get(
+      ...['--archive-async', '--archive-timeout=60', `--archive-get-queue-max=${ahead.bytes}`],
+      ...[`--spool-path=${ahead.folder}`, `--lock-path=${ahead.folder}`],
     );
-    return `pgbackrest ${words.join(' ')} ${STANZA} archive-get %f "%p" || exit $(($? == 1 ? 1 : 255))`;
+    // The plain command has no time limit, so a slow repository does not end the replay.
+    return `${parallel}; case $? in 0) ;; 1) exit 1 ;; ${NOT_DELIVERED}) ${this.restoreCommand(data)} ;; *) exit 255 ;; esac`;
   }
 
   async inventory(signal: AbortSignal): Promise<Contents> {

@@ -16,6 +16,8 @@ export interface UpgradeFindings {
   readonly lines?: readonly string[] | undefined;
   /** Whether the programs of the new version work on this member. */
   readonly canRehearse?: boolean | undefined;
+  /** How many the member has. A release that cannot upgrade them does not say. */
+  readonly tablespaces?: number | undefined;
   /** The postgresql.conf that the upgrade moves into the data directory. */
   readonly moves?: string | undefined;
   readonly predicted?: Milliseconds | undefined;

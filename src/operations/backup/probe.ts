@@ -2,6 +2,7 @@ import { NO_ARCHIVE, type BackupStore } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Operation } from '../../domain/operations/operation.js';
+import { whyNoSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { removeTree } from '../../util/files/folders.js';
@@ -23,12 +24,12 @@ export class RepositoryProbe {
     this.#parts = parts;
   }
 
-  /** The member's own configuration stays as it is until the spec has the new repository. */
+  /** The member's own configuration stays as it is until the spec has the new repository. @returns warnings */
   async carryOut(
     kind: 'write-probe' | 'read-probes' | 'end-probe',
     operation: Operation,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<readonly string[]> {
     const { repository = '', keep = '', toolOptions } = operation.proposal?.backup ?? {};
     const folder = statePath(this.#options.stateDirectory, 'proposed-repository');
     const tool = new PgBackRest(this.#options, folder);
@@ -40,6 +41,9 @@ export class RepositoryProbe {
     } finally {
       await removeTree(folder);
     }
+    // No refusal: backups that only another host can restore are better than none.
+    const why = kind === 'write-probe' ? await whyNoSandbox(signal) : undefined;
+    return why === undefined ? [] : [`no backup can be verified or restored there, because ${why}`];
   }
 
   /** Whose backups the repository has. `former` is this cluster before a major upgrade. */

@@ -37,7 +37,7 @@ export class Tasks {
     if (kind === 'prepare') return this.#restore.prepare(operation, onProgress, signal);
     if (kind === 'swap') await this.#restore.swap(operation, signal);
     else if (kind === 'discard') await this.#data.dropKept();
-    else await this.#probe.carryOut(kind, operation, signal);
+    else return this.#probe.carryOut(kind, operation, signal);
     return [];
   }
 }

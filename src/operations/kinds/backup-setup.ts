@@ -1,6 +1,17 @@
 import { describeToolOptions } from '../../domain/backup/backup-options.js';
 import { restartFlag } from '../../domain/operations/operation.js';
-import { active, end, has, named, orders, present, problems, refuseAbsent, step } from '../planning.js';
+import {
+  active,
+  answers,
+  end,
+  has,
+  named,
+  orders,
+  present,
+  problems,
+  refuseAbsent,
+  step,
+} from '../planning.js';
 import type { Planner, World } from '../planning.js';
 
 /** `pgcm backup setup`: each member proves that it can use the repository. Then the spec is changed as usual. */
@@ -16,8 +27,11 @@ export const backupSetup: Planner = {
   },
 
   write(world) {
-    if (problems(world) !== '') return cleanUp(world);
-    return step('read', '', { orders: orders(world, 'read-probes', world.operation.todo) });
+    const lines = answers(world).flatMap(({ member, warnings = [] }) =>
+      warnings.map((text) => `Warning: ${member}: ${text}`),
+    );
+    if (problems(world) !== '') return { ...cleanUp(world), lines };
+    return { ...step('read', '', { orders: orders(world, 'read-probes', world.operation.todo) }), lines };
   },
 
   read: cleanUp,

@@ -49,7 +49,7 @@ export const checks: Planner = {
     if (trial.kind === 'none') return { kind: 'pause', isTrial: true };
     if (trial.kind !== 'ended' || answers(world).length < operation.orders.length)
       return waitAtMost(world, SURVEY_LIMIT, 'all members are checked');
-    const obstacles = [...trial.problems, ...foundByMembers(world)];
+    const obstacles = [...trial.problems, ...foundByMembers(world), ...tooOld(world)];
     const next =
       answerOf(world, operation.from)?.upgrade?.canRehearse === true
         ? step('rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
@@ -97,6 +97,15 @@ function withObstacles(next: Next, obstacles: readonly string[]): Next {
 
 const foundByMembers = (world: World): readonly string[] =>
   listedOnce(world, ({ problem, upgrade }) => [problem, ...(upgrade?.lines ?? [])].filter(Boolean));
+
+function tooOld(world: World): readonly string[] {
+  if (!answers(world).some(({ upgrade }) => (upgrade?.tablespaces ?? 0) > 0)) return [];
+  return listedOnce(world, ({ upgrade }) =>
+    upgrade?.canRehearse !== undefined && upgrade.tablespaces === undefined
+      ? ['pgcm is too old there to upgrade tablespaces. Update it first']
+      : [],
+  );
+}
 
 const movedFiles = (world: World): readonly string[] =>
   listedOnce(world, ({ upgrade }) =>

@@ -4,6 +4,7 @@ import { withSystem } from '../../domain/operations/upgrade.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
 import {
+  refuseLayout,
   reportOf,
   step,
   streams,
@@ -21,11 +22,15 @@ const LIMIT: Milliseconds = 15 * 60_000;
 export function beginEnding(world: World): Next {
   const { spec, members, primary } = world;
   const { upgraded } = spec;
-  if (upgraded === undefined) return end('refused', 'there is no unfinished upgrade');
-  const reserve = members.includes(upgraded.reserve) ? upgraded.reserve : '';
+  // With --force, a second --finish deletes the old data of members that the first has left out.
+  if (upgraded === undefined && !(has(world, 'finish') && has(world, 'force')))
+    return end('refused', 'there is no unfinished upgrade');
+  const reserve = members.find((name) => name === upgraded?.reserve) ?? '';
   const refusal = refuseAbsent(world, members);
   if (refusal !== undefined) return refusal;
-  if (has(world, 'back')) {
+  if (upgraded !== undefined && has(world, 'back')) {
+    const noCopy = has(world, 'force') ? undefined : refuseLayout(world, 'copy-source', [reserve]);
+    if (noCopy !== undefined) return noCopy;
     // The others check their room. A build that reports no limits knows this order only as the reserve.
     const others = has(world, 'force')
       ? []
@@ -39,15 +44,25 @@ export function beginEnding(world: World): Next {
       'refused',
       'the cluster has no primary, so the old data may still be needed. See: pgcm status',
     );
+  const released = upgraded && {
+    ...spec,
+    upgraded: { ...upgraded, reserve: '' },
+    revision: spec.revision + 1,
+  };
+  const reached = present({ ...world, spec: released ?? spec });
   if (has(world, 'dry-run')) {
-    const first = reserve === '' ? '' : `upgrade ${reserve}, and `;
+    const first = reached.includes(reserve) ? `upgrade ${reserve}, and ` : '';
     return end(
       'done',
-      `pgcm would ${first}delete the data that is no longer used. Clients would notice nothing`,
+      `pgcm would ${first}delete the data that is no longer used. Clients would notice nothing${unreached(world, reached)}`,
     );
   }
-  const released = { ...spec, upgraded: { ...upgraded, reserve: '' }, revision: spec.revision + 1 };
-  return step('rejoin', reserve && `upgrading ${reserve}`, { spared: reserve }, released);
+  return step(
+    'rejoin',
+    reached.includes(reserve) ? `upgrading ${reserve}` : '',
+    { spared: reserve },
+    released,
+  );
 }
 
 /** Entitles only the reserve. The other members then set their data aside, and copy that of the reserve. */
@@ -76,6 +91,19 @@ const behind = (world: World): readonly string[] =>
     (name) =>
       name !== world.primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
   );
+
+/** A sentence to append to a result, or ''. */
+function unreached({ members }: World, reached: readonly string[]): string {
+  const others = members.filter((name) => !reached.includes(name));
+  return others.length === 0 ? '' : `. Left out, because down or in maintenance: ${named(others)}`;
+}
+
+function whoRuns(world: World, reached: readonly string[], version: number): string {
+  const rest = unreached(world, reached);
+  return rest === ''
+    ? `all members run PostgreSQL ${version}`
+    : `PostgreSQL ${version} runs on ${named(reached)}${rest}`;
+}
 
 export const endings: Omit<Planner, 'begin'> = {
   vouch(world) {
@@ -111,7 +139,7 @@ export const endings: Omit<Planner, 'begin'> = {
     const { from = 0, to = 0 } = world.spec.upgraded ?? {};
     return end(
       'done',
-      `all members run PostgreSQL ${from}. To delete the data of version ${to}, run: pgcm upgrade --finish`,
+      `${whoRuns(world, present(world), from)}. To delete the data of version ${to}, run: pgcm upgrade --finish`,
     );
   },
 
@@ -127,8 +155,12 @@ export const endings: Omit<Planner, 'begin'> = {
       return waitAtMost(world, LIMIT, 'the data is deleted');
     if (problems(world) !== '') return end('stopped', problems(world));
     const { upgraded, ...spec } = world.spec;
-    const version = upgraded?.isBack === true ? upgraded.from : upgraded?.to;
-    return end('done', `all members run PostgreSQL ${version ?? ''}`, {
+    const reached = world.operation.orders.map(({ member }) => member);
+    const rest = unreached(world, reached);
+    const later = rest && '. To delete the old data there later, run: pgcm upgrade --finish --force';
+    if (upgraded === undefined)
+      return end('done', `no data of another version is left on ${named(reached)}${rest}${later}`);
+    return end('done', whoRuns(world, reached, upgraded.isBack ? upgraded.from : upgraded.to) + later, {
       ...spec,
       revision: spec.revision + 1,
     });

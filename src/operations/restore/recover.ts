@@ -13,9 +13,15 @@ import { ancestorHistory, reserveTimelines } from '../../adapters/postgres/wal/h
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { Settings } from '../../adapters/postgres/settings/settings.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
-import { historyName, parseTimelineHistory } from '../../adapters/postgres/wal/timeline-history.js';
+import {
+  historyName,
+  parseTimelineHistory,
+  walFileName,
+} from '../../adapters/postgres/wal/timeline-history.js';
 import { moveTree, removeTree } from '../../util/files/folders.js';
 import { lastSegment, untilArchived } from '../backup/archive-end.js';
+import { replayBuffers } from './buffers.js';
+import { endFetching, fetchCommand } from './fetching.js';
 import { needsOf, type Ground } from './ground.js';
 import { beforeDrop } from './half-dropped.js';
 import { type PgBackRest, type Stored, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
@@ -96,9 +102,14 @@ async function recoverFrom(
   // A segment that is still on its way would look like a gap, whatever the target.
   await despiteOutages(() => untilArchived(tool, route, segmentSize, [backup.end, last], signal), signal);
   if (typeof as === 'number') await steerTimeline(data, route, as);
+  // A cluster can write faster than this server replays, so the end of the archive is the one that it has now.
+  const next = (last > backup.end ? last : backup.end) + segmentSize;
+  const endsBefore =
+    target.kind === 'end' && as !== 'standby' ? walFileName(route.timeline, next, segmentSize) : undefined;
   const settings = {
+    ...replayBuffers(backup.size + Number(next - backup.end)),
     ...(await neededSettings(options, control, signal)),
-    restore_command: tool.restoreCommand(data),
+    restore_command: await fetchCommand(tool, data, endsBefore),
     recovery_target_timeline: String(route.timeline),
     ...(as === 'standby' ? stopNear(last, backup) : targetSettings(target, before)),
     ...(typeof as === 'number' && { archive_mode: 'on' }),
@@ -110,6 +121,7 @@ async function recoverFrom(
     return place;
   };
   const isReady = await replay(server, settings, places, newPlace, signal);
+  await endFetching(data, signal);
   const log = await server.log();
   const lastRecord = parsePosition(/redo done at (\S+)/.exec(log)?.[1] ?? '') ?? backup.end;
   if (!isReady) {

@@ -1,8 +1,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createReadStream } from 'node:fs';
 import { lstat, open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { env } from 'node:process';
+import { text } from 'node:stream/consumers';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import {
@@ -57,6 +59,12 @@ const FOR_REPLAY: Settings = {
   restart_after_crash: 'off',
 };
 
+/** If the host runs out of memory, the kernel ends this server, and not the member. */
+const EXPENDABLE = ['sh', '-c', 'echo 1000 >/proc/self/oom_score_adj; exec "$@"', 'sh'];
+
+/** The log has a line for each WAL file, and a day can have 270,000 of them. */
+const LOG_BYTES = 1_024 ** 2;
+
 /** A PostgreSQL that runs other data in a sandbox, beside the member's own. Its files are in `folder`, not among the data. */
 export class SeparateServer {
   readonly data: string;
@@ -103,6 +111,7 @@ export class SeparateServer {
       lc_messages: 'C',
     };
     const [program = '', ...words] = [
+      ...EXPENDABLE,
       ...(await sandboxWords(this.#member, { ...sandbox, writable: [data, folder, ...sandbox.writable] })),
       await this.program('postgres'),
       ...Object.entries(all).flatMap(([name, value]) => ['-c', `${name}=${value}`]),
@@ -140,9 +149,10 @@ export class SeparateServer {
     return this.#runs;
   }
 
-  /** The output since the last start. */
-  log(): Promise<string> {
-    return readFile(this.#logFile, 'utf8');
+  /** The end of the output since the last start. */
+  async log(): Promise<string> {
+    const { size } = await lstat(this.#logFile);
+    return text(createReadStream(this.#logFile, { start: Math.max(0, size - LOG_BYTES) }));
   }
 
   /** Why the server has ended, in its own words. */

@@ -10,6 +10,8 @@ import { makeFolder } from '../../adapters/postgres/files.js';
 import { moveTree } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
+import { versionFolderOf } from './folders.js';
+import { stagePlace, tablespacesOf } from './tablespaces.js';
 import type { Tools } from './tools.js';
 
 /**
@@ -18,7 +20,7 @@ import type { Tools } from './tools.js';
  */
 
 /** A relation, and one of its forks and segments. pg_upgrade never links the init fork. */
-const RELATION_FILE = /^(base\/\d+\/\d+)(?:_fsm|_vm)?(?:\.\d+)?$/;
+const RELATION_FILE = /^(.*\/\d+)(?:_fsm|_vm)?(?:\.\d+)?$/;
 
 const PART_BYTES = 2 * 1_024 * 1_024;
 
@@ -27,6 +29,15 @@ const WAITING = { what: 'waiting for a file of the upgrade', every: 20, limit: 1
 const AT_ONCE = 64;
 
 export const stoppedShape = z.object({ system: z.string(), checkpoint: z.string() });
+
+/**
+ * The linked relations, by their paths in the new version. With tablespaces, the list is wrapped. A release that would not
+ * link those then fails, instead of building data without them.
+ */
+const linkedShape = z.union([
+  z.array(z.string()),
+  z.object({ relations: z.array(z.string()) }).transform(({ relations }) => relations),
+]);
 
 /** Where the old primary has ended. */
 export type Stopped = z.infer<typeof stoppedShape>;
@@ -42,13 +53,34 @@ async function inBatches<T>(
   }
 }
 
+/** The relative paths of the folders that this data has in its tablespaces. */
+async function tablespaceTops(data: string): Promise<readonly string[]> {
+  const name = await versionFolderOf(data);
+  return [...(await tablespacesOf(data)).keys()].map((part) => join(part, name));
+}
+
+/** @returns a function that turns a relative path of the other version into that of `data` */
+async function pathsFor(data: string): Promise<(path: string) => string> {
+  const name = await versionFolderOf(data);
+  return (path) => path.replace(/PG_\d+_\d+/, name);
+}
+
+const pathsIn = async (data: string, folder: string, recursive = false): Promise<readonly string[]> =>
+  (await readdir(join(data, folder), { recursive })).map((name) => join(folder, name));
+
+/** Without the links to the tablespaces, because each member has its own. */
+async function allPaths(data: string): Promise<readonly string[]> {
+  const tops = await tablespaceTops(data);
+  const inner = (await pathsIn(data, '', true)).filter((path) => !path.startsWith('pg_tblspc/'));
+  const outer = await Promise.all(tops.map((top) => pathsIn(data, top, true)));
+  return [...inner, ...tops, ...outer.flat()];
+}
+
 async function relationFiles(data: string): Promise<readonly (readonly [path: string, relation: string])[]> {
-  const databases = (await readdir(join(data, 'base'))).filter((name) => /^\d+$/.test(name));
-  const lists = await Promise.all(
-    databases.map(async (oid) =>
-      (await readdir(join(data, 'base', oid))).map((name) => `base/${oid}/${name}`),
-    ),
-  );
+  const tops = ['base', ...(await tablespaceTops(data))];
+  const folders = (await Promise.all(tops.map((top) => pathsIn(data, top)))).flat();
+  const databases = folders.filter((path) => /\/\d+$/.test(path));
+  const lists = await Promise.all(databases.map((folder) => pathsIn(data, folder)));
   return lists.flat().flatMap((path) => {
     const relation = RELATION_FILE.exec(path)?.[1];
     return relation === undefined ? [] : [[path, relation] as const];
@@ -70,21 +102,22 @@ export async function pack(
   { old, next, bundle }: Readonly<Record<'old' | 'next' | 'bundle', string>>,
   stoppedAt: number,
 ): Promise<void> {
-  const files = await relationFiles(next);
+  const [files, inOld] = [await relationFiles(next), await pathsFor(old)];
   const sent = new Set<string>();
   await inBatches(
     files,
     async ([path, relation]) => {
       const { ino, mtimeMs, nlink } = await stat(join(next, path));
-      const before = nlink > 1 ? await ifExists(stat(join(old, path))) : undefined;
+      const before = nlink > 1 ? await ifExists(stat(join(old, inOld(path)))) : undefined;
       if (before?.ino !== ino || mtimeMs > stoppedAt) sent.add(relation);
     },
     tools.signal,
   );
   const linked = files.filter(([, relation]) => !sent.has(relation));
   const leftOut = new Set(linked.map(([path]) => path));
-  const paths = (await readdir(next, { recursive: true })).filter((path) => !leftOut.has(path)).sort();
-  await publish(bundle, 'linked.json', [...new Set(linked.map(([, relation]) => relation))]);
+  const paths = (await allPaths(next)).filter((path) => !leftOut.has(path)).sort();
+  const relations = [...new Set(linked.map(([, relation]) => relation))];
+  await publish(bundle, 'linked.json', (await tablespacesOf(next)).size === 0 ? relations : { relations });
   const args = [
     '--create',
     // The catalogs shrink to a seventh, and sending them takes much longer than this.
@@ -128,13 +161,16 @@ export async function requireFinalCheckpoint(
 export async function relink(tools: Tools, bundle: string, stopped: Stopped): Promise<void> {
   const { data, staged } = tools.folders;
   await requireFinalCheckpoint(tools, stopped);
-  const linked = new Set(
-    z.array(z.string()).parse(JSON.parse(await readFile(join(bundle, 'linked.json'), 'utf8'))),
-  );
+  const linked = new Set(linkedShape.parse(JSON.parse(await readFile(join(bundle, 'linked.json'), 'utf8'))));
   await makeFolder(staged);
-  await tools.check('tar', ['--extract', '--file', join(bundle, 'files.tar.gz'), '--directory', staged]);
-  const own = (await relationFiles(data)).filter(([, relation]) => linked.has(relation));
-  await inBatches(own, ([path]) => link(join(data, path), join(staged, path)), tools.signal);
+  const extract = (into: string, ...args: readonly string[]): Promise<void> =>
+    tools.check('tar', ['--extract', '--file', join(bundle, 'files.tar.gz'), '--directory', into, ...args]);
+  await extract(staged, '--exclude=pg_tblspc/[0-9]*');
+  for (const [part, folder] of await tablespacesOf(data))
+    await extract(await stagePlace(tools, part, folder), '--strip-components=2', part);
+  const inNew = await pathsFor(staged);
+  const own = (await relationFiles(data)).filter(([, relation]) => linked.has(inNew(relation)));
+  await inBatches(own, ([path]) => link(join(data, path), join(staged, inNew(path))), tools.signal);
 }
 
 /**

@@ -26,6 +26,7 @@ import {
 import { CONTROL, versionIn } from './folders.js';
 import { moveConfiguration } from './move-configuration.js';
 import { carryOver } from './own-files.js';
+import { foldersWithTables, upgradeIntoPlaces } from './tablespaces.js';
 import type { Tools } from './tools.js';
 import { STALL_LIMIT } from '../../util/time/advancing.js';
 
@@ -59,7 +60,7 @@ export async function convertPrimary(
   await publish(bundle, 'stopped.json', { system: final.systemIdentifier, checkpoint: finalCheckpoint });
   // pg_upgrade needs a primary. Whatever happens next, pgcm creates this file again before it starts the old version.
   await removeFile(join(data, 'standby.signal'));
-  await tools.pgUpgrade(data, staged, 'link');
+  await upgradeIntoPlaces(tools);
   await pack(tools, { old: data, next: staged, bundle }, stoppedAt);
   const { systemIdentifier: system, checkpoint } = await controlOf(tools, staged);
   await complete(tools);
@@ -111,13 +112,14 @@ async function complete(tools: Tools): Promise<void> {
     options,
     folders: { data, staged },
   } = tools;
+  const built = await foldersWithTables(staged);
   await carryOver(tools, staged, 'link');
   // With group access, a tool of the site may read the files. PostgreSQL takes the mode for new files from this folder.
   const isShared = ((await stat(data)).mode & 0o040) !== 0;
-  if (isShared) await tools.check('chmod', ['--recursive', 'g+rX', staged]);
+  if (isShared) await tools.check('chmod', ['--recursive', 'g+rX', ...built]);
   await makeStandby(options, undefined, staged);
   const wal = (await wantedLayout(options)).get(WAL);
   if (wal !== undefined) await moveWalOut(staged, await placeFor(options, staged, WAL, wal), tools.signal);
-  await tools.check('sync', ['--file-system', staged]);
+  await tools.check('sync', ['--file-system', ...built]);
   await replaceDurably(join(staged, READY), '');
 }

@@ -22,8 +22,8 @@ export async function foldersOf({ dataDirectory, stateDirectory }: ServerOptions
   return {
     data,
     staged: await sideFolder({ dataDirectory }, 'upgrade'),
-    rehearsal: `${data}.pgcm-rehearsal`,
-    bundle: `${data}.pgcm-bundle`,
+    rehearsal: await sideFolder({ dataDirectory }, 'rehearsal'),
+    bundle: await sideFolder({ dataDirectory }, 'bundle'),
     work: statePath(stateDirectory, 'upgrade-work'),
   };
 }
@@ -32,12 +32,19 @@ export async function foldersOf({ dataDirectory, stateDirectory }: ServerOptions
 export const CONTROL = 'global/pg_control';
 export const DISABLED_CONTROL = `${CONTROL}.old`;
 
+const controlIn = async (data: string): Promise<Buffer> =>
+  (await ifExists(readFile(join(data, CONTROL)))) ?? readFile(join(data, DISABLED_CONTROL));
+
 /** @returns undefined if there is no data */
 export async function systemIn(data: string): Promise<string | undefined> {
-  const control =
-    (await ifExists(readFile(join(data, CONTROL)))) ??
-    (await ifExists(readFile(join(data, DISABLED_CONTROL))));
-  return control?.readBigUInt64LE().toString();
+  return (await ifExists(controlIn(data)))?.readBigUInt64LE().toString();
+}
+
+const CATALOG_VERSION_OFFSET = 12;
+
+/** The name of the subfolder that this data has in each tablespace. */
+export async function versionFolderOf(data: string): Promise<string> {
+  return `PG_${await versionIn(data)}_${(await controlIn(data)).readUInt32LE(CATALOG_VERSION_OFFSET)}`;
 }
 
 export async function versionIn(data: string): Promise<number> {

@@ -12,9 +12,9 @@ import type { Upgraded, UpgradeFindings } from '../../domain/operations/upgrade-
 import { checkSettings } from '../../adapters/postgres/settings/check-settings.js';
 import { syncFolder } from '../../adapters/postgres/files.js';
 import { exchangeData, finishExchange } from '../../adapters/postgres/disk/exchange.js';
-import { exists } from '../../adapters/postgres/disk/layout.js';
+import { exists, INSIDE, WAL } from '../../adapters/postgres/disk/layout.js';
 import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
-import { FOR_HOST, Room } from '../../adapters/postgres/disk/room.js';
+import { FOR_HOST, Room, type Need } from '../../adapters/postgres/disk/room.js';
 import { FORMER_VERSION, sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { copyAhead } from '../../adapters/postgres/process/program-watch.js';
@@ -28,6 +28,7 @@ import { convertFromBundle, convertPrimary, convertStandby, READY } from './conv
 import { CONTROL, DISABLED_CONTROL, foldersOf, systemIn, versionIn } from './folders.js';
 import { rehearse } from './rehearsal.js';
 import { survey } from './survey.js';
+import { foldersWithTables } from './tablespaces.js';
 import { Tools } from './tools.js';
 
 export interface UpgradeParts {
@@ -73,7 +74,7 @@ export class LocalUpgrade {
         if (isPrimary) await tools.initdb(version, tools.folders.staged);
         if (operation.spared !== this.#options.member) await copyAhead(this.#options, version, signal);
         await tools.ask('CHECKPOINT');
-        await tools.check('sync', ['--file-system', tools.folders.data]);
+        await tools.check('sync', ['--file-system', ...(await foldersWithTables(tools.folders.data))]);
         return {};
       case 'convert':
         return this.#parts.server.replacing(() => this.#convert(tools, operation, known), signal);
@@ -97,10 +98,13 @@ export class LocalUpgrade {
 
   /** On the way back, a member keeps its data, and copies that of the reserve, which has about the same size. */
   async #requireRoomForCopy(tools: Tools): Promise<UpgradeFindings> {
-    const { data } = tools.folders;
-    const { stdout } = await tools.exec('du', ['--summarize', '--bytes', '--exclude=pg_wal', data]);
+    const needs: Need[] = [];
+    for (const folder of await foldersWithTables(tools.folders.data)) {
+      const args = ['--summarize', '--bytes', `--exclude=${WAL}`, `--exclude=${INSIDE}*`, folder];
+      needs.push([folder, Number.parseInt((await tools.exec('du', args)).stdout, 10) || 0]);
+    }
     const room = new Room('the copy of the reserve', this.#options.member, FOR_HOST);
-    const lack = await room.lack([[data, Number.parseInt(stdout, 10) || 0]]);
+    const lack = await room.lack(needs);
     if (lack === undefined) return {};
     throw new PgcmError('refused', `${lack}. With --force, this member stays down until it has room`);
   }

@@ -12,6 +12,7 @@ import { versionIn } from './folders.js';
 import { writeOuterFiles } from './move-configuration.js';
 import { readOuterFiles } from './outer-files.js';
 import { carryOver } from './own-files.js';
+import { tablespacesOf } from './tablespaces.js';
 import type { Tools } from './tools.js';
 
 /** Finds the obstacles to an upgrade on one member. Each says what to do. */
@@ -45,7 +46,14 @@ export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<Upgra
     // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
     const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
     const { configFile } = tools.options;
-    return { version, lines, canRehearse: !isPrepared, ...(configFile !== '' && { moves: configFile }) };
+    const tablespaces = (await tablespacesOf(data)).size;
+    return {
+      version,
+      lines,
+      tablespaces,
+      canRehearse: !isPrepared,
+      ...(configFile !== '' && { moves: configFile }),
+    };
   });
 }
 
@@ -81,9 +89,9 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
 /** For each kind of obstacle, a query for the names, and what to say. */
 const OF_CLUSTER: readonly (readonly [string, (names: string) => string])[] = [
   [
-    `SELECT spcname FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')`,
+    `SELECT spcname FROM pg_tablespace WHERE pg_tablespace_location(oid) ~ '^[^/]'`,
     (names) =>
-      `there are tablespaces: ${names}. Move their content with ALTER ... SET TABLESPACE pg_default, and drop them`,
+      `these tablespaces have no absolute path: ${names}. Move their content with ALTER ... SET TABLESPACE, and drop them`,
   ],
   [
     `SELECT gid || ' in the database ' || database FROM pg_prepared_xacts`,

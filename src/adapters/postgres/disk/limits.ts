@@ -5,7 +5,7 @@ import type { LayoutLimit } from '../../../domain/checks/layout.js';
 import { isWithin, mountsIn } from '../../../util/files/folders.js';
 import { shellWord } from '../../../util/text/shell-word.js';
 import type { ServerOptions } from '../options.js';
-import { canBuildBeside, exists, LOST_AND_FOUND, outerFoldersOf, resolved, WAL } from './layout.js';
+import { exists, LOST_AND_FOUND, outerFoldersOf, resolved, WAL } from './layout.js';
 import { whyNoSandbox } from './sandbox.js';
 
 /** The test starts a program, so it is not repeated once it has passed. Each use of the sandbox tests it again. */
@@ -46,14 +46,6 @@ async function layoutLimits({ dataDirectory }: ServerOptions): Promise<readonly 
       text: `${effect}, because PostgreSQL cannot read ${LOST_AND_FOUND}. Run there: chown postgres ${closed.map(shellWord).join(' ')}`,
     });
   }
-  if (!(await canBuildBeside(data)))
-    limits.push({
-      prevents: ['upgrade'],
-      text: 'its data directory is a mount point, or its parent is not writable, so pgcm upgrade does not work. See "A data directory that is a mount point" in docs/upgrade.md',
-    });
-  // The survey of an upgrade refuses with the names of the tablespaces.
-  if ([...outer.keys()].some((part) => part !== WAL))
-    limits.push({ prevents: [], text: 'pgcm upgrade does not work while there are tablespaces' });
   return limits;
 }
 

@@ -81,6 +81,24 @@ export async function placeFor(
   }
 }
 
+/**
+ * Notes a folder that another program is about to make for one part of `data`, so that it is deleted with that data.
+ * @throws PgcmError `refused` if it exists, and so belongs to somebody else
+ */
+export async function expectFolder(
+  options: Owner,
+  data: string,
+  part: string,
+  folder: string,
+): Promise<void> {
+  if (await exists(folder))
+    throw new PgcmError(
+      'refused',
+      `${folder} on ${options.member} is in the way. If no server uses it, remove it`,
+    );
+  await note(join(notesOf(options, data), `${basename(part)}-expected`), folder);
+}
+
 /** Points one part of `data` at `folder`, in one step. */
 export async function relink(data: string, part: string, folder: string): Promise<void> {
   const temporary = join(data, 'link.pgcm-new');
@@ -145,6 +163,8 @@ export async function dropData(options: Owner, data: string): Promise<void> {
         'refused',
         `${options.member} cannot delete ${folder}, because ${mount} is a mount point. Unmount it`,
       );
+    // After a power loss, a place must not be back without its note.
+    if (folder !== data) await ifExists(syncFolder(dirname(folder)));
   }
   await removeTree(notes);
   await ifExists(syncFolder(ledger(options)));

@@ -17,6 +17,8 @@ export type SideName =
   | 'restore'
   | 'verify'
   | 'upgrade'
+  | 'rehearsal'
+  | 'bundle'
   | `kept-${string}`
   | `v${number}-${string}`;
 

@@ -80,6 +80,13 @@ export function killMarked(folder: string, timeout: Milliseconds, signal: AbortS
   return killAll(find, folder, timeout, signal);
 }
 
+/** Like `killProcesses`, but only for one program. */
+export function killProgram(name: string, dataDirectory: string, signal: AbortSignal): Promise<void> {
+  const find = async (): Promise<readonly DataProcess[]> =>
+    (await findProcesses(dataDirectory)).filter(({ pid }) => nameOf(pid) === name);
+  return killAll(find, dataDirectory, KILL_LIMIT, signal);
+}
+
 async function killAll(
   find: () => Promise<readonly DataProcess[]> | readonly DataProcess[],
   dataDirectory: string,
@@ -144,11 +151,11 @@ function readProcess(pid: number): (DataProcess & { readonly isForked: boolean }
   return { pid, started, isForked: (Number(flags) & FORKED) !== 0 };
 }
 
+const nameOf = (pid: number): string =>
+  attempt(() => readFileSync(`/proc/${pid}/comm`, 'utf8'))?.trim() ?? '';
+
 function isProgram(pid: number): boolean {
-  return (
-    attempt(() => statSync(`/proc/${pid}`).uid) === geteuid?.() &&
-    PROGRAMS.has(attempt(() => readFileSync(`/proc/${pid}/comm`, 'utf8'))?.trim() ?? '')
-  );
+  return attempt(() => statSync(`/proc/${pid}`).uid) === geteuid?.() && PROGRAMS.has(nameOf(pid));
 }
 
 /**

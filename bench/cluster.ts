@@ -118,13 +118,13 @@ export function waitUntilHealthy(
 ): Promise<void> {
   const check = (): Promise<Missing> => {
     if (!(playground instanceof InstalledCluster)) return missingInCluster(playground);
-    return playground.flushMs === 0 ? playground.missing() : missingOnSlowDisks(playground);
+    return playground.flushMs === 0 ? playground.missing() : missingInReplication(playground);
   };
   return waitUntilNothingMissing(check, patient(playground, withinMs), signal);
 }
 
-/** `pgcm status` may rightly complain about such disks, so this asks PostgreSQL, etcd and the PgBouncers. */
-async function missingOnSlowDisks(playground: Playground): Promise<Missing> {
+/** `pgcm status` may rightly complain about slow disks, so this asks PostgreSQL, etcd and the PgBouncers. */
+export async function missingInReplication(playground: Playground): Promise<Missing> {
   const nodes = await playground.hosts('postgres');
   const { primary, sync } = await rolesOf(playground);
   const query = "select count(distinct application_name) from pg_stat_replication where state = 'streaming'";

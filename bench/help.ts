@@ -19,6 +19,9 @@ Benchmarks
   upgrade     How long must clients wait during \`pgcm upgrade\`, compared with pg_upgrade alone? Always on Debian 13.
               --only selects among small (10 tables, 100 MB), large (1 GB), many (1,000 tables) and most (5,000).
               --name uses a playground from: PGCM_POSTGRESQL=15 npm run playground -- up --installed --release trixie
+  size        What grows with the data? Under pgbench and on a real disk, it makes a backup, --runs switchovers, a
+              power loss, a rejoin, a rebuild and a restore: first with a tenth of --gigabytes (5), and then with all.
+              It fails if a write is lost. The hosts share a disk of 40 GB, which must hold four copies and their WAL.
   routes      How fast do many proxies redirect their PgBouncer when the primary changes?
   idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
   outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?

@@ -30,6 +30,7 @@ const benchNames = [
   'backup',
   'archive',
   'upgrade',
+  'size',
 ] as const;
 
 const status = await runProgram('bench', async (signal) => {

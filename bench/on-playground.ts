@@ -1,4 +1,4 @@
-/** Chooses and runs a benchmark that measures pgcm on a playground: `switchover`, `loss`, `idle`, `backup` or `archive`. */
+/** Chooses and runs a benchmark that measures pgcm on a playground. */
 import { clusterNames } from '../playground/clusters/kinds.js';
 import { agentNames } from '../playground/plan.js';
 import { benchArchive } from './archive.js';
@@ -18,13 +18,14 @@ import { benchWithPgbench, benchWithProxies, switchoverBenchmark } from './switc
 import { withPlayground, type PlaygroundChoice } from './with-playground.js';
 import { benchCold } from './cold.js';
 import { benchRecycled } from './recycled.js';
+import { benchSize } from './size.js';
 
-type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive';
+type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive' | 'size';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
 
 /** @returns the report */
 export function benchOnPlayground(bench: Name, values: Values, output: Output): Promise<object> {
-  const needsNative = bench === 'backup' || bench === 'archive';
+  const needsNative = bench === 'backup' || bench === 'archive' || bench === 'size';
   const choice = choosePlayground(needsNative ? { ...values, cluster: 'native' } : values, output);
   const isIdle = bench === 'idle';
   const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
@@ -32,6 +33,13 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
     return withPlayground(choice, (playground) =>
       benchBackup(playground, { runs, scale: scaleOf(values), ...output }),
     );
+  if (bench === 'size') {
+    const gigabytes = wholeNumber('gigabytes', values.gigabytes ?? '5', 1);
+    const rate = wholeNumber('pgbench-rate', values['pgbench-rate'], 1);
+    return withPlayground({ ...choice, installed: { isOnDisk: true } }, (playground) =>
+      benchSize(playground, { runs, gigabytes, rate, ...output }),
+    );
+  }
   if (bench === 'archive') {
     const seconds = wholeNumber('seconds', values.seconds ?? '300', 10);
     const clients = wholeNumber('clients', values.clients ?? '8', 1);

@@ -69,9 +69,10 @@ export class Pgbench {
   static async start(
     playground: Playground,
     bouncer: HostStatus,
-    { rate }: PgbenchOptions,
+    { rate }: Pick<PgbenchOptions, 'rate'>,
+    seconds: number = longestSeconds,
   ): Promise<Pgbench> {
-    const load = ['-n', '-c', String(clients), '-j', '1', '-R', String(rate), '-T', String(longestSeconds)];
+    const load = ['-n', '-c', String(clients), '-j', '1', '-R', String(rate), '-T', String(seconds)];
     const where = ['-h', bouncer.address, '-p', '6432', '-U', 'app', 'app'];
     const program = `${playground.postgres.programs}/pgbench`;
     const child = await playground.spawn(host, [program, ...load, '-P', '1', ...where], {

@@ -33,7 +33,7 @@ export const targetRate = 55;
  * machine is overloaded.
  */
 export const minRate = 50;
-const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
+export const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
 /**
  * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
@@ -74,11 +74,12 @@ export function spreadClients(hosts: readonly HostStatus[], clients: number): Ta
 export function startLoad(
   playground: Playground,
   targets: readonly Target[],
+  seconds: number = longestSeconds,
 ): Promise<InsideProgram<LoadRecord>> {
   return InsideProgram.start<LoadRecord>(playground, 'load-main', {
     targets,
     table: tables.load,
-    seconds: patient(playground, longestSeconds),
+    seconds: patient(playground, seconds),
     rate: targetRate,
     statementTimeoutMs: patient(playground, statementTimeoutMs),
   } satisfies LoadConfig);

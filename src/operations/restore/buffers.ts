@@ -1,5 +1,4 @@
-import { freemem, totalmem } from 'node:os';
-import { constrainedMemory } from 'node:process';
+import { freemem } from 'node:os';
 import type { Settings } from '../../adapters/postgres/settings/settings.js';
 
 const MEGABYTE = 1_024 ** 2;
@@ -12,11 +11,7 @@ const LEAST = 128 * MEGABYTE;
  * available memory alone would promise too much.
  * @param size the bytes of the backup and of its WAL
  */
-export function replayBuffers(
-  size: number,
-  total: number = Math.min(totalmem(), constrainedMemory() || Infinity),
-  available: number = freemem(),
-): Settings {
+export function replayBuffers(size: number, total: number, available: number = freemem()): Settings {
   const bytes = Math.max(LEAST, Math.min(size, total / 8, available / 4));
   // Huge pages are reserved for the member, which could not restart without them.
   return { shared_buffers: `${Math.floor(bytes / MEGABYTE)}MB`, huge_pages: 'off' };

@@ -19,6 +19,7 @@ import {
   walFileName,
 } from '../../adapters/postgres/wal/timeline-history.js';
 import { moveTree, removeTree } from '../../util/files/folders.js';
+import { usableMemory } from '../../util/memory.js';
 import { lastSegment, untilArchived } from '../backup/archive-end.js';
 import { replayBuffers } from './buffers.js';
 import { endFetching, fetchCommand } from './fetching.js';
@@ -107,7 +108,7 @@ async function recoverFrom(
   const endsBefore =
     target.kind === 'end' && as !== 'standby' ? walFileName(route.timeline, next, segmentSize) : undefined;
   const settings = {
-    ...replayBuffers(backup.size + Number(next - backup.end)),
+    ...replayBuffers(backup.size + Number(next - backup.end), await usableMemory()),
     ...(await neededSettings(options, control, signal)),
     restore_command: await fetchCommand(tool, data, endsBefore),
     recovery_target_timeline: String(route.timeline),

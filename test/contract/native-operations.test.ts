@@ -12,11 +12,13 @@ import { join } from 'node:path';
 import { after, before, beforeEach, describe, it } from 'node:test';
 import { keys } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually, stays } from '../support/eventually.js';
+import { closeClients, connect, forever } from './etcd-support.js';
 import type { NativeCluster } from './native-cluster.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
 import type { NativeMember } from './native-member.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
+import { EtcdTurnStore } from '../../src/adapters/etcd/stores/hosts/turn-store.js';
 
 becomeServerUser();
 
@@ -32,6 +34,7 @@ describe('operations on a native cluster', () => {
   });
   after(async () => {
     await writer.stop();
+    closeClients();
     await operated.remove();
   });
   beforeEach(async () => {
@@ -263,6 +266,43 @@ describe('operations on a native cluster', () => {
     await pgcm(0, 'operations', /pgcm cancel (\w+)/.exec(said)?.[1] ?? assert.fail(said));
     assert.equal(await cluster.primary(primary), third);
     await soon(async () => /failover --to \w+: done/.test(await pgcm(0, 'history')));
+  });
+
+  it('pgcm cancel ends a switchover that waits for its checkpoint', async () => {
+    const pid = Number(
+      await primary.ask("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"),
+    );
+    assert.ok(pid > 1);
+    process.kill(pid, 'SIGSTOP');
+    try {
+      const switchover = primary.pgcm('failover');
+      let id = '';
+      await soon(
+        async () => (id = /^(\S+) +switchover /m.exec(await pgcm(0, 'operations'))?.[1] ?? '') !== '',
+      );
+      assert.match(await pgcm(0, 'cancel', id), /^Cancelled: .*pgcm cancel.*the primary was not moved/);
+      assert.equal((await switchover).status, 4);
+    } finally {
+      process.kill(pid, 'SIGCONT');
+    }
+    assert.equal(await cluster.primary(), primary);
+  });
+
+  it('pgcm cancel ends the turn of a host only with --force, and the restart behind it goes on', async () => {
+    await new EtcdTurnStore(connect(cluster.etcd)).take(
+      { host: 'witness', what: 'reboots' },
+      600_000,
+      forever,
+    );
+    const before = postmasters();
+    const restart = primary.pgcm('config', 'set', 'max_files_per_process=900', '--restart');
+    await soon(async () => (await pgcm(0, 'operations')).includes('another job has ended: witness reboots'));
+    assert.match(await pgcm(3, 'failover', '--dry-run'), /witness reboots/);
+    assert.match(await pgcm(3, 'cancel', 'turn-witness'), /add --force/);
+    assert.deepEqual(postmasters(), before);
+    await pgcm(0, 'cancel', 'turn-witness', '--force');
+    assert.match((await restart).stdout, /^Done/m);
+    assert.deepEqual(await everywhere('max_files_per_process'), ['900', '900', '900']);
   });
 
   it('the history has a failover with its cause, and notices that it was needless', async () => {

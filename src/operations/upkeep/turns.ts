@@ -78,11 +78,12 @@ export async function inTurn<T>(host: ThisHost, limit: Milliseconds, restart: ()
   const { name, kind, etcd, log, signal } = host;
   if (kind === 'app') return restart();
   const before = await new EtcdCoordinationStore(etcd, reading, log).read(signal);
+  const etcdWorked = await ownMemberWorks(host);
   await takeTurn(host, 'restarts its services', limit);
   const result = await restart();
-  // `endTurn` would wait in vain for a member that did not work before, and keep out its repair.
-  if (before.turn?.host !== name && !postgresWorks(name, before) && (await ownMemberWorks(host)))
-    await new EtcdTurnStore(etcd).release(name, signal);
+  // `endTurn` would wait in vain for what did not work before, and keep out its repair.
+  const isOver = !etcdWorked || (!postgresWorks(name, before) && (await ownMemberWorks(host)));
+  if (isOver && before.turn?.host !== name) await new EtcdTurnStore(etcd).release(name, signal);
   return result;
 }
 

@@ -75,7 +75,7 @@ for (const name of chosen) {
       : mistake.says.test(said)
         ? 'named in a note'
         : 'not named';
-    test.diagnostic(`${outcome}: ${name}`);
+    test.diagnostic(`${outcome}: ${name}\n${said}`);
     let isKilled = false;
     try {
       await untilAllAgree(hosts, roles.other);

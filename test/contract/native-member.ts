@@ -15,7 +15,7 @@ import { serverFolder, serverIdentity } from './server-process.js';
 
 /** All members can use the same ports, because each member has its own address. */
 const POSTGRES_PORT = 5432;
-const API_PORT = 8080;
+export const API_PORT = 8080;
 
 const PASSWORD = 'a password';
 
@@ -126,7 +126,9 @@ exec ${binaries}/postgres "$@"`;
       'pgbouncer-socket-dir': [this.folder],
       ...more,
     };
-    const lines = Object.entries(settings).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
+    const lines = Object.entries<unknown>(settings)
+      .filter(([, value]) => value !== undefined)
+      .map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
     writeFileSync(this.configFile, `${lines.join('\n')}\n`);
   }
 

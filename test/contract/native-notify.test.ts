@@ -6,6 +6,7 @@ import { eventually } from '../support/eventually.js';
 import { Receiver, tells } from '../support/receiver.js';
 import { NativeCluster } from './native-cluster.js';
 import { becomeServerUser } from './server-process.js';
+import { API_PORT, NativeMember } from './native-member.js';
 
 becomeServerUser();
 
@@ -13,7 +14,15 @@ describe('the notifications of a real cluster', () => {
   const receiver = new Receiver();
   let cluster: NativeCluster, url: string;
   before(async () => {
-    [cluster, url] = await Promise.all([NativeCluster.start(2), receiver.start()]);
+    [cluster, url] = await Promise.all([NativeCluster.prepare(), receiver.start()]);
+    const add = (name: string, settings: Record<string, unknown>): NativeMember =>
+      cluster.addAs((place) => new NativeMember({ ...place, settings }), name);
+    // pg01 finds the members in etcd, as a host of `pgcm init` does.
+    const first = add('pg01', { 'failover-api-endpoints': undefined, 'http-address': cluster.addressOf(0) });
+    add('pg02', { 'failover-api-endpoints': [0, 1].map((at) => `${cluster.addressOf(at)}:${API_PORT}`) });
+    assert.equal((await first.pgcm('create')).status, 0);
+    for (const member of cluster.members) member.start();
+    await cluster.isComplete();
   });
   after(async () => {
     receiver.stop();
@@ -45,6 +54,16 @@ describe('the notifications of a real cluster', () => {
     await eventually(() => receiver.beats > 1 && existsSync(copy()), { limit: 60_000, every: 200 });
     assert.equal(statSync(copy()).mode & 0o077, 0);
     assert.match(await pgcm('notify'), /Can send: .*pg02/);
+  });
+
+  it('come from checks that find the members by themselves, and that also feed the metrics', async () => {
+    const metrics = async (): Promise<string> =>
+      (await fetch(`http://${cluster.addressOf(0)}:8632/metrics`)).text();
+    await eventually(async () => /^pgcm_cluster_well 1$/m.test(await metrics()), {
+      limit: 30_000,
+      every: 500,
+    });
+    assert.match(await metrics(), /^pgcm_findings\{kind="backup",level="note",severity="none"\} 1$/m);
   });
 
   it('show a receiver that hangs, and tell it of the failover when it is back', async () => {

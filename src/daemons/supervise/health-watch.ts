@@ -1,7 +1,6 @@
 import { access } from 'node:fs/promises';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { notifyKeys } from '../../adapters/etcd/stores/keys.js';
-import { patienceOf } from '../../checks/slow-node.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { Log } from '../../domain/log.js';
@@ -13,6 +12,7 @@ import { periodically } from '../../util/tasks/periodically.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Feed } from '../../web/feed.js';
+import { collectorInput } from './web-page.js';
 
 export interface HealthWatch {
   /** For a scrape. Undefined without a recent verdict. */
@@ -39,7 +39,7 @@ export function healthWatch(
   const feed = new Feed({
     program: packageFile('dist', 'pgcm', 'web-collector.js'),
     args: ['health'],
-    input: { config, patience: patienceOf('command') },
+    input: collectorInput(config, 'command'),
     loss: 'this host sends no notifications, and has no metric of findings. pgcm tries again',
     log,
   });

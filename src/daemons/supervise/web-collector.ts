@@ -5,11 +5,10 @@
 import { once } from 'node:events';
 import { hostname } from 'node:os';
 import parent from 'node:process';
-import type { ConfigOf } from '../../config/options.js';
+import { options, type ConfigOf } from '../../config/options.js';
 import { describeError } from '../../domain/errors.js';
 import type { Log } from '../../domain/log.js';
 import type { NodeApi } from '../../domain/cluster/node-api.js';
-import type { Milliseconds } from '../../domain/time.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
@@ -20,20 +19,19 @@ import { apiEndpoints, certificates, openEtcd, POLL_INTERVAL } from '../parts.js
 import { statusSources } from '../status-sources.js';
 import { notifications } from './notifications.js';
 import { findingSamples } from '../../member/metrics/finding-metrics.js';
+import type { CollectorInput } from './web-page.js';
 
 type Config = ConfigOf<'supervise'>;
-
-interface Input {
-  readonly config: Config;
-  readonly patience: Milliseconds;
-}
 
 /** The page shows what fails, and `pgcm supervise` logs its own trouble with etcd. */
 const log: Log = { info: () => undefined, warn: () => undefined, error: () => undefined, with: () => log };
 
 const HEALTH_PACE: CollectorPace = { gap: 10_000, interval: 10_000, patience: 3_000, frame: 200 };
 
-async function collect({ config, patience }: Input): Promise<never> {
+async function collect({ config: given, patience, hasEndpoints }: CollectorInput): Promise<never> {
+  const config = hasEndpoints
+    ? given
+    : { ...given, 'failover-api-endpoints': options['failover-api-endpoints'].default };
   const [apiTls, etcdTls] = [await certificates('api', config, log), await certificates('etcd', config, log)];
   const etcd = await openEtcd(config, log, etcdTls);
   const masterKey = config['etcd-postgres-master-key'];
@@ -84,7 +82,7 @@ function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): Collect
 
 // The channel also closes if `pgcm supervise` is killed.
 parent.once('disconnect', () => parent.exit(0));
-const [input] = (await once(parent, 'message')) as [Input];
+const [input] = (await once(parent, 'message')) as [CollectorInput];
 await collect(input).catch((error: unknown) => {
   parent.stderr.write(`pgcm: could not check the cluster: ${describeError(error)}\n`);
   parent.exit(1);

@@ -51,7 +51,7 @@ export const findingKinds = {
   // Hosts and members
   'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD], planned: true },
   'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, ETCD], planned: true },
-  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST], planned: true },
+  'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST, ETCD, 'etcd-silent'], planned: true },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
   unreachable: { switchover: 'forbids', wait: 3_000 },
   unhealthy: { switchover: 'forbids' },

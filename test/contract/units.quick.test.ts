@@ -15,7 +15,10 @@ async function verify(name: string, change: (unit: string) => string = (unit) =>
   const unit = readFileSync(packageFile('systemd', name), 'utf8');
   const file = join(folder, name);
   // systemd checks whether the program in ExecStart exists. It may not be installed here, so use /bin/true instead.
-  writeFileSync(file, change(unit).replaceAll(/\/usr\/(bin\/pgcm|sbin\/keepalived|sbin\/logrotate)/g, '/bin/true'));
+  writeFileSync(
+    file,
+    change(unit).replaceAll(/\/usr\/(bin\/pgcm|sbin\/keepalived|sbin\/logrotate)/g, '/bin/true'),
+  );
   const { stdout, stderr } = await promisify(execFile)('systemd-analyze', ['verify', '--man=no', file], {
     timeout: 60_000,
   }).catch((error: unknown) => error as { stdout: string; stderr: string });

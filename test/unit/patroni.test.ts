@@ -309,7 +309,7 @@ describe('Patroni', () => {
 
   describe('obstacles to a switchover', () => {
     const kinds = async (): Promise<readonly string[]> =>
-      (await manager.inspect(never)).obstacles.map(({ kind, weight = 'forbids' }) => `${weight} ${kind}`);
+      (await manager.inspect(never)).obstacles.map(({ kind, weight }) => `${weight} ${kind}`);
 
     it('a healthy cluster has no obstacles', async () => {
       assert.deepEqual(await kinds(), []);

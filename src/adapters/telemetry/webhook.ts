@@ -1,9 +1,9 @@
 import { request as requestSecurely } from 'node:https';
 import { PgcmError } from '../../domain/errors.js';
-import { formatDuration } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { http } from '../../util/net/node-http.js';
 import { withTimeout } from '../../util/time/deadline.js';
+import { describeLimit } from '../../util/time/limits.js';
 
 const LIMIT: Milliseconds = 10_000;
 
@@ -30,7 +30,7 @@ export function callWebhook(
     request.on('error', ({ code = 'an error' }: NodeJS.ErrnoException) =>
       fail(
         signal.aborted
-          ? `the receiver did not answer within ${formatDuration(limit)}`
+          ? `the receiver did not answer within ${describeLimit(limit)}`
           : `the connection to the receiver failed with ${code}`,
       ),
     );

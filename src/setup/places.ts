@@ -44,6 +44,8 @@ export const places = {
   /** A witness has no state directory. */
   witnessHome: statePath(folder, 'home.json'),
   etcdSettings: `${folder}/etcd.env`,
+  /** Only while this file exists, pgcm-etcd.service starts without data. */
+  etcdIsNew: '/run/pgcm-etcd-is-new',
   /** This file exists while PostgreSQL or PgBouncer still has to load a renewed certificate. */
   reloadPending: '/run/pgcm-reload-pending',
   /** The random ID that `pgcm supervise` gives this host. */

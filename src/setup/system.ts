@@ -62,6 +62,11 @@ export class System {
     return status === 0;
   }
 
+  /** Deletes a file, if it exists. */
+  async removeFile(path: string): Promise<void> {
+    await removeFile(path);
+  }
+
   /** Deletes folders of pgcm. Other disks that are mounted in them stay, and so do the real paths in `spared`. */
   async removeFolders(folders: readonly string[], spared: readonly string[] = []): Promise<void> {
     for (const folder of folders) await removeOwnFolder(folder, spared);

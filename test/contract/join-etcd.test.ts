@@ -14,6 +14,7 @@ import { FakeLog } from '../fakes/log.js';
 import { stays } from '../support/eventually.js';
 import { forever } from './etcd-support.js';
 import { LoopbackHost } from './loopback-host.js';
+import { places } from '../../src/setup/places.js';
 
 const refused = (work: Promise<unknown>, why: RegExp): Promise<void> =>
   assert.rejects(work, (error) => hasCode(error, 'refused') && why.test(error.message));
@@ -107,6 +108,17 @@ describe('database hosts join a real etcd', () => {
     assert.equal(await join(late), false);
     assert.deepEqual(await members(), ['pg01', 'pg02', 'pg03']);
     assert.equal(await note(), 'The cluster survives the loss of any one host.');
+  });
+
+  it('a member starts again with its data, but not without', async () => {
+    await second.killEtcd();
+    await second.enable();
+    assert.equal(second.hasStartedEtcd, true);
+    await second.killEtcd();
+    await second.removeFolders([`${places.etcdData}/member`]);
+    await refused(join(second), /its data .* is missing. Run: pgcm repair-etcd/);
+    await second.enable();
+    assert.equal(second.hasStartedEtcd, false);
   });
 
   it('a member that is alone starts no elections, which would unseat the leader when it returns', async () => {

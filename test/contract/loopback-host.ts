@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -48,6 +48,10 @@ export class LoopbackHost extends System {
     return super.move(this.path(from), this.path(to));
   }
 
+  override removeFile(path: string): Promise<void> {
+    return super.removeFile(this.path(path));
+  }
+
   override removeFolders(folders: readonly string[]): Promise<void> {
     return super.removeFolders(folders.map((folder) => this.path(folder)));
   }
@@ -80,7 +84,14 @@ export class LoopbackHost extends System {
       ],
     );
     const env = { PATH: process.env['PATH'], ...Object.fromEntries(settings) };
+    const [, condition = ''] = /^ExecCondition=\/bin\/sh -c '([^']*)'/m.exec(unit) ?? [];
+    const script = condition.replaceAll('$$', '$').replace(places.etcdIsNew, this.path(places.etcdIsNew));
+    if (spawnSync('sh', ['-c', script], { env }).status !== 0) return;
     this.#etcd = spawn('setpriv', ['--pdeathsig', 'KILL', 'etcd'], { env, stdio: 'ignore' });
+  }
+
+  get hasStartedEtcd(): boolean {
+    return this.#etcd !== undefined;
   }
 
   async killEtcd(): Promise<void> {

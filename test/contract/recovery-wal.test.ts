@@ -11,6 +11,7 @@ import { disconnect, Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment } from './wal-archive.js';
 import { Pauses } from '../../src/adapters/postgres/archive/archive-pauses.js';
+import { NO_ARCHIVE } from '../../src/domain/backup/backup.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -125,6 +126,21 @@ describe('the WAL of a survivor, and of a host that returns', () => {
     await two.server.start(undefined, never);
     await cluster.promote(two, 21);
     assert.equal(await two.member.ask(ROWS), 2);
+  });
+
+  it('a survivor without restore_command knows of the archive, and reads it once that is set', async () => {
+    await disconnect(two.member);
+    await two.server.stop('fast', never);
+    await cluster.archive.gets(await fillSegment(one.member));
+    const archiveWith = async (settings: string): Promise<OwnData['archive']> => {
+      two.member.configure(settings);
+      return (await lookAtData(two.member.options, never)).archive;
+    };
+    assert.equal(await archiveWith("restore_command = ''"), 'write-only');
+    assert.equal(await archiveWith(`archive_command = '${NO_ARCHIVE}'`), 'none');
+    assert.equal(await archiveWith("archive_library = 'basic_archive'"), 'write-only');
+    assert.equal(await archiveWith('archive_mode = off'), 'none');
+    assert.equal(await archiveWith(`restore_command = '${cluster.archive.restoreCommand}'`), 'later');
   });
 
   it('a survivor keeps its own commits if the archive has gone another way', async () => {

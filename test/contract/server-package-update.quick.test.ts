@@ -99,11 +99,16 @@ describe("an update of PostgreSQL's package", () => {
     assert.deepEqual(readdirSync(programs), [version]);
   });
 
-  it('does not keep a new extension from the running server', async () => {
+  it('does not keep a new extension, or the tools that it calls, from the running server', async () => {
     await server.start(undefined, never);
+    const versionOf = async (tool: string): Promise<string> =>
+      execFileSync(join(dirname(await program()), tool), ['--version'], { encoding: 'utf8' });
+    assert.match(await versionOf('pg_dump'), /^pg_dump /);
+    install('bin/brand_new', join(BINARIES, 'pg_dump'));
     install('lib/brand_new.so', library('hstore.so'));
     assert.deepEqual(await state(), [false, undefined]);
     await member.ask("LOAD '$libdir/brand_new'");
+    assert.match(await versionOf('brand_new'), /^pg_dump /);
   });
 
   it('is not copied while dpkg is half-way through it', async () => {

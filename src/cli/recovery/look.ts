@@ -59,6 +59,8 @@ export interface Findings extends Source {
   readonly situation: RecoverySituation;
   readonly seen: readonly SeenRecord[];
   readonly data: OwnData;
+  /** PostgreSQL's main configuration file. */
+  readonly configFile: string;
   readonly sortsOtherwise: string | undefined;
 }
 
@@ -161,6 +163,7 @@ export async function look(given: Recovering): Promise<Findings> {
     situation,
     seen,
     data,
+    configFile: options.configFile || `${options.dataDirectory}/postgresql.conf`,
     sortsOtherwise: sortDifference(known.sortOrder, versions),
   };
 }
@@ -191,10 +194,14 @@ export function describeLoss({
   situation,
   known,
   sortsOtherwise,
+  configFile,
 }: Findings): readonly string[] {
+  // The survivor knows only its own settings, and most commands fail alike for a missing file and a missing archive.
+  const remedy = `first set restore_command in ${configFile}`;
   const archive = {
-    none: 'There is no WAL archive.',
-    nothing: `The archive has no WAL that continues that of ${name}.`,
+    none: `The settings of ${name} name no WAL archive. If another member had one, ${remedy}.`,
+    'write-only': `The WAL archive may have later commits, but pgcm cannot read it, and goes on without them. To get them, ${remedy}.`,
+    nothing: `pgcm finds no later WAL in the archive. If you expect some, first check that ${name} reaches the archive.`,
     later: 'The archive has later WAL, which pgcm replays first.',
     failed: `pgcm goes on without the archive, which may have later WAL (${data.whyNoArchive}).`,
   };

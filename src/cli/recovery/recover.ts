@@ -13,6 +13,7 @@ import { describeHosts, describeLoss, look, type Recovering } from './look.js';
 import { memberNotices } from '../../daemons/supervise/recovery.js';
 import { decidingStep, finishingSteps, storedPlan } from './steps.js';
 import { requireRoot, showPlan } from '../setup/setup.js';
+import { dropAbandonedPlan } from '../../operations/recovery/abandoned-plan.js';
 
 export const run: Command<'recover'> = async (context) => {
   const { config, flags, signal, stderr } = context;
@@ -46,6 +47,7 @@ async function recover(context: CommandContext<'recover'>, given: Recovering): P
   const { config, stdout } = context;
   const { member } = serverOptions(config);
   const say = (...lines: readonly string[]): void => stdout.write(`${lines.join('\n')}\n\n`);
+  if (!config['dry-run']) await dropAbandonedPlan(given);
   let plan = await storedPlan(given);
   const planned = (): RecoveryPlan => {
     if (plan === undefined) throw new PgcmError('internal', 'the first step has not run');

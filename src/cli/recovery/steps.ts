@@ -93,6 +93,7 @@ export function decidingStep(given: Recovering, found: Findings, onPlan: (plan: 
 async function commit({ etcd, signal }: Recovering, plan: RecoveryPlan, revision: Revision): Promise<void> {
   const compare = [{ key: keys.entitlement, modRevision: revision }];
   if ((await etcd.txn({ compare, then: changesOf(plan) }, signal)).succeeded) return;
+  await removeDurably(places.recovering);
   throw new PgcmError(
     'conflict',
     'another member has just changed the record of who may be promoted. See: pgcm status',

@@ -11,6 +11,7 @@ import { localPorts } from '../../setup/vip/ports.js';
 import type { Command } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { requireRoot, thisHost } from './setup.js';
+import { dropAbandonedPlan } from '../../operations/recovery/abandoned-plan.js';
 
 export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout }) => {
   requireRoot('renew');
@@ -28,7 +29,7 @@ export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout
     // Such a host keeps its keys, for pgcm salvage and pgcm rejoin.
     if (await standDownIfLost(given, notices)) return 0;
     if (await system.exists(places.witness)) return await renew({ ...given, isForced }).then(() => 0);
-    // Neither part may keep the other from running.
+    // No part may keep another from running.
     const outcomes = [
       ...(await Promise.allSettled([renew({ ...given, isForced })])),
       ...(await Promise.allSettled([
@@ -38,6 +39,7 @@ export const run: Command<'renew'> = async ({ config, flags, log, signal, stdout
           ports: () => localPorts(signal),
           renewCertificate: () => renewCertificate(given),
         }),
+        dropAbandonedPlan({ ...given, stateDirectory: places.state }),
       ])),
     ];
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason;

@@ -59,7 +59,7 @@ export const run: Command<'status'> = async ({ config, log: fullLog, signal, std
     const result = await look(signal);
     if (json) stdout.write(`${result.json()}\n`);
     else print(result.lines, stdout);
-    if (result.exitStatus !== 0 && (await exists(places.recovering)))
+    if (await exists(places.recovering))
       stderr.write(
         '\npgcm recover has not finished on this host. Unless the lost hosts are back, run it again.\n',
       );

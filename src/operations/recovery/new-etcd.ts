@@ -10,6 +10,7 @@ import {
   APP_ROLE,
   createUsers,
   LOG_ADVICE,
+  startEtcd,
   stopDebiansEtcd,
   UNIT,
   withEtcd,
@@ -57,9 +58,8 @@ export async function replaceEtcd(given: Given, plan: RecoveryPlan, content: New
       etcdSettings({ ...start, state: 'new', isPrivate: true }),
       worldReadable,
     );
-    await system.enable(UNIT);
     await withEtcd([clientUrl('127.0.0.1')], access, async (etcd) => {
-      await started(etcd);
+      await startEtcd(system, true, () => started(etcd));
       await fillEtcd({ ...given, etcd }, plan, content);
     });
     await system.write(places.etcdSettings, open, worldReadable);

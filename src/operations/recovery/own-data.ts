@@ -26,6 +26,9 @@ import { recoveryFiles } from './places.js';
 import { WalFiles } from './wal-files.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { WHILE_ADVANCING } from '../../util/exec.js';
+import { NO_ARCHIVE } from '../../domain/backup/backup.js';
+import { ARCHIVING } from '../../adapters/postgres/archive/archive-pauses.js';
+import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 
 /** What `pgcm recover` and `pgcm rejoin` do with this member's files. It runs as the owner of these files. */
 
@@ -36,7 +39,8 @@ export const ownData = z.object({
   /** It ends just behind the beginning of the last record. */
   lineage: z.array(z.object({ timeline: z.number(), position })).readonly(),
   lastCommit: z.string().optional(),
-  archive: z.enum(['none', 'nothing', 'later', 'failed']),
+  /** `write-only`: the member archives, but has no restore_command. */
+  archive: z.enum(['none', 'write-only', 'nothing', 'later', 'failed']),
   hasOtherBranch: z.boolean(),
   whyNoArchive: z.string(),
 });
@@ -84,7 +88,8 @@ export async function lookAtData(options: ServerOptions, signal: AbortSignal): P
   const found = await describe(wal, last, signal);
   try {
     const fetch = await archiveReader(options, 'for-recovery', signal, LOOK_LIMIT, giveUp);
-    if (fetch === undefined) return found;
+    if (fetch === undefined)
+      return (await mayArchive(options, signal)) ? { ...found, archive: 'write-only' } : found;
     const later = await LaterWal.find(wal, last, fetch, signal);
     const archive = (await later.exists(signal)) ? 'later' : 'nothing';
     return { ...found, archive, hasOtherBranch: later.hasOtherBranch };
@@ -92,6 +97,14 @@ export async function lookAtData(options: ServerOptions, signal: AbortSignal): P
     if (!hasCode(error, 'unavailable', 'timed-out', 'invalid-answer')) throw error;
     return { ...found, archive: 'failed', whyNoArchive: describeError(error) };
   }
+}
+
+/** An empty command proves nothing: pgcm pauses archiving that way. */
+async function mayArchive(options: ServerOptions, signal: AbortSignal): Promise<boolean> {
+  const [mode, command, library = ''] = await Promise.all(
+    ['archive_mode', ...ARCHIVING].map((name) => configuredValue(options, name, signal)),
+  );
+  return mode !== 'off' && (command !== NO_ARCHIVE || library !== '');
 }
 
 function giveUp(why: string): never {

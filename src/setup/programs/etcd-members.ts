@@ -6,7 +6,7 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { Lease } from '../../adapters/etcd/client/lease.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { etcdSettings, peerUrl } from './configuration.js';
-import { killEtcd, LOG_ADVICE, silentEndpoints, UNIT, withEtcd } from './etcd.js';
+import { killEtcd, LOG_ADVICE, silentEndpoints, startEtcd, UNIT, withEtcd } from './etcd.js';
 import type { Host } from '../host.js';
 import type { InitOptions } from '../init/init-options.js';
 import { places, ports } from '../places.js';
@@ -151,6 +151,13 @@ async function startMember(
   given: InitOptions,
 ): Promise<void> {
   const { system, host, signal } = given;
+  const isNew = members.some((member) => isOf(host, member) && neverStarted(member));
+  if (!isNew && !(await system.succeeds('test', ['-e', `${places.etcdData}/member`])))
+    throw new PgcmError(
+      'refused',
+      `cannot start etcd on ${host.name}, because its data in ${places.etcdData} is missing. Run: pgcm repair-etcd. ` +
+        `If this host has never finished joining, run on another database host: pgcm remove ${host.name}`,
+    );
   const all = members.flatMap((member) =>
     member.peerUrls.map((peer) => `${isOf(host, member) ? host.name : member.name}=${peer}`),
   );
@@ -159,13 +166,12 @@ async function startMember(
     etcdSettings({ host, members: all, state: 'existing' }),
     worldReadable,
   );
-  await system.enable(UNIT);
   const runs = async (): Promise<boolean> => {
     const own = (await admin.members(signal)).find((member) => isOf(host, member));
     return own !== undefined && own.name !== '' && isRunning(own, given);
   };
   const advice = `Check that the ports ${ports.etcdClients} and ${ports.etcdMembers} are open between the database hosts. ${LOG_ADVICE}`;
-  await insist(`starting etcd on ${host.name}`, 60_000, runs, advice, signal);
+  await startEtcd(system, isNew, () => insist(`starting etcd on ${host.name}`, 60_000, runs, advice, signal));
 }
 
 async function isRunning({ clientUrls }: EtcdMember, given: Access): Promise<boolean> {

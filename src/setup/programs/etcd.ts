@@ -68,6 +68,24 @@ export async function killEtcd(system: System): Promise<void> {
   await system.succeeds('systemctl', ['reset-failed', UNIT]);
 }
 
+/**
+ * Starts etcd on this host, now and at every boot.
+ * @param isNew whether this member has never run. Only then does the unit start without data.
+ */
+export async function startEtcd(
+  system: System,
+  isNew: boolean,
+  untilStarted: () => Promise<void>,
+): Promise<void> {
+  try {
+    if (isNew) await system.write(places.etcdIsNew, '', worldReadable);
+    await system.enable(UNIT);
+    await untilStarted();
+  } finally {
+    await system.removeFile(places.etcdIsNew);
+  }
+}
+
 /** Creates a single-member etcd cluster, or reuses the one from an earlier run of `pgcm init`. */
 export async function startFirstMember(
   etcd: Etcd,
@@ -78,9 +96,11 @@ export async function startFirstMember(
   const start: EtcdStart = { host, members: [`${host.name}=${peerUrl(host.address)}`], state: 'new' };
   const known = await system.read(places.etcdSettings);
   if (known === undefined) await system.write(places.etcdSettings, etcdSettings(start), worldReadable);
-  await system.enable(UNIT);
-  await insist('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal);
-  if (known !== undefined && known !== etcdSettings(start)) return;
+  const isNew = known === undefined || known === etcdSettings(start);
+  await startEtcd(system, isNew, () =>
+    insist('starting etcd', 30_000, () => answers(etcd, signal), LOG_ADVICE, signal),
+  );
+  if (!isNew) return;
   // Set the initial cluster state to `existing`. Otherwise, etcd would bootstrap a second cluster if this host lost its
   // etcd data.
   await system.write(places.etcdSettings, etcdSettings({ ...start, state: 'existing' }), worldReadable);

@@ -134,7 +134,17 @@ export async function makeCopy(copy: ProgramCopy, signal: AbortSignal): Promise<
     throw new PgcmError('unavailable', `${original} keeps changing, or an update of it was interrupted`);
   await removeFile(join(folder, ORIGINAL));
   await symlink(original, join(folder, ORIGINAL));
+  await linkTools(copy);
   await execOk(programIn(copy), ['--version'], { signal, timeout: COPY_LIMIT });
+}
+
+/** Extensions look for tools such as pg_dump beside the running program. Any minor version of them will do. */
+async function linkTools({ original, folder }: ProgramCopy): Promise<void> {
+  const present = await readdir(join(folder, 'bin'));
+  for (const name of await readdir(join(original, 'bin'))) {
+    if (name !== basename(PROGRAM) && !present.includes(name) && !UNPACKING.test(name))
+      await symlink(join(original, 'bin', name), join(folder, 'bin', name));
+  }
 }
 
 /** The parent may be a link or a mount that an administrator has made, with files of their own. */
@@ -167,5 +177,6 @@ export async function completeCopy(copy: ProgramCopy, signal: AbortSignal): Prom
     }
     await removeTree(incoming.folder);
   }
+  await linkTools(copy);
   return changed.length > 0;
 }

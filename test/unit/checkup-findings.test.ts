@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { statusFindings, switchoverFindings } from '../../src/checks/findings/all.js';
 import { unloggedFindings } from '../../src/checks/findings/losses.js';
 import type { Facts } from '../../src/checks/observe.js';
@@ -529,5 +529,34 @@ describe('a primary that is read-only', () => {
       })[0]?.wayOut;
     assert.match(advice({}) ?? '', /ALTER SYSTEM/);
     assert.match(advice({ default_transaction_read_only: 'on' }) ?? '', /pgcm config unset/);
+  });
+});
+
+describe('a slot that pgcm manages', () => {
+  let facts: Facts;
+  before(async () => void ({ facts } = await healthyFacts()));
+  const said = (name: string, change: Change, synced = false): string =>
+    statusFindings(
+      all(on('pg02', { slots: [slotWith(name, { oversized: true, synced })] }), change)(facts),
+      () => true,
+    )
+      .filter(({ kind }) => kind === 'slot')
+      .map(describeFinding)
+      .join();
+
+  it('is no finding while its member works', () => {
+    assert.deepEqual([said('pg01', reports()), said('pg03', reports())], ['', '']);
+  });
+
+  it('is never offered for dropping', () => {
+    const texts = [
+      said('pg03', reports('pg03', { streams: false })),
+      said('pg03', down('pg03')),
+      said('feed', reports(), true),
+    ];
+    for (const text of texts) {
+      assert.match(text, /slot for pg03 retains|copy of the failover slot feed/);
+      assert.doesNotMatch(text, /drop|unused/);
+    }
   });
 });

@@ -6,6 +6,7 @@ import type {
   ServerCheckup,
   Slot,
 } from '../../domain/checks/checkup.js';
+import { slotOf } from '../../domain/replication/entitlement.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
 import { roundedSize } from '../../util/text/sizes.js';
@@ -21,6 +22,9 @@ export function checkupFindings(facts: Facts): readonly Finding[] {
     const found = [
       ...unfit(node, facts),
       ...(checkup?.server === undefined ? [] : ofServer(checkup.server, checkup)),
+      ...(checkup?.server?.slots ?? []).flatMap((one) =>
+        slot(one, checkup?.runsPostgres === true ? facts : undefined),
+      ),
       ...readOnlyStandby(node, facts),
       ...replayLag(node, facts),
       ...fullDisks(checkup?.disks ?? []),
@@ -73,7 +77,6 @@ function* ofServer(server: ServerCheckup, { runsPostgres }: Checkup): Generator<
     );
   }
   yield* archive(server.archive);
-  yield* server.slots.flatMap(slot);
 }
 
 const consequences = {
@@ -213,7 +216,18 @@ function describeQueue({ files, age }: ArchiveQueue): string {
 /** In transactions. A slot in use is held back by a long query, which ends by itself. */
 const OLD_XMIN = { inactive: 100_000, active: 10_000_000 };
 
-function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Finding[] {
+/** @param facts undefined unless pgcm manages the slots of this member */
+function slot(
+  { name, active, synced, xminAge, retained, oversized }: Slot,
+  facts: Facts | undefined,
+): readonly Finding[] {
+  const { members = [], reports = [] } = (facts && valueOf(facts.coordination)) ?? {};
+  const owner = [...members, ...reports, ...(facts?.nodes ?? [])].find(
+    (one) => slotOf(one.name) === name,
+  )?.name;
+  const report = reports.find((one) => one.name === owner);
+  // Nobody reads from the slots of a standby. pgcm advances them, up to a checkpoint later.
+  if (!active && (report?.streams === true || report?.state === 'primary')) return [];
   const harms = [
     ...(xminAge >= OLD_XMIN[active ? 'active' : 'inactive']
       ? [`has an xmin that is ${xminAge} transactions old, which holds back VACUUM`]
@@ -221,6 +235,16 @@ function slot({ name, active, xminAge, retained, oversized }: Slot): readonly Fi
     ...(oversized ? [`retains ${roundedSize(retained)} of WAL`] : []),
   ];
   if (harms.length === 0) return [];
+  if (!active && (owner !== undefined || synced)) {
+    const [what, advice] =
+      owner === undefined
+        ? [`the copy of the failover slot ${name}`, 'check the receiver of this slot on the primary']
+        : [
+            `pgcm's replication slot for ${owner}`,
+            `see why ${owner} is behind; pgcm limits this slot, and deletes it when that member is removed`,
+          ];
+    return [finding('slot', '', `${what} ${harms.join(', and ')}`, advice)];
+  }
   const text = `the ${active ? '' : 'unused '}replication slot ${name} ${harms.join(', and ')}`;
   const wayOut = active
     ? 'check its receiver: SELECT * FROM pg_stat_replication'

@@ -4,6 +4,13 @@ import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
 const WAY_OUT = 'check the storage of this member, and run there: journalctl --dmesg; see docs/disks.md';
 
+export function layoutFindings({ name, limits = [] }: MemberReport): readonly Finding[] {
+  const wayOut = `to get the layout back, see docs/disks.md, and run: pgcm rebuild ${name}`;
+  return limits
+    .filter(({ isLoss }) => isLoss)
+    .map(({ text }) => finding('layout-changed', name, text, wayOut));
+}
+
 /** Names the bad disks of a member. They come from its report, because a host with a hanging disk may answer nothing else. */
 export function diskFindings({ name, disks = [] }: MemberReport): readonly Finding[] {
   return disks.flatMap((disk) => {

@@ -1,5 +1,5 @@
 import { valueOf, type Facts } from '../observe.js';
-import { diskFindings } from './disks.js';
+import { diskFindings, layoutFindings } from './disks.js';
 import { finding, type Finding } from '../../domain/checks/finding.js';
 
 /** Shows bad disks, why a primary that runs does not serve as it should, and why it has not given its role away. */
@@ -8,7 +8,7 @@ export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): 
     'check the firewall, listen_addresses, pg_hba.conf and the disk of this member; see "The primary cannot serve" in docs/troubleshooting.md';
   return (valueOf(coordination)?.reports ?? []).flatMap((report) => {
     const { name, unserved } = report;
-    const disks = diskFindings(report);
+    const disks = [...diskFindings(report), ...layoutFindings(report)];
     if (unserved === undefined) return disks;
     // A disk that is the cause is named only once.
     const cause = disks.find(({ text }) => unserved.startsWith(text));

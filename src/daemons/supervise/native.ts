@@ -15,6 +15,8 @@ import {
   upgradeMark,
 } from '../../adapters/postgres/data/state-files.js';
 import { finishExchange } from '../../adapters/postgres/disk/exchange.js';
+import { MOST_LIMITS } from '../../domain/checks/layout.js';
+import { keepLayout } from '../../adapters/postgres/disk/known-layout.js';
 import { allLimits } from '../../adapters/postgres/disk/limits.js';
 import { PostgresAdmission } from '../../adapters/postgres/process/admission.js';
 import { countReaders } from '../../adapters/postgres/process/readers.js';
@@ -108,7 +110,8 @@ export async function nativeOptions(
     prepare: async (work, signal) =>
       (await import('../../adapters/postgres/preparation/prepare.js')).prepare(options, work, signal),
     disks: {
-      limits: (signal) => allLimits(options, signal),
+      limits: async (signal) =>
+        [...(await keepLayout(options)), ...(await allLimits(options, signal))].slice(0, MOST_LIMITS),
       size: () => hostSize(options.dataDirectory),
       finish: () => finishExchange(options),
     },

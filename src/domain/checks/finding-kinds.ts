@@ -97,6 +97,7 @@ export const findingKinds = {
   'not-rehearsed': { status: 'needed', switchover: 'notice', alert: 'warning' },
   // Disks and backups
   'disk-fault': { status: 'problem', switchover: 'notice', alert: 'critical' },
+  'layout-changed': { status: 'note', switchover: 'notice', alert: 'warning' },
   'disk-slow': { status: 'note', switchover: 'notice' },
   'disk-full': { status: 'needed', switchover: 'target', alert: 'critical' },
   'archive-failing': { status: 'note', switchover: 'notice', alert: 'warning', harms: 'data' },

@@ -8,6 +8,8 @@ export interface LayoutLimit {
   readonly prevents: readonly (LayoutUse | 'unknown')[];
   /** Says what does not work, why, and what to do. */
   readonly text: string;
+  /** Set if new data has not got the layout of the old data. */
+  readonly isLoss?: boolean | undefined;
 }
 
 /** A report must stay small. */

@@ -19,6 +19,7 @@ export type StateEntry =
   | 'check' // a folder in which PostgreSQL checks new settings
   | 'places' // the folders that pgcm has made for tablespaces and WAL
   | 'layout.json' // where the tablespaces and the WAL of this member lie
+  | 'disks.json' // the folders and disks on which PostgreSQL has last run
   | 'exchange.json' // the plan of a replacement of the data that has begun
   | 'wal-spool' // WAL that pgcm has taken over from PostgreSQL, and has yet to archive
   | 'pgbackrest.conf' // the configuration of pgBackRest

@@ -20,6 +20,7 @@ import {
   WAL,
   type OuterFolders,
 } from './layout.js';
+import { knownLayout, MAIN, oweLayout } from './known-layout.js';
 import { requireMovable } from './limits.js';
 import { dropData, isFolder, relink, retire } from './places.js';
 import { statePath } from '../../../util/files/state-paths.js';
@@ -52,6 +53,7 @@ export async function exchangeData(
   await (plan.next === undefined ? requireMovable(options) : requireExchangeable(options, plan.next));
   await makeFolder(options.stateDirectory);
   await replaceDurably(layoutFile(options), JSON.stringify([...(await wantedLayout(options))]));
+  await oweLayout(options);
   await store(options, (await isEmpty(data)) ? { next: plan.next } : plan);
   await finishExchange(options);
 }
@@ -115,11 +117,22 @@ const layoutFile = ({ stateDirectory }: ServerOptions): string => statePath(stat
 /** The folders that the administrator has chosen for this member's WAL and tablespaces, even while it has no data. */
 export async function wantedLayout(options: ServerOptions): Promise<OuterFolders> {
   const data = await resolved(options.dataDirectory);
-  const text = (await isEmpty(data)) ? await ifExists(readFile(layoutFile(options), 'utf8')) : undefined;
+  const [hasNone, known] = [await isEmpty(data), await knownLayout(options)];
+  const isOwed = known?.isOwed === true;
   const wanted = new Map<string, string>();
+  const recall = async (part: string, base: string): Promise<void> => {
+    if (part !== MAIN && !isWithin(base, data) && (await isFolder(base))) wanted.set(part, base);
+  };
+  for (const { part, folder } of known !== undefined && (hasNone || isOwed) ? known.parts : [])
+    await recall(part, baseOf(folder));
+  // The last exchange knows better, unless the member has run with a layout of its own since then.
+  const text =
+    hasNone && known?.isOwed !== false ? await ifExists(readFile(layoutFile(options), 'utf8')) : undefined;
   for (const [part, base] of z.array(z.tuple([z.string(), z.string()])).parse(JSON.parse(text ?? '[]')))
-    if (!isWithin(base, data) && (await isFolder(base))) wanted.set(part, base);
-  for (const [part, folder] of await outerFoldersOf(data)) wanted.set(part, baseOf(folder));
+    await recall(part, base);
+  // New data has its WAL elsewhere only by choice. But a tablespace may have got the folder that it has on the primary.
+  for (const [part, folder] of await outerFoldersOf(data))
+    if (part === WAL || !wanted.has(part)) wanted.set(part, baseOf(folder));
   return wanted;
 }
 

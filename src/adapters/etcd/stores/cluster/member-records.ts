@@ -162,6 +162,10 @@ export const memberReport = new StoredRecord<MemberReport>(
         object({
           prevents: list(openChoice(layoutUses, ''), 10, 'What pgcm refuses because of it.'),
           text: text(400, 'What does not work, why, and what to do.'),
+          isLoss: z
+            .boolean()
+            .optional()
+            .meta({ description: 'Set if new data has not got the disk layout of the old data.' }),
         }),
         MOST_LIMITS,
         "What the member's disks or host rule out. Omitted by earlier builds, and with another cluster manager.",

@@ -92,7 +92,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: ['pgcm upgrade --to 17 --dry-run', 'pgcm upgrade --to 17', 'pgcm upgrade --finish'],
     options: ['to', 'max-pause', 'finish', 'back', 'at', 'dry-run', 'json'],
   },
-  rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'dry-run', 'json'] },
+  rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'discard-data', 'dry-run', 'json'] },
   backup: {
     examples: [
       'pgcm backup setup /mnt/backups',

@@ -124,6 +124,7 @@ export const events = {
   nativeDrain: 'native.drain',
   nativeHandedOver: 'native.handed_over',
   nativeRepaired: 'native.repaired',
+  nativeCatchUp: 'native.catch_up',
   nativeCopy: 'native.copy',
   nativeFrozen: 'native.frozen',
   nativeEtcdLeader: 'native.etcd_leader',

@@ -48,14 +48,29 @@ export type Comparison =
   /**
    * This member cannot stream from the primary, for one of two reasons:
    * - This member has WAL that the primary never had. Try `rewind`. If it cannot repair the data, use `copy`.
-   * - The primary has removed WAL that this member still needs. Only `copy` helps, so `needsCopy` is set.
+   * - The primary has removed WAL that this member still needs. Only `copy` helps, so `needsCopy` is set. If the
+   *   data has nothing that the primary lacks, `lacksWalAfter` is its end.
    */
-  | { readonly kind: 'differs'; readonly why: string; readonly needsCopy?: true }
+  | {
+      readonly kind: 'differs';
+      readonly why: string;
+      readonly needsCopy?: true;
+      readonly lacksWalAfter?: bigint;
+    }
   /**
    * pgcm could not compare the data, for example because the primary did not answer. `lacksWalAfter` is set if the
-   * primary has removed the WAL after this position, but this member may still find it in the archive.
+   * primary has removed the WAL after this position, but this member may still find it in the archive. `isReplaying`
+   * says that it has not got there yet.
    */
-  | { readonly kind: 'unknown'; readonly why: string; readonly lacksWalAfter?: bigint };
+  | {
+      readonly kind: 'unknown';
+      readonly why: string;
+      readonly lacksWalAfter?: bigint;
+      readonly isReplaying?: true;
+    };
+
+/** `foreign`: the fetched WAL contradicts what this member has replayed, and was not used. */
+export type WalFetch = 'fetched' | 'none' | 'foreign';
 
 /**
  * What a PostgreSQL that accepts no connections is doing.
@@ -103,6 +118,13 @@ export class LostWal extends PgcmError {
   }
 }
 
+/** A disk is too full for a job. */
+export class NoRoom extends PgcmError {
+  constructor(message: string) {
+    super('refused', message);
+  }
+}
+
 export interface ServerWork {
   /** Differs from the last call's if the work has advanced. */
   readonly mark: number;
@@ -144,14 +166,27 @@ export interface Server {
   /**
    * Replaces the data of this member with a base backup of the server `from`. If the old data is still usable, it is
    * kept until the copy is complete. The PostgreSQL of this member must be stopped.
+   * @param discards deletes the old data first. Only an administrator may ask for that
    */
-  copy(from: Upstream, onProgress: (progress: CopyProgress) => void, signal: AbortSignal): Promise<void>;
+  copy(
+    from: Upstream,
+    onProgress: (progress: CopyProgress) => void,
+    signal: AbortSignal,
+    discards?: boolean,
+  ): Promise<void>;
 
   /** Lets `work` replace the data of this stopped member in another way. */
   replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T>;
 
   /** Compares the data of this running standby with the data of a running primary. */
   compare(primary: Upstream, signal: AbortSignal): Promise<Comparison>;
+
+  /**
+   * Gives a standby that does not stream some of the WAL that it needs next: from the primary while the standby is busy
+   * with a replay, and from the archive of pgcm's backups if the primary has removed it. After an abort, it adds no more
+   * WAL, so other methods need not wait for its end.
+   */
+  fetchWal(primary: Upstream, signal: AbortSignal): Promise<WalFetch>;
 
   /** Call this regularly while PostgreSQL accepts no connections: the result compares two calls. */
   recovery(): Promise<Recovery>;

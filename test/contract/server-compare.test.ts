@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { inspect } from 'node:util';
 import { hasCode } from '../../src/domain/errors.js';
 import type { Comparison } from '../../src/domain/server.js';
 import { compare } from '../../src/adapters/postgres/data/compare.js';
@@ -28,7 +29,7 @@ describe('whether a standby can stream from the primary', () => {
 
   /** Asserts that the standby needs a rewind or a new copy before it can stream from the primary. */
   const differs = (comparison: Comparison, why: RegExp): void => {
-    assert.ok(comparison.kind === 'differs', JSON.stringify(comparison));
+    assert.ok(comparison.kind === 'differs', inspect(comparison));
     assert.match(comparison.why, why);
   };
 

@@ -99,6 +99,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     yes: 'true',
     'from-backup': '/root/kit',
     'use-backup': 'true',
+    'discard-data': 'true',
   },
   witness: 'true',
   restart: 'true',

@@ -29,4 +29,36 @@ describe('a standby that needs WAL which the primary has removed', () => {
   it('gets a new minute after it was down', () => {
     assert.deepEqual([needsCopyAfter(0, 100n), needsCopyAfter(600, 100n)], [false, false]);
   });
+
+  const minute = (): boolean => Array.from({ length: 5 }, () => needsCopyAfter(15, 100n)).includes(true);
+
+  it('tries the archive again after a copy has failed at once', () => {
+    assert.equal(minute(), true);
+    wait.forget();
+    assert.deepEqual([needsCopyAfter(5, 100n), needsCopyAfter(10, 100n)], [false, true]);
+  });
+
+  it('waits for a slow fetch, unless the one before it has failed', async () => {
+    let fail!: (error: Error) => void;
+    const first = wait.during(new Promise((_, reject) => (fail = reject)));
+    assert.equal(minute(), false);
+    fail(new Error('no answer'));
+    await assert.rejects(first);
+    void wait.during(new Promise(() => undefined));
+    assert.equal(needsCopyAfter(1, 100n), true);
+  });
+
+  it('waits for a replay that has not reached the gap', () => {
+    assert.equal(minute(), true);
+    assert.equal(
+      wait.judge({ kind: 'unknown', why: '', lacksWalAfter: 100n, isReplaying: true }).kind,
+      'unknown',
+    );
+  });
+
+  it('does not take data that contradicts the archive for merely behind', async () => {
+    await wait.during(Promise.resolve('foreign'));
+    const verdict = wait.judge({ kind: 'unknown', why: '', lacksWalAfter: 100n });
+    assert.deepEqual([verdict.kind, 'lacksWalAfter' in verdict], ['differs', false]);
+  });
 });

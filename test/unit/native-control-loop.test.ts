@@ -130,6 +130,7 @@ describe('the loop that runs PostgreSQL', () => {
     return {
       look: () => Promise.reject(new Error('not used')),
       create: () => Promise.reject(new Error('not used')),
+      fetchWal: () => Promise.resolve('none' as const),
       replacing: (work) => work(),
       prepare: () => Promise.reject(new Error('not used')),
       compare: () => Promise.reject(new Error('not used')),

@@ -8,6 +8,7 @@ import { events } from '../../src/domain/events.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import type { Upstream } from '../../src/domain/server.js';
+import { ArchiveWait } from '../../src/member/act/archive-wait.js';
 import { decide, type View } from '../../src/member/decide/decide.js';
 import type { LocalView } from '../../src/member/observe/local-view.js';
 import type { Acting } from '../../src/member/parts/acting.js';
@@ -107,6 +108,12 @@ function member(options: object = {}) {
       step(`promote ${timeline}${wait ? ` within ${wait}` : ''}${lowers ? ' with lower limits' : ''}`).then(
         () => 0x200n,
       ),
+    // The archive hangs, and ignores the abort.
+    fetchWal: (_primary: Upstream, signal: AbortSignal) => {
+      calls.push('fetch');
+      signal.addEventListener('abort', call('fetch aborted'));
+      return new Promise(() => undefined);
+    },
     replacing: (work: () => unknown) => work(),
     work: () => Promise.resolve({ mark: 0 }),
     whyDied: () => Promise.resolve(world.death),
@@ -115,7 +122,8 @@ function member(options: object = {}) {
       sleep(60_000, signal).then(call('slots ended')),
   };
   const data = {
-    fill: () => step('restore'),
+    fill: (...[, , , old]: unknown[]) =>
+      step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => true),
     keepIfOlder: () => step('keep old data').then(() => world.hasOldData),
   };
   const acting = {
@@ -135,8 +143,14 @@ function member(options: object = {}) {
   };
   const observing = {
     observer: {
-      stream: { follows: undefined as Upstream | undefined, needsCopy: false },
+      stream: {
+        follows: undefined as Upstream | undefined,
+        needsCopy: false,
+        lacksWalAfter: undefined as bigint | undefined,
+        archive: new ArchiveWait(),
+      },
       acceptsQueries: true,
+      hasOwnChanges: false,
       loss: { why: 'its host is silent', since: performance.now() - 400 },
       look: () => {
         if (busy !== undefined) overlaps.push(`a look during ${busy}`);
@@ -269,12 +283,16 @@ describe('the actions of a member', () => {
     assert.equal(count('refuse'), 1);
   });
 
-  it('only an empty member restores a backup by itself, and it copies the primary if that fails', async () => {
-    const { run, world, etcd } = member();
+  it('a member restores a backup by itself only if it has no commit of its own, and copies the primary if that fails', async () => {
+    const { run, world, etcd, observer } = member();
     etcd({ spec: { ...EMPTY_SPEC, backup: { isOn: true } }, backups: { state: { backups: [{}] } } });
     assert.deepEqual(await run({ local: 'empty' }), ['leave', 'configure', 'restore']);
-    for (const view of [{ local: 'unfinished' }, { order: 'rebuild' }] as const)
+    assert.equal((await run({ local: 'unfinished' })).at(-1), 'delta unusable');
+    [observer.hasOwnChanges, observer.stream.needsCopy] = [true, true];
+    for (const view of [{ local: 'unfinished' }, { order: 'rebuild' }, { stream: 'differs' }] as const)
       assert.ok((await run(view)).includes('copy pg01'));
+    observer.stream.lacksWalAfter = 7n;
+    assert.equal((await run({ stream: 'differs' })).at(-1), 'delta 7');
     world.failures['restore'] = new Error('a file is missing');
     assert.deepEqual((await run({ local: 'empty' })).slice(2), ['restore', 'copy pg01']);
   });
@@ -365,6 +383,32 @@ describe('the data of a diverged member', () => {
     assert.deepEqual(await steps(differs, 'pg02', 2, false), ['keep old data', 'rewind pg01']);
     assert.deepEqual(await steps(differs, 'pg02', 3), ['rewind pg01']);
     assert.deepEqual(await steps(differs, 'pg03', 2), ['rewind pg01']);
+  });
+});
+
+describe('the WAL that a standby lacks', () => {
+  it('is fetched only from a working primary, not in maintenance, and for an entitled member only if it is gone', async () => {
+    for (const [view, lacks, fetches] of [
+      [{}, 1n, 1],
+      [{}, undefined, 0],
+      [{ primary: 'unknown' }, 1n, 0],
+      [{ isClaimed: true }, 1n, 0],
+      [{ maintenance: true }, 1n, 0],
+      [{ isLeftAlone: true }, 1n, 0],
+    ] as const) {
+      const { run, world, observer, count } = member();
+      [world.local, observer.stream.lacksWalAfter] = [{ streams: false }, lacks];
+      await run(view, 2_000);
+      assert.equal(count('fetch'), fetches, JSON.stringify(view));
+    }
+  });
+
+  it('delays no promotion if the archive hangs', async () => {
+    const { run, world, observer, count } = member();
+    [world.local, observer.stream.lacksWalAfter] = [{ streams: false }, 1n];
+    void setTimeout(2_000).then(() => (world.view = { ...world.view, isPromotable: true, primary: 'lost' }));
+    assert.match((await run({}, 2_400)).join(), /promote/);
+    assert.equal(count('fetch aborted'), 1);
   });
 });
 

@@ -36,7 +36,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'failover',
     [
-      'native|native-(hazards|logins|lost-slot|network|serving|settings|starting|twin|without-etcd)',
+      'native|native-(hazards|logins|lost-slot|rebuild|network|serving|settings|starting|twin|without-etcd)',
       'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|dependencies',
       'diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],

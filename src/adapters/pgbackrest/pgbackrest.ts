@@ -236,7 +236,11 @@ export class PgBackRest {
   /** Copies the files of a backup. The caller replays the WAL. */
   async restore(
     label: string,
-    { data, places }: { readonly data: string; readonly places: readonly string[] },
+    {
+      data,
+      places,
+      isDelta = false,
+    }: { readonly data: string; readonly places: readonly string[]; readonly isDelta?: boolean },
     onPercent: OnPercent,
     signal: AbortSignal,
   ): Promise<void> {
@@ -254,7 +258,7 @@ export class PgBackRest {
     };
     const attempt = (): Promise<void> => {
       // With --delta, pgBackRest keeps the files whose checksums are right.
-      const all = [...args, ...places, ...(attempts++ > 0 ? ['--delta'] : [])];
+      const all = [...args, ...places, ...(attempts++ > 0 || isDelta ? ['--delta'] : [])];
       return this.#runLong(`restore the backup ${label}`, all, data, note, signal);
     };
     await despiteOutages(attempt, signal, () => reached);

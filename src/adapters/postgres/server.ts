@@ -13,6 +13,7 @@ import type {
   Server,
   ServerState,
   Upstream,
+  WalFetch,
 } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
@@ -23,6 +24,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { ArchiveKeeper } from './archive/archive-keeper.js';
 import { compare } from './data/compare.js';
 import { copy } from './data/copy.js';
+import { fetchingWal, fetchWal } from './data/fetch-wal.js';
 import { create, prepareRunning } from './data/create.js';
 import { isEmpty } from './disk/layout.js';
 import { firstCheckpoint } from './promotion/first-checkpoint.js';
@@ -52,6 +54,7 @@ import { stop } from './process/stop.js';
 import { unsafeSettings } from './settings/unsafe-settings.js';
 import { ProgramWatch } from './process/program-watch.js';
 import { watchWork } from './process/work-watch.js';
+import { labelledStart } from './wal/needed-wal.js';
 import { patient } from './data/patience.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
@@ -149,8 +152,9 @@ export class PostgresServer implements Server {
     from: Upstream,
     onProgress: (progress: CopyProgress) => void,
     signal: AbortSignal,
+    discards = false,
   ): Promise<void> {
-    await this.replacing(() => copy(this.#options, from, onProgress, signal), signal);
+    await this.replacing(() => copy(this.#options, from, onProgress, signal, discards), signal);
   }
 
   async replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
@@ -160,6 +164,10 @@ export class PostgresServer implements Server {
 
   async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
     return compare(this.#options, primary, signal, (await this.recovery()) === 'waits');
+  }
+
+  async fetchWal(primary: Upstream, signal: AbortSignal): Promise<WalFetch> {
+    return fetchWal(this.#options, primary, signal, (await this.recovery()) === 'waits');
   }
 
   recovery(): Promise<Recovery> {
@@ -250,9 +258,9 @@ export class PostgresServer implements Server {
     // An attempt that must fail would interrupt the archive's keeper, which may be making room.
     await checkFolder(this.#options);
     await forgetNew(this.#options);
-    const acceptsConnections = await this.archive.during(() =>
-      start(patient(this.#options), from, this.#log, signal),
-    );
+    const isRepaired = from !== undefined && (await labelledStart(dataDirectory)) !== undefined;
+    const starting = this.archive.during(() => start(patient(this.#options), from, this.#log, signal));
+    const acceptsConnections = await (isRepaired ? fetchingWal(this.#options, from, starting) : starting);
     // After a slow start, `keepSettings` does this.
     if (acceptsConnections) {
       await withConnection(local, local.timeout, signal, capWalTimeouts).catch(async (error: unknown) => {

@@ -56,7 +56,7 @@ export const operationTexts = {
     summary: 'replace the data of a standby with a new copy',
     about: [
       'The standby is stopped during the copy. Its old data stays until the copy is complete, and starts again if you ' +
-        'cancel. A switchover is possible meanwhile.',
+        'cancel, unless you give --discard-data. A switchover is possible meanwhile.',
       NATIVE,
     ],
     statuses: operationStatuses,

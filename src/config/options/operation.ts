@@ -189,6 +189,14 @@ export const operationOptions = {
     commands: ['rebuild'],
     explain: 'Takes the data from the newest backup, so that the primary has no extra load.',
   }),
+  'discard-data': option({
+    kind: boolean(),
+    default: false,
+    commands: ['rebuild'],
+    explain:
+      "Gives up the member's old data first, so that the disk needs no room for two copies. With use-backup, only the " +
+      'files that differ are restored. It counts only as a flag.',
+  }),
   'terminate-blockers': option({
     kind: duration('allowed'),
     default: 0,

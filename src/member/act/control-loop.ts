@@ -11,6 +11,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { DataRepair, upstreamOf, type DataRepairOptions } from './data-repair.js';
 import { decide, type Action, type DecisionName, type View } from '../decide/decide.js';
+import { CatchUp } from '../duties/catch-up.js';
 import { Deaths } from '../duties/deaths.js';
 import type { Handover } from './handover.js';
 import type { LocalView } from '../observe/local-view.js';
@@ -60,6 +61,7 @@ export class ControlLoop implements Service {
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
   readonly #slots: SlotKeeper;
+  readonly #catchUp: CatchUp;
   readonly #deaths: Deaths;
   readonly #data: DataRepair;
   readonly #progress: ProgressText;
@@ -97,6 +99,7 @@ export class ControlLoop implements Service {
   constructor(options: ControlLoopOptions) {
     this.#options = options;
     this.#slots = new SlotKeeper(options);
+    this.#catchUp = new CatchUp(options);
     this.#deaths = new Deaths(options);
     this.#progress = new ProgressText(options.server);
     const onReport = this.#publish.bind(this);
@@ -119,6 +122,7 @@ export class ControlLoop implements Service {
   }
 
   #endBackgroundWork(): Promise<unknown> {
+    this.#catchUp.end();
     return Promise.all([this.#slots.end(), this.#options.settings.end(), this.#options.orders?.end()]);
   }
 
@@ -212,6 +216,7 @@ export class ControlLoop implements Service {
     }
     if (action === 'wait') {
       settings.keep(view);
+      this.#catchUp.keep(view, local);
       this.#options.upgrading?.keep();
       this.#options.orders?.keep(view);
     }

@@ -1,10 +1,12 @@
 import type { LocalBackups } from '../../operations/backup/local.js';
+import type { OldData } from '../../operations/restore/member-data.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
 import type { EntitlementReading, EntitlementStore } from '../../domain/replication/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { CopyProgress, Server, Upstream } from '../../domain/server.js';
+import { NoRoom, type CopyProgress, type Server, type Upstream } from '../../domain/server.js';
+import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { withHeartbeat } from '../../util/time/heartbeat.js';
 import type { LocalView } from '../observe/local-view.js';
@@ -33,10 +35,14 @@ export interface DataRepairOptions {
   readonly log: Log;
 }
 
+/** Each attempt to copy costs the primary a checkpoint. */
+const ROOM_RETRY: Milliseconds = 60_000;
+
 /** The actions of the control loop that replace this member's data. Each first gives up the right to be promoted. */
 export class DataRepair {
   readonly #options: DataRepairOptions;
   readonly #isRetry: () => boolean;
+  #noRoom: { readonly error: NoRoom; readonly until: Milliseconds } | undefined;
 
   constructor(options: DataRepairOptions, isRetry: () => boolean) {
     this.#options = options;
@@ -46,13 +52,14 @@ export class DataRepair {
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     await this.#leaveRecord(signal);
-    // If the primary has lost the WAL that follows the backup, a later repair copies from the primary.
-    if (local.state === 'empty' && (await this.#fromBackup(primary, local, signal))) return;
-    await this.#copy(primary, local, signal);
+    const old = local.state === 'empty' ? 'keep' : 'unusable';
+    const isIntact = old === 'unusable' && this.#options.observer.hasOwnChanges;
+    if (isIntact || !(await this.#fromBackup(primary, local, old, signal)))
+      await this.#copy(primary, local, signal);
   }
 
-  /** @returns false if there is no backup, or its restore has failed */
-  async #fromBackup(primary: string, local: LocalView, signal: AbortSignal): Promise<boolean> {
+  /** @returns false if there is no suitable backup, or its restore has failed */
+  async #fromBackup(primary: string, local: LocalView, old: OldData, signal: AbortSignal): Promise<boolean> {
     const { member, shared, backups, server, orders, chronicle, onReport, onTurn, log } = this.#options;
     const known = shared.coordination;
     const policy = known?.spec?.backup;
@@ -66,10 +73,11 @@ export class DataRepair {
     try {
       const tool = await backups();
       await tool.configure(policy, signal);
-      await withHeartbeat(
+      const isFilled = await withHeartbeat(
         onTurn,
-        server.replacing(() => tool.data.fill(upstreamOf(shared, primary), onProgress, signal), signal),
+        server.replacing(() => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, old), signal),
       );
+      if (!isFilled) return false;
     } catch (error) {
       signal.throwIfAborted();
       log.warn(
@@ -99,13 +107,19 @@ export class DataRepair {
 
   async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, orders } = this.#options;
+    // Read together with the order, so that the consent cannot be that of a later operation.
+    const discards = orders?.discardsData === true;
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
       await server.stop('fast', signal);
       await this.#keepsOldData(signal);
       const stopped = { ...local, state: 'stopped', streams: false } as const;
-      if (orders?.wantsBackup !== true || !(await this.#fromBackup(primary, stopped, on)))
-        await this.#copy(primary, stopped, on);
+      if (
+        orders?.wantsBackup !== true ||
+        !(await this.#fromBackup(primary, stopped, discards ? 'discard' : 'keep', on))
+      )
+        await this.#copy(primary, stopped, on, discards);
+      this.#noRoom = undefined;
     };
     // After any other error, such as the loss of the primary, the copy begins again.
     await orders?.obey(work, signal).catch((error: unknown) => {
@@ -119,14 +133,25 @@ export class DataRepair {
    * pg_rewind requires.
    */
   async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, director, log } = this.#options;
-    const { difference: why, needsCopy } = observer.stream;
+    const { server, shared, observer, director, orders, log } = this.#options;
+    const { difference: why, needsCopy, lacksWalAfter } = observer.stream;
+    if (needsCopy && this.#noRoom !== undefined && monotonic() < this.#noRoom.until) {
+      if (orders?.open?.kind === 'rebuild') return this.rebuild(primary, local, signal);
+      orders?.answerWithoutData();
+      throw this.#noRoom.error;
+    }
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
-    if ((await this.#keepsOldData(signal)) || needsCopy || !allowed.rewind)
-      return this.#copy(primary, local, signal);
+    const isKept = await this.#keepsOldData(signal);
+    if (
+      !isKept &&
+      lacksWalAfter !== undefined &&
+      (await this.#fromBackup(primary, local, lacksWalAfter, signal))
+    )
+      return;
+    if (isKept || needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
     try {
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on));
       log.info(
@@ -147,7 +172,7 @@ export class DataRepair {
     }
   }
 
-  async #copy(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
+  async #copy(primary: string, local: LocalView, signal: AbortSignal, discards = false): Promise<void> {
     const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
     const began = monotonic();
     if (!this.#isRetry()) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
@@ -156,7 +181,20 @@ export class DataRepair {
       orders?.answerWithoutData();
       onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
     };
-    await this.#transfer(signal, (on) => server.copy(upstreamOf(shared, primary), onProgress, on));
+    try {
+      await this.#transfer(signal, (on) =>
+        server.copy(upstreamOf(shared, primary), onProgress, on, discards),
+      );
+    } catch (cause) {
+      if (!(cause instanceof NoRoom) || discards || orders === undefined) throw cause;
+      const flags =
+        shared.coordination?.spec?.backup?.isOn === true ? '--discard-data --use-backup' : '--discard-data';
+      const error = new NoRoom(
+        `${cause.message}. Or give up the old data first: pgcm rebuild ${member} ${flags}`,
+      );
+      this.#noRoom = { error, until: monotonic() + ROOM_RETRY };
+      throw error;
+    }
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
   }

@@ -94,6 +94,11 @@ export class Orders {
     return running(this.#options.shared.coordination?.operations)?.flags.includes('use-backup') === true;
   }
 
+  /** Whether the administrator has given up this member's old data in the current operation. */
+  get discardsData(): boolean {
+    return running(this.#options.shared.coordination?.operations)?.flags.includes('discard-data') === true;
+  }
+
   get #isSwapping(): boolean {
     return this.#lastTask === 'swap' && this.#options.task.isRunning;
   }

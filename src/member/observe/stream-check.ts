@@ -36,7 +36,7 @@ export class StreamCheck {
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
-  readonly #archive = new ArchiveWait();
+  readonly archive = new ArchiveWait();
   #comparison:
     | { readonly at: Milliseconds; readonly timeline: number; readonly result: Comparison }
     | undefined;
@@ -57,6 +57,12 @@ export class StreamCheck {
     return result?.kind === 'differs' && result.needsCopy === true;
   }
 
+  /** Set if this standby is merely behind, and the primary has removed the WAL after this position. */
+  get lacksWalAfter(): bigint | undefined {
+    const result = this.#comparison?.result;
+    return result?.kind === 'fits' ? undefined : result?.lacksWalAfter;
+  }
+
   /** Why the last comparison was inconclusive. Undefined if it was conclusive, or if no comparison has run yet. */
   get whyUnknown(): string | undefined {
     const result = this.#comparison?.result;
@@ -68,6 +74,7 @@ export class StreamCheck {
    * (STREAM_GRACE_PERIOD).
    */
   forget(): void {
+    this.archive.forget();
     this.#silentSince = undefined;
   }
 
@@ -111,7 +118,7 @@ export class StreamCheck {
       .catch((error: unknown): Comparison => ({ kind: 'unknown', why: describeError(error) }))
       .then((result) => {
         this.#isComparing = false;
-        this.#comparison = { at: monotonic(), timeline, result: this.#archive.judge(result) };
+        this.#comparison = { at: monotonic(), timeline, result: this.archive.judge(result) };
         onCompared();
       });
   }

@@ -29,7 +29,7 @@ export const rebuild: Planner = {
       refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
     if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
-    const copy = `stop ${member}, and copy ${source(world)} to it`;
+    const copy = `stop ${member}, ${has(world, 'discard-data') ? 'give up its data, ' : ''}and copy ${source(world)} to it`;
     return end('done', `pgcm would ${copy}. ${stopEffect(world, member)}`);
   },
 

@@ -7,6 +7,7 @@ import type { Target } from '../../domain/backup/restore-target.js';
 import type { Upstream } from '../../domain/server.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { saveOldData } from '../../adapters/postgres/data/copy.js';
+import { hasFilesToReuse, reuseOldData } from '../../adapters/postgres/data/old-data.js';
 import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
 import { exists } from '../../adapters/postgres/disk/layout.js';
 import { requireMovable } from '../../adapters/postgres/disk/limits.js';
@@ -48,7 +49,16 @@ export interface ClusterRestore {
   readonly isForced: boolean;
 }
 
-interface Build extends Pick<RestoreRecovery, 'route' | 'as' | 'onProgress'> {
+/**
+ * Whether a restore may overwrite the member's old data, and why.
+ * - `keep`: it may not, so the old data stays until the new data is complete.
+ * - `discard`: an administrator has given it up.
+ * - `unusable`: an interrupted repair has spoilt it.
+ * - a position: it ends there, and has no commit that the primary lacks.
+ */
+export type OldData = 'keep' | 'discard' | 'unusable' | bigint;
+
+interface Build extends Pick<RestoreRecovery, 'reuse' | 'route' | 'as' | 'onProgress'> {
   readonly reserve: Reserve;
   /** Gets the running server. */
   readonly use?: (server: SeparateServer, signal: AbortSignal) => Promise<void>;
@@ -65,14 +75,28 @@ export class MemberData {
     this.#tool = tool;
   }
 
-  /** Replaces the data with the newest backup, replayed so far that streaming can take over. */
-  async fill(from: Upstream, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+  /**
+   * Replaces the data with the newest backup, replayed so far that streaming can take over.
+   * @returns false, without any change, if the backup is of no help
+   */
+  async fill(
+    from: Upstream,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+    old: OldData = 'keep',
+  ): Promise<boolean> {
     const options = this.#options;
+    const isDelta = old !== 'keep' && (await hasFilesToReuse(options));
+    // This is how an upgrade or a restore of the cluster leaves a member. The backups are from before that.
+    if (old === 'unusable' && !isDelta) return false;
     const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
     const route = await findRoute(this.#tool, { kind: 'end' }, signal, { system, timeline });
+    // An older backup lacks commits of the old data, and needs the very WAL that this member could not get.
+    if (typeof old === 'bigint' && route.backups[0].end <= old) return false;
     await saveOldData(options, from, signal);
+    const reuse: Build['reuse'] = isDelta ? (data, places) => reuseOldData(options, data, places) : undefined;
     const build = async (folder: string): Promise<void> => {
-      await this.#build(folder, { route, as: 'standby', reserve: FOR_HOST, onProgress }, signal);
+      await this.#build(folder, { route, as: 'standby', reserve: FOR_HOST, reuse, onProgress }, signal);
       await restoreConfiguration(options, folder);
       await makeStandby(options, from, folder);
       // A new member has only the backup's configuration, which may name files that are gone.
@@ -82,7 +106,8 @@ export class MemberData {
           `PostgreSQL on ${options.member} rejects the configuration of the restored data`,
         );
     };
-    await replaceData(options, 'copy', build, signal);
+    await replaceData(options, 'copy', build, signal, { discards: old === 'discard' });
+    return true;
   }
 
   /**

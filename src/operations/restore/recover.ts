@@ -4,7 +4,7 @@ import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
 import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
-import { namesIn, OF_WAL, WAL } from '../../adapters/postgres/disk/layout.js';
+import { namesIn, OF_WAL, WAL, type OuterFolders } from '../../adapters/postgres/disk/layout.js';
 import { moveWalOut } from '../../adapters/postgres/disk/places.js';
 import type { Room } from '../../adapters/postgres/disk/room.js';
 import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
@@ -50,6 +50,8 @@ export interface RestoreRecovery {
    */
   readonly as: 'copy' | 'standby' | number;
   readonly settings?: Settings;
+  /** Puts old files into the new folders. The restore keeps those that equal the backup's. */
+  readonly reuse?: ((data: string, tablespaces: OuterFolders) => Promise<void>) | undefined;
   readonly onProgress: OnProgress;
 }
 
@@ -148,22 +150,25 @@ async function recoverFrom(
 
 /** @returns the folders that the data has besides its directory */
 async function copyFiles(
-  { tool, ground, room, onProgress }: RestoreRecovery,
+  { tool, ground, room, reuse, onProgress }: RestoreRecovery,
   backup: Stored,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const { data, wal } = ground;
   await ground.clear();
   const tablespaces = await tool.tablespaces(backup.label, signal);
-  await room.require(await needsOf(ground, backup.size, tablespaces));
+  const needs = await needsOf(ground, backup.size, tablespaces);
+  if (reuse === undefined) await room.require(needs);
   await makeFolder(data);
   const folders = new Map<string, string>();
-  for (const { part, location } of tablespaces)
-    folders.set(basename(part), await ground.placeFor(part, location));
-  const places = [...folders].map(([oid, folder]) => `--tablespace-map=${oid}=${folder}`);
+  for (const { part, location } of tablespaces) folders.set(part, await ground.placeFor(part, location));
+  await reuse?.(data, folders);
+  // The old files have most of the room already, so the disks are only watched.
+  if (reuse !== undefined) await room.require(needs.map(([folder]) => [folder, 0]));
+  const places = [...folders].map(([part, folder]) => `--tablespace-map=${basename(part)}=${folder}`);
   const onPercent = (percent: number): void => onProgress('copying the backup', percent);
   onPercent(0);
-  await tool.restore(backup.label, { data, places }, onPercent, signal);
+  await tool.restore(backup.label, { data, places, isDelta: reuse !== undefined }, onPercent, signal);
   await moveTree(join(data, 'postgresql.auto.conf'), join(data, SAVED_SETTINGS));
   await moveTree(join(data, 'standby.signal'), join(data, 'recovery.signal'));
   // pgBackRest brings back every folder that was on the disk of the WAL.

@@ -106,6 +106,11 @@ export class FakeServer implements Server, OldPrimary {
     this.#own.data = await this.#fetch(from, signal, () => old && (old.isUnfinished = true));
   }
 
+  /** The simulated primary never removes WAL. */
+  fetchWal(): Promise<'none'> {
+    return Promise.resolve('none');
+  }
+
   async compare({ address, name }: Upstream, signal: AbortSignal): Promise<Comparison> {
     try {
       const last = await askOnce(this.#login, ({ data }) => data.last, signal);

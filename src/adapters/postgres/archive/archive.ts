@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../../util/files/editable-text.js';
 import { exec, execOk, type ExecOptions, WHILE_ADVANCING } from '../../../util/exec.js';
@@ -49,9 +50,7 @@ export async function archiveReader(
   onTrouble?: (why: string) => void,
 ): Promise<Fetch | undefined> {
   const own = async (): Promise<string | undefined> =>
-    purpose === 'for-rewind'
-      ? undefined
-      : fetchCommand(options, await configuredValue(options, 'archive_command', signal));
+    fetchCommand(options, await configuredValue(options, 'archive_command', signal));
   const configured = await configuredValue(options, 'restore_command', signal);
   const command =
     (purpose === 'for-recovery' ? await unpaused(options, configured, signal) : configured) || (await own());
@@ -85,7 +84,28 @@ async function unpaused(
   return command.slice(PAUSED_COMMAND.length) || (await valueInMainFile(options, 'restore_command', signal));
 }
 
-/** Whether restore_command can fetch this WAL file from the archive. */
+/**
+ * Copies WAL files from the archive of pgcm's backups. The path is a plain one, relative to the data directory.
+ * @returns undefined if this member has no such archive
+ */
+export async function ownArchiveReader(
+  options: ServerOptions,
+  signal: AbortSignal,
+): Promise<((name: string, path: string, signal: AbortSignal) => Promise<void>) | undefined> {
+  const command = fetchCommand(options, await configuredValue(options, 'archive_command', signal));
+  if (command === undefined) return undefined;
+  return async (name, path, on) => {
+    const what = `${options.member} tried to read the WAL file ${name} from the archive`;
+    const args = inShell(options, command, name, '.', path);
+    const { status, stderr } = await exec('env', args, { signal: on, timeout: WHILE_ADVANCING, what });
+    if (status === 0) return;
+    // Later lines can have the headers of a request.
+    const why = status === 1 ? 'it is not there' : stderr.trim().split('\n')[0]?.slice(0, 300);
+    throw new PgcmError('unavailable', `${what}: ${why ?? ''}. See: pgcm backup list`);
+  };
+}
+
+/** Whether this member can get this WAL file from an archive. */
 export async function isInArchive(
   options: ServerOptions,
   name: string,

@@ -1,13 +1,17 @@
 import { open, readdir } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { TimelineSwitch } from '../../../domain/postgres.js';
 import type { Comparison, Upstream } from '../../../domain/server.js';
 import { formatPosition, parsePosition } from '../../../domain/replication/wal-position.js';
+import { ownArchiveReader } from '../archive/archive.js';
+import { isOwnArchive } from '../archive/backup-archive.js';
 import { textOf, withConnection } from '../client/connection.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
 import { LocalWal } from '../wal/local-wal.js';
+import { labelledStart, NeededWal } from '../wal/needed-wal.js';
+import { beginOf } from '../wal/wal-segment.js';
 import type { ServerOptions } from '../options.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from '../wal/primary-wal.js';
 import { configuredValue } from '../process/start-settings.js';
@@ -24,6 +28,10 @@ export interface DataEnd {
   readonly mayHaveMore: boolean;
   /** True if this member does not have the WAL before `position` yet, as after a copy or a rewind. */
   readonly isIncomplete?: boolean;
+  /** Where the replay has begun. Set if only the files could be asked: the replay may then be on either side of `position`. */
+  readonly redo?: bigint;
+  /** What a standby that accepts connections does: it waits for WAL, replays it, or may be in its restore_command. */
+  readonly replay?: 'idle' | 'busy' | 'restoring';
 }
 
 /**
@@ -57,11 +65,9 @@ export async function compare(
     if (!(end instanceof PgcmError)) return await compareEnd(options, end, primary, signal);
     // The standby did not answer. Perhaps it cannot start because its last checkpoint is not in the primary's history.
     // To find out, read the checkpoint's position from the control file.
-    const { dataDirectory, binDir, local } = options;
-    const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-    const known = { ...endOf(control), isIncomplete: control.isIncomplete };
+    const known = await endOfFiles(options, signal);
     const found =
-      waits && !control.isIncomplete ? await endOfLocalWal(options, known, primary, signal) : known;
+      waits && known.isIncomplete !== true ? await endOfLocalWal(options, known, primary, signal) : known;
     const comparison = await compareEnd(options, found, primary, signal);
     return comparison.kind === 'fits' ? { kind: 'unknown', why: describeError(end) } : comparison;
   } catch (error) {
@@ -82,12 +88,23 @@ export async function compareEnd(
   signal: AbortSignal,
 ): Promise<Comparison> {
   const wal = await readPrimaryWal(options, primary, signal);
-  checkSameCluster(options, end.systemIdentifier, wal.systemIdentifier, primary);
-  const why =
-    whyNotInHistory(end, wal, primary.name) ??
-    (await whyHistoriesDiffer(options, end, wal, primary.name, signal));
+  const why = await whyOffHistory(options, end, wal, primary, signal);
   if (why !== undefined) return { kind: 'differs', why };
   return compareWal(options, end, wal, primary, signal);
+}
+
+/** Why the timelines show that the local data has diverged, or undefined. @throws like `checkSameCluster` */
+export async function whyOffHistory(
+  options: ServerOptions,
+  end: DataEnd,
+  wal: PrimaryWal,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  checkSameCluster(options, end.systemIdentifier, wal.systemIdentifier, primary);
+  return (
+    whyNotInHistory(end, wal, primary.name) ?? whyHistoriesDiffer(options, end, wal, primary.name, signal)
+  );
 }
 
 /**
@@ -165,32 +182,50 @@ async function compareWal(
   signal: AbortSignal,
 ): Promise<Comparison> {
   const { position, segmentSize } = end;
-  const size = BigInt(segmentSize);
-  const begin = ((position - 1n) / size) * size;
-  const from = position - begin > COMPARED_BYTES ? position - COMPARED_BYTES : begin;
-  const offset = Number(from - begin);
-  const length = Number(position - from);
+  const last = lastPartOf(end);
+  const { offset, length } = last;
+  const from = end.isIncomplete === true ? (end.redo ?? position) : position;
+  const lacking = await new NeededWal(options.dataDirectory, segmentSize, wal).firstMissing(from);
+  const hasMore = lacking > position;
+  // An idle standby does not get on with the files that it has. They may be damaged.
+  const needs = end.isIncomplete === true || (hasMore && end.replay === 'busy') ? lacking : position;
   const before = filesWith(position - 1n, end, wal).map((file) => ({ file, offset, length }));
-  const next = filesWith(position, end, wal).map((file) => ({ file, offset: 0, length: 1 }));
+  const next = filesWith(needs, end, wal).map((file) => ({ file, offset: 0, length: 1 }));
   const parts = await readWalParts(options, primary, [...before, ...next], signal);
 
   const theirs = parts.slice(0, before.length).find((part) => part !== undefined);
-  const own =
-    theirs && (await readOwnWal(options, end, { file: walFileName(0, begin, size), offset, length }));
+  const own = theirs && (await readOwnWal(options, end, last));
   if (theirs !== undefined && own !== undefined && end.isIncomplete !== true && !own.equals(theirs)) {
     const why = `the local WAL before ${formatPosition(position)} is not the same as on ${primary.name}: both members have a timeline ${end.timeline}, with different content`;
     return { kind: 'differs', why };
   }
-  const isRemoved = position < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
+  const isRemoved = needs < wal.flushed && parts.slice(before.length).every((part) => part === undefined);
   if (!isRemoved) return { kind: 'fits' };
-  const missing = `${primary.name} has removed the WAL that follows ${formatPosition(position)}`;
-  if (end.mayHaveMore)
+  const missing = `${primary.name} has removed the WAL that follows ${formatPosition(needs)}`;
+  if (end.mayHaveMore || (hasMore && end.replay === 'idle'))
     return {
       kind: 'unknown',
       why: `${missing}, but this member may still find that WAL in its own pg_wal or in the archive`,
-      lacksWalAfter: position,
+      lacksWalAfter: needs,
+      ...(end.replay === 'busy' && { isReplaying: true }),
     };
-  return { kind: 'differs', why: missing, needsCopy: true };
+  return { kind: 'differs', why: missing, needsCopy: true, lacksWalAfter: needs };
+}
+
+/** The bytes that are compared. The name of the file has no timeline. */
+function lastPartOf({ position, segmentSize }: DataEnd): WalPart {
+  const size = BigInt(segmentSize);
+  const begin = ((position - 1n) / size) * size;
+  const from = position - begin > COMPARED_BYTES ? position - COMPARED_BYTES : begin;
+  return { file: walFileName(0, begin, size), offset: Number(from - begin), length: Number(position - from) };
+}
+
+/** False if the WAL file at this path contradicts the last WAL that this member has replayed. */
+export async function continuesOwnWal(options: ServerOptions, end: DataEnd, path: string): Promise<boolean> {
+  const last = lastPartOf(end);
+  const isSameSegment = beginOf(basename(path), end.segmentSize) === beginOf(last.file, end.segmentSize);
+  const own = isSameSegment && end.isIncomplete !== true ? await readOwnWal(options, end, last) : undefined;
+  return own === undefined || (await readPart(path, last))?.equals(own) === true;
 }
 
 /**
@@ -217,18 +252,21 @@ export function filesWith(
 async function readOwnWal(
   { dataDirectory }: ServerOptions,
   { timeline }: DataEnd,
-  { file: name, offset, length }: WalPart,
+  part: WalPart,
 ): Promise<Buffer | undefined> {
   const folder = join(dataDirectory, 'pg_wal');
-  const number = name.slice(8);
+  const number = part.file.slice(8);
   // Ignore files whose timeline is higher than `timeline`. They may be left over from a promotion that pgcm abandoned.
   const found = (await readdir(folder))
     .filter((entry) => /^[0-9A-F]{24}$/.test(entry) && entry.endsWith(number))
     .filter((entry) => Number.parseInt(entry.slice(0, 8), 16) <= timeline)
     .sort()
     .at(-1);
-  if (found === undefined) return undefined;
-  const file = await open(join(folder, found), 'r').catch(() => undefined);
+  return found === undefined ? undefined : readPart(join(folder, found), part);
+}
+
+async function readPart(path: string, { offset, length }: WalPart): Promise<Buffer | undefined> {
+  const file = await open(path, 'r').catch(() => undefined);
   try {
     const part = Buffer.alloc(length);
     const read = await file?.read(part, 0, length, offset);
@@ -262,6 +300,21 @@ export function endOf({ recovered, checkpoint, state, ...control }: DataControlF
   };
 }
 
+/** Like `endOf`, for a standby that accepts no connections. */
+export async function endOfFiles(
+  { dataDirectory, binDir, local }: ServerOptions,
+  signal: AbortSignal,
+): Promise<DataEnd> {
+  // In this order, because PostgreSQL updates the control file before it removes the label.
+  const start = await labelledStart(dataDirectory);
+  const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
+  return {
+    ...endOf(control),
+    isIncomplete: control.isIncomplete || start !== undefined,
+    redo: start ?? control.redo,
+  };
+}
+
 /**
  * The control file lags behind the replay. For a standby that has replayed all its WAL but accepts no connections,
  * this function moves `known` forward, as far as the WAL files show.
@@ -280,19 +333,27 @@ async function endOfLocalWal(
   const fork = history.find((one) => one.timeline === timeline)?.position;
   const beyond = fork && (await wal.endOfNextRecord(timeline, fork));
   const position = beyond || (await wal.lastFileFrom(timeline, known.position));
-  const mayHaveMore = ((await configuredValue(options, 'restore_command', signal)) ?? '') !== '';
+  const mayHaveMore =
+    ((await configuredValue(options, 'restore_command', signal)) ?? '') !== '' ||
+    (await ownArchiveReader(options, signal)) !== undefined;
   return { ...known, position: position > known.position ? position : known.position, mayHaveMore };
 }
 
 /** How far this running standby has replayed WAL. */
-async function endOfStandby({ local }: ServerOptions, signal: AbortSignal): Promise<DataEnd> {
+export async function endOfStandby(options: ServerOptions, signal: AbortSignal): Promise<DataEnd> {
+  const { local } = options;
   // Use a replication connection, because only its command IDENTIFY_SYSTEM reports the timeline of the last replayed
   // record.
   return withConnection({ ...local, isReplication: true }, local.timeout, signal, async (connection) => {
+    // This comes first, so that the position of an idle standby is the end of its WAL.
+    const [idle] = await connection.query(
+      `SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'
+       AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')`,
+    );
     const [row] = await connection.query(
       `SELECT coalesce(pg_last_wal_replay_lsn(), '0/0')::text AS position,
               (SELECT bytes_per_wal_segment FROM pg_control_init()) AS size,
-              current_setting('restore_command') <> '' AS archive`,
+              current_setting('restore_command') <> '' AS restores, current_setting('archive_command') AS command`,
     );
     const [system] = await connection.query('IDENTIFY_SYSTEM');
     const position = parsePosition(textOf(row?.['position']));
@@ -302,12 +363,14 @@ async function endOfStandby({ local }: ServerOptions, signal: AbortSignal): Prom
         'the local PostgreSQL is not a standby, or has not replayed any WAL',
       );
     }
+    const work = row?.['restores'] === true ? 'restoring' : 'busy';
     return {
       position,
       systemIdentifier: textOf(system?.['systemid']),
       timeline: Number(system?.['timeline']),
       segmentSize: Number(row?.['size']),
-      mayHaveMore: row?.['archive'] === true,
+      mayHaveMore: work === 'restoring' || isOwnArchive(options, textOf(row?.['command'])),
+      replay: idle === undefined ? work : 'idle',
     };
   });
 }

@@ -1,3 +1,4 @@
+import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../../../domain/errors.js';
 import type { CopyProgress, Upstream } from '../../../domain/server.js';
@@ -7,7 +8,7 @@ import { checkSameCluster } from './compare.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import { readControlFile } from './control-file.js';
 import { wantedLayout } from '../disk/exchange.js';
-import { isEmpty, WAL } from '../disk/layout.js';
+import { isEmpty, namesIn, WAL } from '../disk/layout.js';
 import { placeFor } from '../disk/places.js';
 import { diskOf, FOR_HOST, Room, type Need } from '../disk/room.js';
 import { SIZED_TABLESPACES, tablespacesShape, totalSize, type Tablespace } from '../disk/tablespaces.js';
@@ -15,7 +16,12 @@ import { saveLeftWal } from '../archive/left-wal.js';
 import type { ServerOptions } from '../options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
 import { askMember, readPrimaryWal } from '../wal/primary-wal.js';
-import { reasonIn, runOnData } from '../process/programs.js';
+import { programOf, reasonIn, runOnData } from '../process/programs.js';
+import { fetchingWal } from './fetch-wal.js';
+import { advanceSlot } from '../slots/own-slot.js';
+import { beginOf, SEGMENT_NAME } from '../wal/wal-segment.js';
+import { BackgroundJob } from '../../../util/tasks/background-job.js';
+import { dropOldData } from './old-data.js';
 import { replaceData } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
 import { unfinishedWork } from './state-files.js';
@@ -32,6 +38,7 @@ const SIZE_LIMIT: Milliseconds = 5 * 60_000;
 /**
  * Replaces this member's data with a base backup of the upstream server (`from`). If the old data is still usable, it
  * is kept until the copy is complete. Stop the local PostgreSQL before calling this.
+ * @param discards see `Server.copy`
  * @throws PgcmError with the code `unavailable`, `timed-out`, `aborted`, or `refused` (a problem that an administrator
  * must fix, such as a full disk)
  */
@@ -40,6 +47,7 @@ export async function copy(
   from: Upstream,
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
+  discards = false,
 ): Promise<void> {
   await saveOldData(options, from, signal);
   await replaceData(
@@ -48,11 +56,15 @@ export async function copy(
     async (folder, makeRoom) => {
       const room = new Room(`the copy of ${from.name}`, options.member, FOR_HOST);
       const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };
-      await room.watching(signal, (on) => runBackup(options, from, target, onProgress, on));
+      // Without its data, the member no longer knows which of the installed versions is the right one.
+      const binDir = dirname(await programOf(options, 'pg_basebackup'));
+      if (discards) await dropOldData(options);
+      await room.watching(signal, (on) => runBackup({ ...options, binDir }, from, target, onProgress, on));
       await restoreConfiguration(options, folder);
       await makeStandby(options, from, folder);
     },
     signal,
+    { discards, aroundDeletion: (deletion) => fetchingWal(options, from, deletion()) },
   );
 }
 
@@ -81,6 +93,7 @@ interface Places {
   readonly tablespaces: readonly (Tablespace & { readonly place: string })[];
   /** Undefined if the WAL goes into the data directory. */
   readonly wal: string | undefined;
+  readonly segmentSize: number;
 }
 
 async function choosePlaces(
@@ -90,7 +103,9 @@ async function choosePlaces(
   signal: AbortSignal,
 ): Promise<Places> {
   const patient = { ...options, local: { ...options.local, timeout: SIZE_LIMIT } };
-  const { found } = await askMember(patient, from, z.object({ found: tablespacesShape }), signal, {
+  const shape = z.object({ found: tablespacesShape, segmentSize: z.int() });
+  const { found, segmentSize } = await askMember(patient, from, shape, signal, {
+    segmentSize: `pg_size_bytes(current_setting('wal_segment_size'))`,
     found: SIZED_TABLESPACES,
   });
   const layout = await wantedLayout(options);
@@ -101,7 +116,7 @@ async function choosePlaces(
       place: await placeFor(options, data, one.part, layout.get(one.part) ?? one.location),
     });
   const wal = layout.get(WAL);
-  return { tablespaces, wal: wal && (await placeFor(options, data, WAL, wal)) };
+  return { tablespaces, segmentSize, wal: wal && (await placeFor(options, data, WAL, wal)) };
 }
 
 function placeArguments({ tablespaces, wal }: Places): readonly string[] {
@@ -131,6 +146,7 @@ async function runBackup(
   const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];
   const refusal = new AbortController();
+  const saving = new BackgroundJob();
   let checking: Promise<void> | undefined;
   let last: CopyProgress | undefined;
   const timeout = { advancing: {}, gaugeFrom: (effort: Gauge): Gauge => copyGauge(() => last, effort) };
@@ -139,6 +155,8 @@ async function runBackup(
     if (progress === undefined) return;
     last = progress;
     onProgress(progress);
+    // After an error, the next report tries again.
+    saving.start((on) => saveSlot(options, from, target, on).catch(() => undefined));
     checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
   };
   const result = await withEither(
@@ -146,12 +164,29 @@ async function runBackup(
     refusal.signal,
     (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout, onError }),
     // `makeRoom` may still be at work.
-  ).finally(() => checking);
+  ).finally(() => Promise.all([checking, saving.end()]));
   if (result.status === 0) return;
   throw new PgcmError(
     'unavailable',
     `copying the data of ${from.name} (${from.address}) failed: ${reasonIn(result)}`,
   );
+}
+
+/**
+ * The slot of pg_basebackup ends before its final sync. From then on, only the member's slot keeps the WAL that follows
+ * the copy. As long as that slot is far from its limit, it stays where the old data needs it after a cancellation.
+ */
+async function saveSlot(
+  options: ServerOptions,
+  from: Upstream,
+  { folder, segmentSize }: Target,
+  signal: AbortSignal,
+): Promise<void> {
+  const newest = (await namesIn(join(folder, WAL)))
+    .filter((name) => SEGMENT_NAME.test(name))
+    .sort()
+    .at(-1);
+  if (newest !== undefined) await advanceSlot(options, from, beginOf(newest, segmentSize), signal, 'at-risk');
 }
 
 /** @param last the last report of pg_basebackup */

@@ -10,6 +10,7 @@ import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, killProcesses } from '../process/processes.js';
+import { dropOldData, dropOrphanedParts } from './old-data.js';
 import { markUnfinished, unfinishedWork, type UnfinishedWork } from './state-files.js';
 
 /** How long to wait for killed processes to exit. */
@@ -22,6 +23,13 @@ const KILL_LIMIT: Milliseconds = 10_000;
  */
 export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
 
+export interface DataReplacement {
+  /** An administrator has given up the old data. Its parts on other disks go even if the data directory is lost. */
+  readonly discards?: boolean | undefined;
+  /** Runs the deletion of the old data, which can take minutes. The new data is in place by then. */
+  readonly aroundDeletion?: (deletion: () => Promise<void>) => Promise<void>;
+}
+
 /**
  * Lets `fill` create new data in a side folder, and then puts it into the data directory. Old data that is still usable
  * stays until the new data is complete.
@@ -32,6 +40,7 @@ export async function replaceData(
   what: UnfinishedWork,
   fill: Fill,
   signal: AbortSignal,
+  { discards = false, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
   // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
@@ -40,12 +49,11 @@ export async function replaceData(
   await finishExchange(options);
   await requireUsable(options, what);
   await removeLeftData(options);
+  if (discards) await dropOrphanedParts(options);
   const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
   await makeFolder(next);
   const makeRoom = async (): Promise<void> => {
-    if ((await unfinishedWork(options)) === undefined) return;
-    await exchangeData(options, { aside });
-    await dropRetired(options, aside);
+    if ((await unfinishedWork(options)) !== undefined) await dropOldData(options);
   };
   try {
     await fill(next, makeRoom);
@@ -56,7 +64,7 @@ export async function replaceData(
   }
   if (what === 'create') await markUnfinished(options, what);
   await exchangeData(options, { aside, next });
-  await removeLeftData(options);
+  await aroundDeletion(() => removeLeftData(options));
 }
 
 /** Removes the side folders of `replaceData`. They can be as large as the data. */

@@ -1,12 +1,11 @@
-import { readdir, readFile } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { until } from '../../../util/time/until.js';
 import { isInArchive } from '../archive/archive.js';
-import { checkSameCluster, compareEnd, endOf, filesWith } from './compare.js';
+import { checkSameCluster, compareEnd, endOf } from './compare.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import { readControlFile, type DataControlFile } from './control-file.js';
 import { whyNoRewind } from '../disk/rewind-guard.js';
@@ -14,6 +13,7 @@ import { removeDurably } from '../files.js';
 import { forgetSourceStatus, saveLeftWal } from '../archive/left-wal.js';
 import type { ServerOptions } from '../options.js';
 import { restoreConfiguration, saveConfiguration } from './own-configuration.js';
+import { labelledStart, NeededWal } from '../wal/needed-wal.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal } from '../wal/primary-wal.js';
 import { reasonIn, runOnData } from '../process/programs.js';
 import { endOrphans } from './replace-data.js';
@@ -212,12 +212,14 @@ async function checkWal(
 ): Promise<void> {
   const { dataDirectory } = options;
   const { recovered, segmentSize } = await readControl(options, signal);
-  const label = await readFile(join(dataDirectory, 'backup_label'), 'utf8');
-  const begin = parsePosition(/^START WAL LOCATION: (\S+)/m.exec(label)?.[1] ?? '') ?? recovered.position;
+  const begin = (await labelledStart(dataDirectory)) ?? recovered.position;
+  const needed = new NeededWal(dataDirectory, segmentSize, primary);
+  // pg_rewind keeps this member's own file with the fork. A replay of it would bring back what was undone.
+  for (const name of await needed.substitutes()) await removeDurably(join(dataDirectory, 'pg_wal', name));
   const own = new Set(await readdir(join(dataDirectory, 'pg_wal')));
   const size = BigInt(segmentSize);
   for (let at = begin - (begin % size); at < recovered.position; at += size) {
-    const file = filesWith(at, { segmentSize }, primary).at(-1) ?? '';
+    const file = needed.nameAt(at);
     if (own.has(file)) continue;
     const [found] = await readWalParts(options, from, [{ file, offset: 0, length: 1 }], signal);
     if (found !== undefined || (await isInArchive(options, file, signal))) return;

@@ -1,6 +1,6 @@
 import { stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { PgcmError } from '../../../domain/errors.js';
+import { NoRoom } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { withEither } from '../../../util/time/deadline.js';
 import { ifExists } from '../../../util/files/if-exists.js';
@@ -71,7 +71,7 @@ export class Room {
    */
   async require(needs: readonly Need[]): Promise<void> {
     const lack = await this.lack(needs);
-    if (lack !== undefined) throw new PgcmError('refused', lack);
+    if (lack !== undefined) throw new NoRoom(lack);
     for (const [folder] of needs) this.#watched.add(folder);
   }
 

@@ -3,7 +3,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { TimelineSwitch } from '../../../domain/postgres.js';
 import type { StandbyData, Upstream } from '../../../domain/server.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
-import { execOk } from '../../../util/exec.js';
+import { execOk, WHILE_ADVANCING } from '../../../util/exec.js';
 import { WRITTEN_TIMELINE } from '../client/connection.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import type { ServerOptions } from '../options.js';
@@ -102,6 +102,40 @@ export async function readWalParts(
     parts: `json_build_array(${read.join(', ')})`,
   });
   return answer.parts.map((part) => part ?? undefined);
+}
+
+/** Copies a finished WAL file of another member, without holding it in memory. The caller checks the size of the copy. */
+export async function copyWalFile(
+  options: ServerOptions,
+  from: Upstream,
+  { file, length }: Omit<WalPart, 'offset'>,
+  to: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const what = `${options.member} tried to copy the WAL file ${file} from ${from.name}`;
+  const conninfo = conninfoTo(options, from, { dbname: 'postgres', application_name: 'pgcm' });
+  const read = `COPY (SELECT pg_read_binary_file('pg_wal/${file}', 0, ${length}, false)) TO STDOUT (FORMAT binary)`;
+  // A file that was recycled while it was read may have other content. It has then lost its name.
+  const check = `COPY (SELECT FROM pg_stat_file('pg_wal/${file}', false)) TO STDOUT`;
+  const psql = [
+    await programOf(options, 'psql'),
+    '-Xqw',
+    '-v',
+    'ON_ERROR_STOP=1',
+    '-d',
+    conninfo,
+    '-c',
+    read,
+    '-c',
+    check,
+  ];
+  // The value follows a header of 25 bytes.
+  const script = `umask 077; set -o pipefail; "$@" | tail -c +26 >"$0" && truncate --size='<${length}' "$0"`;
+  await execOk('env', ['LC_ALL=C', 'bash', '-c', script, to, ...psql], {
+    signal,
+    timeout: WHILE_ADVANCING,
+    what,
+  });
 }
 
 const standbyData = z.object({

@@ -127,6 +127,11 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
     return command;
   }
 
+  const untilFollowed = (): Promise<unknown> =>
+    onAll((host) =>
+      run(host, "sh -c 'while systemctl cat pgcm-move-back >/dev/null 2>&1; do sleep 0.5; done'"),
+    );
+
   async function assertPatroniIsBack(primary: ReadmeHost): Promise<void> {
     assert.deepEqual(await managers(), ['Patroni']);
     const { pause, members } = await untilPatroniRuns(site, 3);
@@ -292,9 +297,33 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
         await powerLoss(primary);
         assert.deepEqual(await managers(), []);
       }
-      for (const host of [primary, ...standbys]) await run(host, moveBack);
+      await run(primary, moveBack);
+      await untilFollowed();
       await assertPatroniIsBack(primary);
       await writers.stopAndCheck('allowed');
     },
   );
+
+  step('refuses a file that only root can use', async () => {
+    const flags = '--etcd-user pgcm --etcd-password-file /root/password';
+    await hosts.check('pg02', 'echo secret >/root/password');
+    assert.match(
+      await refusal('pg02', `${dryRun} ${flags}`),
+      /pgcm-proxy on pg02 could not read \/root\/password/,
+    );
+  });
+
+  step('takes all members back by itself if a step fails', async () => {
+    const primary = await primaryOf(hosts);
+    const fault = '[Service]\nExecStartPre=/bin/false\n';
+    const install = 'install -D /dev/stdin /run/systemd/system/pgcm-proxy.service.d/fault.conf';
+    await hosts.check(primary, `cat | ${install}`, { input: fault });
+    for (const host of databaseHosts.filter((one) => one !== primary)) await run(host, onStandby);
+    const { status, stderr } = await hosts.run(primary, onPrimary, { timeoutMs: 300_000 });
+    assert.equal(status, 1);
+    assert.match(stderr, /The move was taken back.*could not start pgcm-proxy/);
+    await untilFollowed();
+    await assertPatroniIsBack(primary);
+    await hosts.check(primary, 'systemctl is-active pgbouncer');
+  });
 });

@@ -27,6 +27,7 @@ import { eventually } from '../support/eventually.js';
 import { EtcdServers } from './etcd-server.js';
 import { closeClients, connect, Follow, forever, routesOf } from './etcd-support.js';
 import { Program } from './programs.js';
+import { missingRights } from '../../src/setup/preconditions/etcd-rights.js';
 
 const NAMESPACE = '/site';
 const PASSWORD = 'secret';
@@ -86,6 +87,16 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
       await admin.txn({ compare: [], then: [{ delete: key }] }, forever);
     }
     closeClients();
+  });
+
+  it('a move-in finds the rights that its user lacks, and writes nothing', async () => {
+    const lacking = (role: string): Promise<readonly string[]> =>
+      missingRights(as(role), { namespace: NAMESPACE, masterKey: '/master' }, forever);
+    assert.deepEqual(await lacking('root'), []);
+    const [said = ''] = await lacking('pgcm-supervise');
+    assert.match(said, /\/site\/pgcm\/proxies\/,/);
+    assert.doesNotMatch(said, /topology/);
+    assert.deepEqual((await as('root').getPrefix('/', forever)).kvs, []);
   });
 
   it('supervise can write the topology and the entitlement record, and can watch the route', async () => {

@@ -65,6 +65,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   app: 'true',
   existing: '/srv/main',
   'replace-certificate': 'true',
+  follow: 'true',
   at: '03:00',
   pending: 'true',
   ...{

@@ -9,6 +9,7 @@ import {
   nextHosts,
   setSinceMove,
   stagesBack,
+  dutyOfFollower,
   stagesIn,
   steererOf,
   steerers,
@@ -207,5 +208,23 @@ describe('pgcm status during a move', () => {
     assert.deepEqual(advice(duringMove([], withSetUp(...names), false)), [
       'run pgcm status on a database host',
     ]);
+  });
+});
+
+describe('a host that follows the others back', () => {
+  const duties = (move: MoveIn | undefined): string =>
+    ['a', 'b', 'c'].map((name) => dutyOfFollower(move, name)).join(' ');
+
+  it('waits until two members are set up', () => {
+    const founded = withChanged(moveWith('in', 'pgcm', 'pgcm', 'nobody'), 'a', { isSetUp: true });
+    assert.equal(duties(founded), 'wait wait wait');
+    assert.equal(duties(withChanged(founded, 'b', { isSetUp: true })), 'none none none');
+  });
+
+  it('goes back in its turn, and finishes after an interruption', () => {
+    assert.equal(duties(moveWith('back', 'pgcm', 'pgcm', 'nobody')), 'wait go-back wait');
+    assert.equal(duties(moveWith('back', 'pgcm', 'nobody', 'nobody')), 'go-back wait wait');
+    assert.equal(duties(moveWith('back', 'former', 'nobody', 'former')), 'go-back go-back go-back');
+    assert.equal(duties(undefined), 'go-back go-back go-back');
   });
 });

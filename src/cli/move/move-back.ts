@@ -2,6 +2,7 @@ import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordi
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { PgcmError } from '../../domain/errors.js';
 import {
+  dutyOfFollower,
   nextHosts,
   setSinceMove,
   stagesBack,
@@ -12,17 +13,33 @@ import {
 import { titleOf, unfinished } from '../../domain/operations/operation.js';
 import { blockOf } from '../../setup/move/former-unit.js';
 import { setAside } from '../../setup/move/moving-host.js';
-import { ask, isSupervised, type Moving } from '../../setup/move/moving.js';
+import { ask, isSupervised, lookAgain, type Moving } from '../../setup/move/moving.js';
 import { forgetMove, stepsBack, turning, turnStep } from '../../setup/move/steps-back.js';
 import { reading } from '../../setup/programs/etcd.js';
 import { runSteps } from '../../setup/steps.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
 import type { Command, CommandContext } from '../context.js';
 import { showPlan } from '../setup/setup.js';
-import { withMoving } from './open.js';
+import { withMoving, withoutFollower } from './open.js';
+import { places } from '../../setup/places.js';
+import { until } from '../../util/time/until.js';
 
 export const run: Command<'move-back'> = (context) =>
-  withMoving('move-back', context, (given) => moveBack(context, given));
+  context.config.follow && context.flags?.has('follow') === true && !context.config['dry-run']
+    ? follow(context)
+    : withoutFollower('move-back', context, (given) => moveBack(context, given));
+
+async function follow(context: CommandContext<'move-back'>): Promise<number> {
+  return withMoving('move-back', context, async (given) => {
+    const { system, store, host, signal } = given;
+    const isOver = async (): Promise<boolean> => {
+      const duty = dutyOfFollower(await store.read(signal), host.name);
+      if (duty === 'go-back') await moveBack(context, { ...given, cluster: await lookAgain(given) });
+      return duty === 'none' || !(await system.exists(places.movingIn));
+    };
+    await until(isOver, { what: 'following the move', every: 500 }, signal);
+  });
+}
 
 async function moveBack(
   { config, flags, stdout, signal }: CommandContext<'move-back'>,

@@ -1,6 +1,13 @@
-import { PgcmError } from '../../domain/errors.js';
-import { nextHosts, stagesIn, steererOf, waitsFor, type MoveIn } from '../../domain/move/move-in.js';
-import { parseToken } from '../../setup/join/tokens.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
+import {
+  isUnderWay,
+  nextHosts,
+  stagesIn,
+  steererOf,
+  waitsFor,
+  type MoveIn,
+} from '../../domain/move/move-in.js';
+import { parseToken, type Token } from '../../setup/join/tokens.js';
 import {
   describeMove,
   examineMember,
@@ -8,22 +15,34 @@ import {
   requireMovable,
   requireSameCluster,
 } from '../../setup/move/examine.js';
-import { ask, isSupervised, startUnmanaged, SUPERVISE, type Moving } from '../../setup/move/moving.js';
+import {
+  ask,
+  isSupervised,
+  startUnmanaged,
+  SUPERVISE,
+  WrongCommand,
+  type Moving,
+} from '../../setup/move/moving.js';
 import { stepsIn } from '../../setup/move/steps-in.js';
 import { isRunning } from '../../setup/programs/postmaster.js';
 import { insist, runSteps, type Step } from '../../setup/steps.js';
 import type { Command, CommandContext } from '../context.js';
 import { newToken, showPlan } from '../setup/setup.js';
-import { withMoving } from './open.js';
+import { withoutFollower } from './open.js';
+import { retreat, startFollower } from '../../setup/move/follower.js';
+import { missingRights } from '../../setup/preconditions/etcd-rights.js';
+import { places } from '../../setup/places.js';
+import { refuseFor } from '../../setup/takeover/obstacles.js';
 
 export const run: Command<'move-in'> = (context) =>
-  withMoving('move-in', context, (given) => moveIn(context, given));
+  withoutFollower('move-in', context, (given) => moveIn(context, given));
 
 /** A plan names no host and needs no token. */
 const NO_TOKEN = { id: '', secret: '', fingerprint: Buffer.alloc(0) };
 
-async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, given: Moving): Promise<void> {
-  const { manager, cluster, host, store } = given;
+async function moveIn(context: CommandContext<'move-in'>, given: Moving): Promise<void> {
+  const { config, stdout, signal } = context;
+  const { system, manager, store, etcd, masterKey } = given;
   const { via, 'dry-run': isDryRun } = config;
   if ((via === '') !== (config.token === ''))
     throw new PgcmError(
@@ -31,11 +50,39 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
       'a standby needs both a host and a token. `pgcm move-in` on the primary prints the whole command. Separate the addresses of --etcd-endpoints with commas',
     );
   const token = via === '' ? NO_TOKEN : parseToken(config.token);
+  if (!(await system.exists(places.movingIn)))
+    refuseFor(await missingRights(etcd, { namespace: config['etcd-namespace'], masterKey }, signal));
   const stored = await store.read(signal);
-  if (stored !== undefined) {
-    requireSameCluster(stored, given);
-    if (!isDryRun) await runSteps(await startSteps(given), stdout);
+  if (stored !== undefined) requireSameCluster(stored, given);
+  try {
+    await advance(context, given, stored, token);
+  } catch (error) {
+    if (isDryRun || signal.aborted || error instanceof WrongCommand) throw error;
+    const move = await store.read(signal).catch(() => undefined);
+    if (move?.system !== given.cluster.system || !isUnderWay(move)) throw error;
+    // The way back takes a while, and may be interrupted.
+    stdout.write(`\nThe move has failed: ${describeError(error)}\n\n`);
+    const outcome = await runSteps([retreat(given)], stdout).then(
+      () =>
+        `The move was taken back, and ${manager.name} runs all members. Remove the cause, and begin again on the standbys`,
+      (trouble: unknown) => {
+        if (hasCode(trouble, 'aborted')) throw trouble;
+        return `The move is not taken back, and a lost primary may not be replaced: ${describeError(trouble)}`;
+      },
+    );
+    throw new PgcmError('unavailable', `${outcome}. The cause: ${describeError(error)}`);
   }
+}
+
+async function advance(
+  { config, stdout, signal }: CommandContext<'move-in'>,
+  given: Moving,
+  stored: MoveIn | undefined,
+  token: Token,
+): Promise<void> {
+  const { system, manager, cluster, host, store } = given;
+  const { via, 'dry-run': isDryRun } = config;
+  if (stored !== undefined && !isDryRun) await runSteps(await startSteps(given), stdout);
   const examined = await examineMember(given, config['replace-certificate']);
   const move = stored ?? newMove(given, examined);
   const isTakenOver = steererOf(move, move.primary) === 'pgcm';
@@ -43,7 +90,10 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
   const all = stagesIn(move, host.name);
   const first = waitsFor(move, host.name, via === '' ? 'nobody' : 'pgcm');
   if (first.length > 0 && !isDryRun)
-    throw new PgcmError('refused', `pgcm has changed nothing. First run pgcm move-in on ${first.join(', ')}`);
+    throw new WrongCommand(
+      'refused',
+      `pgcm has changed nothing. First run pgcm move-in on ${first.join(', ')}`,
+    );
   const stages =
     all.includes('join') && via === '' && !isDryRun ? all.filter((one) => one === 'release') : all;
   let told = '';
@@ -69,7 +119,10 @@ async function moveIn({ config, stdout, signal }: CommandContext<'move-in'>, giv
     return;
   }
   await runSteps(steps, stdout);
-  stdout.write(`\n${told}${await whatNext(given, (await store.read(signal)) ?? move)}\n`);
+  const now = (await store.read(signal)) ?? move;
+  if (now.direction === 'back') throw new PgcmError('conflict', 'the way back has begun on another host');
+  if (isUnderWay(now)) await startFollower(system);
+  stdout.write(`\n${told}${await whatNext(given, now)}\n`);
 }
 
 /** While a move is under way, a reboot leaves PostgreSQL stopped, unless pgcm already runs it. */

@@ -13,8 +13,27 @@ import type { ExternalEtcd } from '../../setup/programs/external-etcd.js';
 import { System } from '../../setup/system.js';
 import type { CommandContext } from '../context.js';
 import { externalEtcd, requireRoot } from '../setup/setup.js';
+import { startFollower, stopFollower } from '../../setup/move/follower.js';
 
 type MoveCommand = 'move-in' | 'move-back';
+
+/** Runs a command of the administrator. This host's follower must not work beside it. */
+export async function withoutFollower(
+  command: MoveCommand,
+  context: CommandContext<'move-in'> | CommandContext<'move-back'>,
+  work: (given: Moving) => Promise<void>,
+): Promise<number> {
+  requireRoot(command);
+  await requirePackage(new System(context.signal), command);
+  // It also starts again after an interruption.
+  const system = new System(new AbortController().signal);
+  const hasFollowed = !context.config['dry-run'] && (await stopFollower(system));
+  try {
+    return await withMoving(command, context, work);
+  } finally {
+    if (hasFollowed) await startFollower(system);
+  }
+}
 
 /** Finds the former manager and pgcm's etcd. After its first change, a host knows both without options. */
 export async function withMoving(

@@ -25,6 +25,8 @@ import type { TokenKind } from '../../setup/join/tokens.js';
 import { invite, printResult, textOutput, type Invitation } from './results.js';
 import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { vipSteps } from './vip.js';
+import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
+import { refuseFor } from '../../setup/takeover/obstacles.js';
 
 export const run: Command<'init'> = async (context) => {
   const [{ config, flags, signal }, stdout] = [context, textOutput(context)];
@@ -42,6 +44,7 @@ export const run: Command<'init'> = async (context) => {
   const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
   let settings = '';
   const steps = [...(await initSteps(given, examined, (text) => (settings = `${text}\n`))), ...last];
+  refuseFor(await unreadableEtcdFiles(given, 'database'));
   stdout.write(
     `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n${settings}`,
   );

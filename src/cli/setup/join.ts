@@ -14,6 +14,8 @@ import { printResult, textOutput } from './results.js';
 import { externalEtcd, howToConnect, requireRoot, showPlan, thisHost } from './setup.js';
 import { joinVip } from './vip.js';
 import { requireVersions } from '../../setup/versions.js';
+import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
+import { refuseFor } from '../../setup/takeover/obstacles.js';
 
 export const run: Command<'join'> = async (context) => {
   const [{ config, signal }, stdout] = [context, textOutput(context)];
@@ -54,6 +56,7 @@ export const run: Command<'join'> = async (context) => {
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
   await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness });
   const given = { via, token: parseToken(token), host, system, signal, ...access };
+  if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';
   const steps = app
     ? appSteps(given)

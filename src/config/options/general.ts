@@ -82,6 +82,14 @@ export const generalOptions = {
       "In a takeover: lets pgcm replace a certificate of the server that the cluster's CA has not signed. " +
       'Clients that verify the certificate then need /etc/pgcm/tls/ca.crt.',
   }),
+  follow: option({
+    kind: boolean(),
+    default: false,
+    commands: ['move-back'],
+    explain:
+      'Takes this host back only if the way back begins on another one. `pgcm move-in` runs this in the background until ' +
+      'a standby has joined.',
+  }),
   vip: option({
     kind: optionalIPv4(),
     default: '',

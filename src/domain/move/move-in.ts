@@ -152,6 +152,14 @@ export function isUnderWay(move: MoveIn): boolean {
   return nextHosts(move).length > 0 && !isCluster;
 }
 
+/** What a host does that follows the others back, but begins no way back itself. */
+export function dutyOfFollower(move: MoveIn | undefined, name: string): 'wait' | 'go-back' | 'none' {
+  if (move?.direction === 'in') return isUnderWay(move) ? 'wait' : 'none';
+  // After its return, a host still deletes its note, and the last one ends the pause.
+  const isBack = move === undefined || (steererOf(move, name) ?? 'former') === 'former';
+  return isBack || nextHosts(move).includes(name) ? 'go-back' : 'wait';
+}
+
 /** The first spec of the cluster. Undefined if the defaults fit. Strict commits come later: they need a standby. */
 export function firstSpec({ members, syncStandbys }: MoveIn): Spec | undefined {
   const special = members.filter(

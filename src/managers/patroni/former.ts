@@ -23,6 +23,9 @@ cluster = dcs.get_cluster()
 shared = dict(cluster.config.data) if cluster.config else {}
 action = request['action']
 if action == 'look':
+    for section in (config._local_configuration.get('postgresql'), shared.get('postgresql')):
+        if section and section.get('bin_dir'):
+            section['bin_dir'] = os.path.realpath(section['bin_dir'])
     json.dump({
         'local': config._local_configuration, 'shared': shared, 'system': cluster.initialize,
         'leader': cluster.leader.name if cluster.leader else None, 'isSwitching': bool(cluster.failover),

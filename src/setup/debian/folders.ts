@@ -9,7 +9,7 @@ export const SANDBOX_DROP_IN = '/etc/systemd/system/pgcm-supervise.service.d/pla
 
 /** Does for a server that was taken over what Debian's service did: makes its folders exist, and lets it use them. */
 export async function prepareFolders(system: System, place: Place): Promise<void> {
-  const { dataDirectory, configFile, folders = [] } = place;
+  const { folders = [] } = place;
   const missing: string[] = [];
   for (const folder of folders) {
     // Only /run is emptied at boot. An existing folder elsewhere keeps its owner and mode.
@@ -25,9 +25,13 @@ export async function prepareFolders(system: System, place: Place): Promise<void
     );
     await system.run('systemd-tmpfiles', ['--create', TMPFILES]);
   }
-  const used = [dataDirectory, ...(configFile === '' ? [] : [dirname(configFile)]), ...folders];
-  const settings = sandboxFor(await Promise.all(used.map((path) => realpath(path).catch(() => path))));
+  const settings = await sandboxOf(place);
   if (settings !== '') await system.write(SANDBOX_DROP_IN, settings, worldReadable);
+}
+
+export async function sandboxOf({ dataDirectory, configFile, folders = [] }: Place): Promise<string> {
+  const used = [dataDirectory, ...(configFile === '' ? [] : [dirname(configFile)]), ...folders];
+  return sandboxFor(await Promise.all(used.map((path) => realpath(path).catch(() => path))));
 }
 
 /** The unit of `pgcm supervise` hides the home folders, and makes /usr and most of /etc read-only. */

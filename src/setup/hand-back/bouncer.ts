@@ -9,6 +9,10 @@ import { copiesOf } from '../takeover/copies.js';
 export async function restoreBouncer(system: System, note: (text: string) => void): Promise<void> {
   const template = places.bouncerTemplate;
   if ((await system.read(template)) === undefined) return;
+  // A setup that has failed early has left the site's files in place, without a copy.
+  const written = (await system.run('find', [places.bouncer, '-maxdepth', '1', '-user', 'pgcm-proxy'])).split(
+    '\n',
+  );
   // The folder comes first, so that pgcm-proxy can no longer put links into it. Five digits also clear setgid.
   await system.run('chown', ['--no-dereference', 'root:root', places.bouncer]);
   await system.run('chmod', ['00755', places.bouncer]);
@@ -17,7 +21,8 @@ export async function restoreBouncer(system: System, note: (text: string) => voi
     const copy = (await copiesOf(path)).at(-1);
     if (copy !== undefined) await system.run('cp', ['--archive', '--remove-destination', '--', copy, path]);
     // Earlier releases kept no copy of the users. pgcm's own file has the password hashes of the roles.
-    else await system.write(path, '', { owner: 'postgres:postgres', mode: 0o640 });
+    else if (written.includes(path))
+      await system.write(path, '', { owner: 'postgres:postgres', mode: 0o640 });
   }
   await ifExists(moveTree(template, `${template}.before-leave`));
   note(

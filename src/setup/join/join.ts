@@ -25,6 +25,7 @@ import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
 import { programOf } from '../programs/postmaster.js';
 import { requireVersions } from '../versions.js';
 import { fitSettings, sizeOfService } from '../programs/postgres-size.js';
+import { KEPT_SETTINGS } from '../takeover/certificate.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -32,6 +33,8 @@ export interface JoinOptions extends InitOptions {
   readonly token: Token;
   /** Only if this host already runs a standby of the cluster: prepares it for pgcm. */
   readonly takeOver?: Step;
+  /** Whether that standby keeps its own certificate. Asked once this host has the CA of the cluster. */
+  readonly keepsCertificate?: () => Promise<boolean>;
 }
 
 export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'namespace'>>(
@@ -125,7 +128,8 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
         const own = runsEtcd ? [clientUrl(host.address)] : [];
         await copyConfiguration(system, joined(), report);
         const created = etcdAccess([...new Set([...own, ...endpoints])]);
-        await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? created);
+        const settings = (await given.keepsCertificate?.()) === true ? KEPT_SETTINGS : undefined;
+        await configureDatabaseHost(system, host, secrets, externalEtcd?.settings ?? created, settings);
       },
     },
     ...(given.takeOver === undefined ? [] : [given.takeOver]),

@@ -21,6 +21,8 @@ import { requireVersions } from '../versions.js';
 import { blockOf } from './former-unit.js';
 import { setAside } from './moving-host.js';
 import { ask, isSupervised, type Moving } from './moving.js';
+import { hiddenFromServer, unreadableEtcdFiles, unusableAuthority } from '../preconditions/files.js';
+import { obstaclesToServices } from '../preconditions/services.js';
 
 /** What `pgcm move-in` checks and lists before it changes anything. */
 
@@ -133,7 +135,12 @@ export async function requireMovable(
     // Later, the list of members is incomplete, and may be outdated.
     ...(stored === undefined ? [...cluster.obstacles, ...(await foreignKeys(given))] : []),
     // After its first run, a host keeps its options for etcd.
-    ...(steererOf(move, host.name) === 'former' ? await silentEndpoints(given.etcd, given.signal) : []),
+    ...(steererOf(move, host.name) === 'former'
+      ? [
+          ...(await silentEndpoints(given.etcd, given.signal)),
+          ...(await unreadableEtcdFiles(given, 'database')),
+        ]
+      : []),
     ...when(move.primary === '', `${manager.name} has no leader. Wait until it has one`),
     ...when(
       move.primary !== '' && existing.isStandby === (move.primary === host.name),
@@ -161,6 +168,9 @@ export async function requireMovable(
     ),
     ...(await otherManagersOf(await siteOf(system, existing), manager.name)),
     ...(await obstaclesInServer(system, examined)),
+    ...(await hiddenFromServer(system, examined)),
+    ...(await unusableAuthority(given)),
+    ...(await obstaclesToServices(system)),
   ]);
 }
 
@@ -206,6 +216,7 @@ export async function describeMove(given: Moving, examined: Examined, move: Move
         : `These proxies keep their clients and their configuration: ${oneLine(proxies.join(', '))}.`,
       'From the pause until a standby has joined, no member replaces a lost primary.',
       'From the takeover of the primary until then, commits wait for no standby.',
+      `If the move fails before then, all members go back to ${manager.name}.`,
       ...(listensEverywhere(existing)
         ? []
         : [

@@ -26,6 +26,8 @@ const movingHost = z.looseObject({
   etcd: values,
   /** The values that postgresql.auto.conf had for the settings that pgcm overrides. */
   settings: values,
+  /** Whether the site's PgBouncer was running. */
+  ranBouncer: z.boolean().optional(),
 });
 
 export type MovingHost = z.infer<typeof movingHost>;

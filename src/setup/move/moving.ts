@@ -21,6 +21,9 @@ export interface Moving extends InitOptions {
   readonly store: EtcdMoveInStore;
 }
 
+/** The command was wrong, and has changed nothing. The move can go on with the right one. */
+export class WrongCommand extends PgcmError {}
+
 export const SUPERVISE = 'pgcm-supervise';
 
 export async function lookAgain({ manager, system, host }: Moving): Promise<FormerCluster> {

@@ -2,7 +2,7 @@ import { dirname, join } from 'node:path';
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { readSettings } from '../../adapters/postgres/settings/settings.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import { nextHosts, steererOf, turnedBack, type MoveIn, type StageBack } from '../../domain/move/move-in.js';
 import { removeFile, removeIfEmpty } from '../../util/files/folders.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -26,6 +26,7 @@ import { launchNow } from './moving-host.js';
 import { ask, isSupervised, lookAgain, note, startUnmanaged, SUPERVISE, type Moving } from './moving.js';
 import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
 import { moveJob } from '../../domain/operations/jobs.js';
+import { pooledEndpoint } from '../programs/endpoints.js';
 
 export interface MovingBack extends Moving {
   /** As it will be once this run has turned it. */
@@ -72,6 +73,7 @@ export function stepsBack(stage: StageBack, given: MovingBack): readonly Step[] 
         restoreServer(given),
         ...(isPrimary(given) ? [endCluster(given)] : []),
         deleteFiles(given),
+        ...(given.host.ranBouncer === true ? [startSitesBouncer(given)] : []),
       ];
     case 'return':
       return [startAgain(given), resume(given)];
@@ -127,7 +129,7 @@ function leaveProxies(given: MovingBack): Step {
       if (await system.exists(places.bouncerTemplate)) await stopBouncers(system).run(report);
       await system.run('systemctl', ['stop', 'pgcm-upkeep']);
       await forget({ ...given, name: host.name, isExternalEtcd: true });
-      await restoreBouncer(system, tell);
+      await restoreBouncer(system, host.ranBouncer === true ? () => undefined : tell);
     },
   };
 }
@@ -216,8 +218,27 @@ function deleteFiles(given: MovingBack): Step {
         );
       await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
       await system.removeFolders([places.tokens, places.proxyState]);
-      for (const file of OWN_FILES.flatMap((one) => [`${one}.pgcm-new`, one])) await removeFile(file);
+      // Until this host has its key, a CA is one that the site has put there.
+      const hasBegun = secrets !== undefined || (await system.exists(places.key));
+      const own = OWN_FILES.filter((file) => hasBegun || (file !== places.ca && file !== places.caKey));
+      for (const file of own.flatMap((one) => [`${one}.pgcm-new`, one])) await removeFile(file);
       await system.run('sync', ['--', dirname(places.config)]);
+    },
+  };
+}
+
+/** A failure must not keep the manager from its return. */
+function startSitesBouncer({ system, tell }: MovingBack): Step {
+  const { unit } = pooledEndpoint;
+  return {
+    what: 'start PgBouncer with its old configuration',
+    run: async () => {
+      if (await system.isActive(unit)) return;
+      await system.succeeds('systemctl', ['reset-failed', unit]);
+      await system.enable(unit).catch((error: unknown) => {
+        if (!hasCode(error, 'unavailable', 'timed-out')) throw error;
+        tell(error.message);
+      });
     },
   };
 }

@@ -1,6 +1,6 @@
 import { execPath } from 'node:process';
 import { quoteSetting, settingsIn } from '../../adapters/postgres/settings/settings.js';
-import { PgcmError } from '../../domain/errors.js';
+import { hasCode, PgcmError } from '../../domain/errors.js';
 import { firstSpec, nextHosts, withChanged, type MoveIn, type StageIn } from '../../domain/move/move-in.js';
 import { programFile } from '../../util/files/package-root.js';
 import { readSecrets } from '../certificates/cluster-secrets.js';
@@ -14,9 +14,11 @@ import { insist, type Step } from '../steps.js';
 import type { Examined } from '../takeover/obstacles.js';
 import { stopFormer } from './former-unit.js';
 import { launchNow, readMovingHost, writeMovingHost } from './moving-host.js';
-import { ask, isSupervised, note, type Moving } from './moving.js';
+import { ask, isSupervised, note, WrongCommand, type Moving } from './moving.js';
 import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
 import { moveJob } from '../../domain/operations/jobs.js';
+import { pooledEndpoint } from '../programs/endpoints.js';
+import { certificateFile, certificateOf } from '../takeover/certificate.js';
 
 export interface MovingIn extends Moving, Pick<JoinOptions, 'via' | 'token'> {
   readonly examined: Examined;
@@ -32,8 +34,11 @@ export async function stepsIn(stage: StageIn, given: MovingIn): Promise<readonly
       return release(given);
     case 'found':
       return [firstSettings(given), ...(await initSteps(given, given.examined)), tidy(given)];
-    case 'join':
-      return [...databaseSteps({ ...given, takeOver: takeOverStandby(given) }, given.tell), tidy(given)];
+    case 'join': {
+      const standby = { takeOver: takeOverStandby(given), keepsCertificate: () => keepsCertificate(given) };
+      const steps = databaseSteps({ ...given, ...standby }, given.tell);
+      return [...steps.slice(0, 1).map(admission), ...steps.slice(1), tidy(given)];
+    }
     case 'finish':
       return given.move.needsStrict ? [strictCommits(given)] : [];
   }
@@ -46,7 +51,11 @@ function release(given: MovingIn): readonly Step[] {
       what: `note the move in ${places.movingIn} and in etcd`,
       run: async () => {
         if ((await readMovingHost(system)) === undefined)
-          await writeMovingHost(system, { ...host, settings: examined.existing.takeover.settings });
+          await writeMovingHost(system, {
+            ...host,
+            settings: examined.existing.takeover.settings,
+            ranBouncer: await system.isActive(pooledEndpoint.unit),
+          });
         await store.begin(move, signal, jobGate(given, moveJob('in')));
         await note(given, 'in', 'between');
       },
@@ -89,6 +98,27 @@ function firstSettings(given: MovingIn): Step {
       if (spec !== undefined) await store.beginSpec(spec, signal);
     },
   };
+}
+
+/** A mistyped or expired token is no reason to take the move back. */
+const admission = (step: Step): Step => ({
+  ...step,
+  run: (report) =>
+    step.run(report).catch((error: unknown) => {
+      if (!hasCode(error, 'refused')) throw error;
+      throw new WrongCommand('refused', `${error.message}. To give up the move, run: pgcm move-back`);
+    }),
+});
+
+/** The primary's CA has replaced the one with which this standby was examined. */
+async function keepsCertificate({ system, host, move, examined }: MovingIn): Promise<boolean> {
+  const { existing, certificate, mayReplaceCertificate } = examined;
+  const isAccepted = (await certificateOf(system, existing, host)) === 'accepted';
+  if (isAccepted || certificate !== 'accepted' || mayReplaceCertificate) return isAccepted;
+  throw new PgcmError(
+    'refused',
+    `${host.name} cannot keep ${certificateFile(existing)}, because ${move.primary} had another CA in ${places.ca}. Give all hosts the same, or add --replace-certificate`,
+  );
 }
 
 function takeOverStandby(given: MovingIn): Step {

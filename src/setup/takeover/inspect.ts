@@ -20,6 +20,7 @@ const NAMES = [
   ...['listen_addresses', 'unix_socket_directories', 'ssl', 'ssl_cert_file', 'ssl_key_file', 'ssl_ca_file'],
   ...['ssl_crl_file', 'wal_level', 'max_wal_senders', 'max_replication_slots', 'data_checksums'],
   ...['synchronous_commit', 'synchronous_standby_names', 'shared_preload_libraries', 'archive_mode'],
+  ...['logging_collector', 'log_directory'],
   ...['wal_sender_timeout', 'wal_receiver_timeout', ...Object.keys(ENFORCED_SETTINGS)],
 ];
 

@@ -8,7 +8,7 @@ import type { Limits, EtcdConnection } from './member.js';
  * @throws MemberFailure if the member does not answer
  */
 export async function answers(member: EtcdConnection, limits: Limits): Promise<void> {
-  await new MaintenanceClient(member.within(limits)).status();
+  await new MaintenanceClient(member.within(limits)).status().catch(unlessDenied);
 }
 
 /**
@@ -24,8 +24,23 @@ export async function requireLeader(member: EtcdConnection, limits: Limits): Pro
 
 /** The ID of this member, and of the member that it takes for the leader. */
 export async function standingOf(member: EtcdConnection, limits: Limits): Promise<Standing> {
-  const { header, leader } = await new MaintenanceClient(member.within(limits)).status();
-  return { id: header.member_id, leader };
+  const status = await new MaintenanceClient(member.within(limits)).status().catch(unlessDenied);
+  if (status !== undefined) return { id: status.header.member_id, leader: status.leader };
+  const [{ id }, hasLeader] = await Promise.all([
+    rollOf(member, limits),
+    untilCurrent(member, limits).then(
+      () => true,
+      () => false,
+    ),
+  ]);
+  return { id, leader: hasLeader ? undefined : '0' };
+}
+
+/** Some versions of etcd 3.5 and 3.6 give their status only to root. */
+function unlessDenied(error: unknown): undefined {
+  unlessRefused(error);
+  if (!isDenied(error)) throw error;
+  return undefined;
 }
 
 /**
@@ -62,7 +77,8 @@ function unlessRefused(error: unknown): void {
 
 export interface Standing {
   readonly id: string;
-  readonly leader: string;
+  /** '0' if the member has no leader. Undefined if it has one, but does not tell this user which. */
+  readonly leader: string | undefined;
 }
 
 /** Questions to the other members. A transfer to a dead member blocks writes for an election timeout. */

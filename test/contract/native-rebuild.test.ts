@@ -63,7 +63,9 @@ describe('a rebuild in a cluster without backups', () => {
   async function replaceDisk(work: () => Promise<void> | void): Promise<void> {
     const known = join(member.state, 'disks.json');
     const folder = realpathSync(join(member.data, 'pg_wal'));
-    await eventually(() => readFileSync(known, 'utf8').includes(`"${folder}"`), { limit: 30_000 });
+    await eventually(() => existsSync(known) && readFileSync(known, 'utf8').includes(`"${folder}"`), {
+      limit: 30_000,
+    });
     await member.crash();
     await work();
     await restart();
@@ -147,7 +149,7 @@ describe('a rebuild in a cluster without backups', () => {
     assert.ok(bavail / blocks <= 0.3);
     await outrunSlots(primary);
     await restart();
-    await statusSays(/has only .* free.*pgcm rebuild pg02 --discard-data/);
+    await statusSays(/Make room there.*pgcm rebuild pg02 --discard-data/);
     member.configure('discard-data = true');
     const refused = await member.pgcm('rebuild', 'pg02', '--force');
     assert.match(refused.stdout, /give up the old data first/);

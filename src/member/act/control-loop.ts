@@ -200,7 +200,8 @@ export class ControlLoop implements Service {
     await this.#progress.seeReplay(local);
     const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
-    const advice = local.advice ?? this.#deaths.recent;
+    const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
+    const advice = noRoom ?? local.advice ?? this.#deaths.recent;
     const cause = action === 'restart' && local.unfit !== undefined ? `${reason}: ${local.unfit}` : reason;
     const why = advice === undefined ? cause : `${cause}. ${advice}`;
     this.#local = local;

@@ -49,6 +49,11 @@ export class DataRepair {
     this.#isRetry = isRetry;
   }
 
+  /** Why the last copy did not fit, until the next attempt is due. */
+  get noRoom(): NoRoom | undefined {
+    return monotonic() < (this.#noRoom?.until ?? 0) ? this.#noRoom?.error : undefined;
+  }
+
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     await this.#leaveRecord(signal);
@@ -135,10 +140,11 @@ export class DataRepair {
   async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, shared, observer, director, orders, log } = this.#options;
     const { difference: why, needsCopy, lacksWalAfter } = observer.stream;
-    if (needsCopy && this.#noRoom !== undefined && monotonic() < this.#noRoom.until) {
+    const { noRoom } = this;
+    if (needsCopy && noRoom !== undefined) {
       if (orders?.open?.kind === 'rebuild') return this.rebuild(primary, local, signal);
       orders?.answerWithoutData();
-      throw this.#noRoom.error;
+      throw noRoom;
     }
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };

@@ -283,7 +283,7 @@ export const decisions = [
     name: 'differs',
     when: { primary: 'works', stream: 'differs' },
     action: 'repair',
-    why: 'this standby has WAL that the primary never had',
+    why: 'this standby has WAL that the primary never had, or needs WAL that is gone',
   },
   {
     name: 'elsewhere',

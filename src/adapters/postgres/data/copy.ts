@@ -1,7 +1,7 @@
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../../../domain/errors.js';
-import type { CopyProgress, Upstream } from '../../../domain/server.js';
+import { NoRoom, type CopyProgress, type Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { withEither } from '../../../util/time/deadline.js';
 import { checkSameCluster } from './compare.js';
@@ -130,7 +130,7 @@ function placeArguments({ tablespaces, wal }: Places): readonly string[] {
 interface Target extends Places {
   readonly folder: string;
   readonly room: Room;
-  readonly makeRoom: () => Promise<void>;
+  readonly makeRoom: () => Promise<boolean>;
 }
 
 async function runBackup(
@@ -166,10 +166,13 @@ async function runBackup(
     // `makeRoom` may still be at work.
   ).finally(() => Promise.all([checking, saving.end()]));
   if (result.status === 0) return;
-  throw new PgcmError(
-    'unavailable',
-    `copying the data of ${from.name} (${from.address}) failed: ${reasonIn(result)}`,
-  );
+  const reason = reasonIn(result);
+  // A disk with little room is full before the first report. A line with ERROR is about the primary's disk.
+  if (reason.includes('No space left on device') && !reason.includes('ERROR: ') && !(await target.makeRoom()))
+    throw new NoRoom(
+      `the copy of ${from.name} does not fit on ${options.member}: ${reason}. Make room there`,
+    );
+  throw new PgcmError('unavailable', `copying the data of ${from.name} (${from.address}) failed: ${reason}`);
 }
 
 /**

@@ -3,7 +3,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { shellWord } from '../../../util/text/shell-word.js';
 import { exchangeData, finishExchange } from '../disk/exchange.js';
-import { canBuildBeside, exists, resolved } from '../disk/layout.js';
+import { isEmpty, canBuildBeside, exists, resolved } from '../disk/layout.js';
 import { closedFolders, requireMovable } from '../disk/limits.js';
 import { dropData, dropRetired } from '../disk/places.js';
 import { sideFolder } from '../disk/side-folders.js';
@@ -20,8 +20,9 @@ const KILL_LIMIT: Milliseconds = 10_000;
  * A callback that builds a PostgreSQL data directory in an empty folder. The callback must flush everything to disk
  * before it returns. It can call `makeRoom` to free disk space. `makeRoom` deletes the old data, but only if that data
  * is marked as unusable (see `UnfinishedWork`).
+ * `makeRoom` returns whether it has deleted anything.
  */
-export type Fill = (folder: string, makeRoom: () => Promise<void>) => Promise<void>;
+export type Fill = (folder: string, makeRoom: () => Promise<boolean>) => Promise<void>;
 
 export interface DataReplacement {
   /** An administrator has given up the old data. Its parts on other disks go even if the data directory is lost. */
@@ -52,8 +53,10 @@ export async function replaceData(
   if (discards) await dropOrphanedParts(options);
   const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
   await makeFolder(next);
-  const makeRoom = async (): Promise<void> => {
-    if ((await unfinishedWork(options)) !== undefined) await dropOldData(options);
+  const makeRoom = async (): Promise<boolean> => {
+    if ((await unfinishedWork(options)) === undefined || (await isEmpty(options.dataDirectory))) return false;
+    await dropOldData(options);
+    return true;
   };
   try {
     await fill(next, makeRoom);

@@ -32,6 +32,9 @@ export interface SystemRunOptions {
 
 const TIMEOUT: Milliseconds = 60_000;
 
+/** Longer than systemd's own limits. A restart of PgBouncer waits for transactions. */
+export const UNIT_RESTART = { timeout: 240_000 } as const;
+
 /** Runs programs and writes files on this host, as root. */
 export class System {
   readonly #signal: AbortSignal;

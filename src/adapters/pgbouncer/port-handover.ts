@@ -1,4 +1,4 @@
-import { link, readFile } from 'node:fs/promises';
+import { link, readFile, stat } from 'node:fs/promises';
 import { kill } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -11,7 +11,8 @@ import { ConsoleConnection, socketPath, type ConsoleOptions, type ConsoleRow } f
 
 /**
  * Lets a new PgBouncer start while the old one still serves its clients. Both use the same paths for their socket and
- * their PID file, and the old one deletes these when it ends. So they are moved out of its way meanwhile.
+ * their PID file, and the old one deletes these when it closes its port or ends, depending on its version. So the new
+ * one's files get a second name, from which they are put back.
  */
 
 /** How long the new process may take to start. */
@@ -46,48 +47,63 @@ export async function handOverPort(
     const settings = new Map((await ask('SHOW CONFIG')).map(({ key, value }) => [key, String(value)]));
     const [socket, pidFile = ''] = [socketPath(options), settings.get('pidfile')];
     const pid = Number(await readFile(pidFile, 'utf8'));
-    const hasSuccessor = async (): Promise<boolean> => Number(await ifExists(readFile(pidFile, 'utf8'))) > 0;
     const sharesPort = settings.get('so_reuseport') === '1';
     const closePort = (): Promise<unknown> => ask('SHUTDOWN WAIT_FOR_CLIENTS');
-    await (sharesPort ? removeFile(socket) : closePort());
-    await removeFile(pidFile);
+    const files = [socket, pidFile].map((path) => ({ path, spare: `${path}.pgcm-${pid}` }));
+    // A slow successor can make its files at any time.
+    const waitAndKeep: typeof wait = (holds, limit) =>
+      wait(async () => {
+        const isOver = await holds();
+        await Promise.all(files.map(keep));
+        return isOver;
+      }, limit);
+    if (!sharesPort) await closePort();
+    for (const { path } of files) await removeFile(path);
     onFree();
-    await keeping(pidFile, async (keepPidFile) => {
-      try {
-        // PgBouncer writes its PID file once it listens.
-        await wait(hasSuccessor, START_LIMIT);
-        await keepPidFile();
-        if (sharesPort) await keeping(socket, (keepSocket) => keepSocket().then(closePort));
-        await wait(async () => (await ask('SHOW CLIENTS')).length <= 1, CLIENT_LIMIT);
-        await ask('SHUTDOWN WAIT_FOR_SERVERS');
-        // A session keeps its connection to PostgreSQL between transactions, so it may never end.
-        await wait(
-          () => !admin.isOpen,
-          settings.get('pool_mode') === 'session' ? CLIENT_LIMIT : TRANSACTION_LIMIT,
-        );
-      } finally {
-        if (!(await wait(() => !send(pid, 0), INTERVAL * 10))) send(pid, 'SIGKILL');
-      }
-    });
+    try {
+      await waitAndKeep(() => answers(options, signal), START_LIMIT);
+      const successor = Number(await ifExists(readFile(pidFile, 'utf8')));
+      if (sharesPort) await closePort();
+      await Promise.all(files.map(putBack));
+      await waitAndKeep(async () => (await ask('SHOW CLIENTS')).length <= 1, CLIENT_LIMIT);
+      await ask('SHUTDOWN WAIT_FOR_SERVERS');
+      // A session keeps its connection to PostgreSQL between transactions, so it may never end.
+      const hasSessions = settings.get('pool_mode') === 'session';
+      const hasEnded = await waitAndKeep(() => !admin.isOpen, CLIENT_LIMIT);
+      // Without a successor the port is closed, and systemd starts another only after this process.
+      if (!hasEnded && !hasSessions && successor > 0)
+        await waitAndKeep(() => !admin.isOpen || !send(successor, 0), TRANSACTION_LIMIT - CLIENT_LIMIT);
+    } finally {
+      const isGone = await wait(() => !send(pid, 0), INTERVAL * 10).catch(() => false);
+      if (!isGone) send(pid, 'SIGKILL');
+      await Promise.all(files.map(putBack));
+      for (const { spare } of files) await removeFile(spare);
+    }
   } finally {
     admin.destroy();
   }
 }
 
-/** Puts the file back if it is deleted between `keep` and the end of `work`. */
-async function keeping(path: string, work: (keep: () => Promise<void>) => Promise<unknown>): Promise<void> {
-  const spare = `${path}.pgcm-kept`;
-  try {
-    await work(async () => {
-      await removeFile(spare);
-      await ifExists(link(path, spare));
-    });
-  } finally {
-    // A later restart may have made a new file.
-    await link(spare, path).catch(() => undefined);
-    await removeFile(spare);
-  }
+async function answers(options: ConsoleOptions, signal: AbortSignal): Promise<boolean> {
+  const opened = await ConsoleConnection.open(options, 'waiting for it', signal).catch(() => undefined);
+  opened?.close();
+  return opened !== undefined;
 }
+
+interface KeptFile {
+  readonly path: string;
+  readonly spare: string;
+}
+
+async function keep({ path, spare }: KeptFile): Promise<void> {
+  const [found, kept] = [await ifExists(stat(path)), await ifExists(stat(spare))];
+  if (found === undefined || found.ino === kept?.ino) return;
+  await removeFile(spare);
+  await ifExists(link(path, spare));
+}
+
+/** Does nothing if the file exists, or has never existed. */
+const putBack = ({ path, spare }: KeptFile): Promise<void> => link(spare, path).catch(() => undefined);
 
 /** @returns whether the process exists */
 function send(pid: number, name: NodeJS.Signals | 0): boolean {

@@ -68,7 +68,17 @@ export async function guardFromDebian(system: System, server: Server): Promise<v
   if (isOwn) await release(system, cluster);
 }
 
-const LET_GO = '[Service]\nExecStop=\nKillMode=none\nPIDFile=\n';
+/** systemd sends a signal that does nothing, and gives up at once. The unit then counts as failed. */
+const LET_GO = `[Service]
+ExecStop=
+PIDFile=
+KillMode=process
+KillSignal=SIGCONT
+SendSIGHUP=no
+SendSIGKILL=no
+TimeoutStopSec=10ms
+TimeoutStopFailureMode=terminate
+`;
 
 /**
  * Ends Debian's unit, and leaves the server running. As long as the unit is active, an upgrade of the server package
@@ -81,7 +91,9 @@ async function release(system: System, { unit }: DebianCluster): Promise<void> {
     await system.run('systemctl', ['daemon-reload']);
     await system.run('systemctl', ['stop', unit]);
   }
-  if ((await system.read(temporary)) !== undefined) await removeFiles(system, [temporary]);
+  if ((await system.read(temporary)) === undefined) return;
+  await system.succeeds('systemctl', ['reset-failed', unit]);
+  await removeFiles(system, [temporary]);
 }
 
 export async function endGuard(system: System, { place }: Pick<Server, 'place'>): Promise<void> {

@@ -20,7 +20,7 @@ import { readAs } from './postgres-files.js';
 import { insist } from '../steps.js';
 import { withClientRules } from '../takeover/client-rules.js';
 import { keepCopy } from '../takeover/copies.js';
-import { groupReadable, worldReadable, type System } from '../system.js';
+import { groupReadable, UNIT_RESTART, worldReadable, type System } from '../system.js';
 import { installRestartPolicy } from '../debian/restart-policy.js';
 
 const PROXY_ADVICE = 'Look at the log of pgcm proxy: journalctl --unit pgcm-proxy';
@@ -118,7 +118,7 @@ async function takeOverPooled(system: System, signal: AbortSignal): Promise<void
   await system.enable('pgcm-proxy');
   await untilWritten(system, pooledEndpoint, signal);
   await system.run('systemctl', ['enable', '--quiet', unit]);
-  await system.run('systemctl', ['restart', unit]);
+  await system.run('systemctl', ['restart', unit], UNIT_RESTART);
   const advice = 'Look at its log: journalctl --unit pgbouncer';
   await insist('starting PgBouncer', 30_000, () => pooledAnswers(system, signal), advice, signal);
 }

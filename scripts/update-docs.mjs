@@ -7,12 +7,14 @@ import { withMetricsTable } from '../dist/scripts/docs/metrics.js';
 import { withDecisionTable } from '../dist/scripts/docs/native.js';
 import { withOptionTables, withOutputTable } from '../dist/scripts/docs/options.js';
 import { recordsDocument } from '../dist/scripts/docs/records.js';
+import { withVersionTable } from '../dist/scripts/docs/versions.js';
 
 const path = (name) => new URL(`../docs/${name}`, import.meta.url);
 const update = (name, change) => writeFileSync(path(name), change(readFileSync(path(name), 'utf8')));
 
 writeFileSync(path('reference/records.md'), recordsDocument());
 update('reference/options.md', withOptionTables);
+update('install.md', withVersionTable);
 update('outputs.md', withOutputTable);
 update('reference/metrics.md', withMetricsTable);
 update('reference/etcd-roles.md', withRoleCommands);

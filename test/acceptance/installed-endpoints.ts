@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
+import { sql } from './installed-cluster.js';
 
 export const bouncerUnits = ['pgbouncer', 'pgcm-pgbouncer@session', 'pgcm-pgbouncer@read-only'] as const;
 
@@ -47,4 +48,27 @@ export async function checkSlowReader(hosts: Hosts, host: ReadmeHost): Promise<v
     hosts.check(host, `set -o pipefail; ${reader} | (sleep 8; grep -c ^xxx)`),
   );
   assert.deepEqual(await Promise.all(counts), ['50000\n', '50000\n', '50000\n']);
+}
+
+/** Restarts the pooled PgBouncer during a long transaction, which must end. No connection may be refused. */
+export async function restartPooled(hosts: Hosts, host: ReadmeHost): Promise<void> {
+  const [old] = await bouncerPids(hosts, host);
+  const knock =
+    'touch /run/knock; while [ -e /run/knock ]; do (: </dev/tcp/127.0.0.1/6432) 2>&1; sleep 0.005; done';
+  const knocks = hosts.check(host, knock, { timeoutMs: 300_000 });
+  const long = sql(hosts, host, "select 'ended' from pg_sleep(12)");
+  await eventually(
+    async () =>
+      (await sql(hosts, host, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")) === '1',
+  );
+  await hosts.check(host, 'systemctl restart pgbouncer');
+  assert.notEqual((await bouncerPids(hosts, host))[0], old);
+  assert.equal(await long, 'ended');
+  await hosts.check(host, 'rm /run/knock');
+  assert.doesNotMatch(await knocks, /refused/);
+  await eventually(async () => (await hosts.run(host, `kill -0 ${old}`)).status !== 0, { every: 200 });
+  await checkEndpoints(hosts, host);
+  await hosts.check(host, 'test -S /run/postgresql/.s.PGSQL.6432');
+  const serving = await hosts.check(host, 'cat /run/postgresql/pgbouncer.pid');
+  assert.equal((await bouncerPids(hosts, host))[0], serving.trim());
 }

@@ -10,7 +10,7 @@ import {
 } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
-import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
+import { restartPooled } from './installed-endpoints.js';
 import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { updatedPostgresql } from './updated-postgresql.js';
 
@@ -190,23 +190,7 @@ describe('updates of the operating system, on hosts that an earlier release has 
   });
 
   it('a restart of PgBouncer refuses no connection, and lets a transaction end', async () => {
-    const [old] = await bouncerPids(hosts, 'app1');
-    const knock =
-      'touch /run/knock; while [ -e /run/knock ]; do (: </dev/tcp/127.0.0.1/6432) 2>&1; sleep 0.005; done';
-    const knocks = hosts.check('app1', knock, patient);
-    const long = sql(hosts, 'app1', "select 'ended' from pg_sleep(12)");
-    await eventually(
-      async () =>
-        (await sql(hosts, 'app1', "select count(*) from pg_stat_activity where wait_event = 'PgSleep'")) ===
-        '1',
-    );
-    await hosts.check('app1', 'systemctl restart pgbouncer');
-    assert.notEqual((await bouncerPids(hosts, 'app1'))[0], old);
-    assert.equal(await long, 'ended');
-    await hosts.check('app1', 'rm /run/knock');
-    assert.doesNotMatch(await knocks, /refused/);
-    await eventually(async () => (await hosts.run('app1', `kill -0 ${old}`)).status !== 0, { every: 200 });
-    await checkEndpoints(hosts, 'app1');
+    await restartPooled(hosts, 'app1');
     await hosts.check(
       'app1',
       'systemctl stop pgbouncer && ! ss -Hlt "sport = :6432" | grep . && systemctl start pgbouncer',

@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
+import { withVersionTable } from '../../scripts/docs/versions.js';
+import { packageFile } from '../../src/util/files/package-root.js';
 import { requireVersions } from '../../src/setup/versions.js';
 
 function host(etcd: string, bouncer: string, backrest: string | undefined) {
@@ -25,7 +28,7 @@ it('the versions of Debian 12 and 13, and of Ubuntu 24.04, are accepted', async 
 it('all programs that are too old are named at once', async () => {
   await assert.rejects(
     requireVersions(host('3.3.25', '1.16.1', '2.37'), all('14')),
-    /has etcd 3\.3\.25.*Install etcd 3\.4 or later.*has PgBouncer 1\.16\.1.*has pgBackRest 2\.37/,
+    /PgBouncer 1\.16\.1 .*etcd 3\.3\.25 .*install etcd 3\.4 or later.*pgBackRest 2\.37/,
   );
 });
 
@@ -39,4 +42,18 @@ it('pgBackRest must know the version of PostgreSQL, unless it is not installed',
 
 it('a program that the host will not use may have any version', async () => {
   await requireVersions(host('3.3.25', '1.18.0', '2.37'), { bouncer: true });
+});
+
+it('a bad version is refused, an untested one gets a note, and a tested one nothing', async () => {
+  const withBouncer = (version: string) => requireVersions(host('3.5.30', version, '2.60.0'), all('18'));
+  for (const version of ['1.25.1', '1.25.2'])
+    await assert.rejects(withBouncer(version), /lock a role out.*install PgBouncer 1\.26 or later/);
+  for (const version of ['1.25.0', '1.180.0', '2.0'])
+    assert.match(await withBouncer(version), /^Note: pgcm is not tested with PgBouncer .*\n$/);
+  assert.equal(await withBouncer('1.26.0'), '');
+});
+
+it('the manual has the table of versions', () => {
+  const page = readFileSync(packageFile('docs', 'install.md'), 'utf8');
+  assert.ok(page === withVersionTable(page), 'run `node scripts/update-docs.mjs`');
 });

@@ -610,6 +610,19 @@ describe('certificates and updates', () => {
     assert.match(notes.join('\n'), /^pg02: these services still run/m);
   });
 
+  it('each bad or untested version is one note', async () => {
+    const status = await withHosts(
+      host('a', { versions: { pgbouncer: '1.25.2', etcd: '3.5.30' } }),
+      host('b', { versions: { pgbouncer: '1.25.2', etcd: '9.0.1' } }),
+      host('c', {}),
+    );
+    assert.ok(isWell(status));
+    assert.match(
+      status.notes.join('\n'),
+      /^a, b: PgBouncer 1\.25\.2 can lock .*\nb: pgcm is not tested with etcd 9\.0\.1/m,
+    );
+  });
+
   it('old code is a note, with what its restart means for clients', async () => {
     const status = await withHosts(
       host('a', { old: ['pgbouncer'] }),

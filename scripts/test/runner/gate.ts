@@ -4,7 +4,7 @@ import { oneOf } from './stages.js';
 /** What guards the data, and the main path of each feature. A unit test checks that the gate stays within its time. */
 const fixed = oneOf(
   'simulation: .*',
-  'acceptance: (upgrade|torture|lost-hosts|standby-lost|hanging-disk|switchover|hold|agent|patroni-switchover|package)',
+  'acceptance: (upgrade|newest|torture|lost-hosts|standby-lost|hanging-disk|switchover|hold|agent|patroni-switchover|package)',
   'contract: native-(archive|from-backup|handover|hazards|network|operations|takeover|without-etcd)',
   'contract: (server-(archive-.*|compare|copy)|restore-safety|recovery-wal|diverged-standby|names-lock)',
   'contract: (agent-promotion|etcd-(lock|restore|rights)|hold-timeout|read-only-endpoint|renew|web-page)',

@@ -152,11 +152,11 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'updates',
-    ['upgrade|first-package|debian-upgrade|os-updates|reboots|two-jobs|host-care'],
+    ['upgrade|first-package|debian-upgrade|os-updates|newest|reboots|two-jobs|host-care'],
     src(
       'setup/update/ setup/debian/ setup/versions operations/upkeep/ cli/setup/hand-over cli/setup/update-setup',
     ),
-    src('domain/operations/jobs cli/operations/cancel'),
+    src('domain/operations/jobs domain/checks/versions cli/operations/cancel'),
     postgres('process/program-copy'),
     ['package/', 'systemd/', 'templates/released/', 'templates/policy-rc.d'],
   ),

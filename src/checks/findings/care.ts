@@ -1,5 +1,6 @@
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { CaChange, HostReport } from '../../domain/operations/upkeep.js';
+import { versionFindings } from '../../domain/checks/versions.js';
 import { isSameName } from '../absence.js';
 import { reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { vanishedProxies } from './proxies.js';
@@ -12,6 +13,7 @@ export function careFindings(facts: Facts): readonly Finding[] {
   return [
     ...postgresFindings(reports),
     ...serviceFindings(hosts.filter(({ name }) => !isOff(name, facts))),
+    ...programFindings(hosts),
     ...sortFindings({ reports, ...(sortOrder && { sortOrder }) }),
     ...changeFindings(caChange, hosts),
     ...(turn === undefined
@@ -71,15 +73,28 @@ function isOff(name: string, facts: Facts): boolean {
 
 const MOST_HOSTS = 10;
 
+function listOf(names: readonly string[]): string {
+  const more = names.length > MOST_HOSTS ? ` and ${names.length - MOST_HOSTS} more` : '';
+  return names.slice(0, MOST_HOSTS).join(', ') + more;
+}
+
+/** Hosts with the same version share a finding. */
+function programFindings(hosts: readonly HostReport[]): readonly Finding[] {
+  const all = hosts.flatMap(({ name, versions = {} }) => versionFindings(name, versions));
+  return [...new Map(all.map((one) => [one.text, one])).values()].map((one) => ({
+    ...one,
+    subject: listOf(all.flatMap(({ text, subject }) => (text === one.text ? subject : []))),
+  }));
+}
+
 function serviceFindings(hosts: readonly HostReport[]): readonly Finding[] {
   const lists = [...new Set(hosts.map(({ old }) => old.join(', ')))].filter(Boolean);
   return lists.map((units) => {
     const names = hosts.flatMap(({ name, old }) => (old.join(', ') === units ? name : []));
-    const more = names.length > MOST_HOSTS ? ` and ${names.length - MOST_HOSTS} more` : '';
     const effect = /pgbouncer|vip/.test(units) ? ', when the clients of PgBouncer may reconnect once' : '';
     return notice(
       'old-code',
-      names.slice(0, MOST_HOSTS).join(', ') + more,
+      listOf(names),
       `these services still run the code from before an update: ${units}`,
       RESTART + effect,
     );

@@ -43,7 +43,7 @@ export const run: Command<'init'> = async (context) => {
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
   const examined = data === '' ? undefined : await examine(system, data, { host, mayReplaceCertificate });
   let settings = '';
-  const steps = [...(await initSteps(given, examined, (text) => (settings = `${text}\n`))), ...last];
+  const steps = [...(await initSteps(given, examined, (text) => (settings += `${text}\n`))), ...last];
   refuseFor(await unreadableEtcdFiles(given, 'database'));
   stdout.write(
     `pgcm will create a PostgreSQL cluster. ${host.name} (${host.address}) is its first host.\n\n${settings}`,

@@ -54,7 +54,9 @@ export const run: Command<'join'> = async (context) => {
     );
   }
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
-  await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness });
+  stdout.write(
+    await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness }),
+  );
   const given = { via, token: parseToken(token), host, system, signal, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';

@@ -134,6 +134,8 @@ export const findingKinds = {
   'mixed-program': { status: 'problem', alert: 'critical' },
   'exposed-program': { status: 'note' },
   'old-code': { status: 'note' },
+  'bad-version': { status: 'note', alert: 'warning', harms: 'spare' },
+  'untested-version': { status: 'note' },
   'builds-differ': { status: 'note', switchover: 'notice' },
   'sort-order': { status: 'problem', alert: 'critical', harms: 'data' },
   'stale-indexes': { status: 'problem', alert: 'warning', harms: 'data' },

@@ -1,3 +1,5 @@
+import type { ProgramVersions } from '../checks/versions.js';
+
 /** What `pgcm upkeep` does as root on each host of `pgcm init` and `pgcm join`, and what it reports. */
 
 /**
@@ -19,6 +21,8 @@ export interface HostReport {
   readonly certificates: readonly CertificateEnd[];
   /** The systemd units whose program or libraries were replaced since their start. */
   readonly old: readonly string[];
+  /** What is installed. Earlier releases do not report it. */
+  readonly versions?: ProgramVersions | undefined;
   /** The last order that the host has carried out, and why that has failed, or ''. */
   readonly answer?: { readonly order: string; readonly problem: string } | undefined;
   /** The last `stageOf` that the host has reached. */

@@ -12,6 +12,8 @@ import { isAbout, trustsCancelled } from '../../setup/certificates/authority-cha
 import { reading } from '../../setup/programs/etcd.js';
 import { places } from '../../setup/places.js';
 import { keepRepositoryKeys, repositoryKeys } from '../../setup/certificates/repository-keys.js';
+import { storedSecrets } from '../../setup/certificates/cluster-secrets.js';
+import { installedVersions } from '../../setup/versions.js';
 import { keyId } from '../../util/crypto/seal.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { completePhase, type ProcessesAtStage } from './ca-phase.js';
@@ -35,7 +37,7 @@ const TURN_WAIT: Milliseconds = 120_000;
 export type Ending = 'done' | 'reconnect';
 
 /**
- * Reports this host's certificates and old code, and does what needs root for the cluster. It ends when nothing is left
+ * Reports this host's certificates, versions and old code, and does what needs root for the cluster. It ends when nothing is left
  * to do, so a host has no further daemon. Everything follows from etcd and the host, so it can be killed at any time.
  */
 export class Upkeep {
@@ -55,10 +57,16 @@ export class Upkeep {
 
   /** @param onReport called when the first report is stored */
   async run(onReport: () => Promise<void>): Promise<Ending> {
-    const { system, say, signal } = this.#host;
+    const { kind, isExternalEtcd, system, say, signal } = this.#host;
     const watching = new AbortController();
     let watch: Promise<void> | undefined;
-    let report = await this.#report(await this.#reports.read(this.#host.name, signal));
+    // Once is enough, because each update of a package starts this service anew.
+    const versions = await installedVersions(system, {
+      etcd: kind !== 'app' && !isExternalEtcd,
+      bouncer: kind !== 'witness',
+      postgres: kind === 'database' ? (await storedSecrets(system))?.postgres : undefined,
+    });
+    let report = await this.#report({ ...(await this.#reports.read(this.#host.name, signal)), versions });
     await onReport();
     // An earlier process may have carried out an order, and ended before its answer.
     this.#see(await this.#host.etcd.getPrefix(operationKeys.operations, signal));

@@ -39,16 +39,17 @@ import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../pro
 export async function initSteps(
   given: InitOptions,
   examined: Examined | undefined,
-  tell?: (settings: string) => void,
+  tell?: (text: string) => void,
 ): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
   const secrets = await findSecrets(given, existing);
-  await requireVersions(system, {
+  const untested = await requireVersions(system, {
     etcd: externalEtcd === undefined,
     bouncer: true,
     postgres: secrets.postgres,
   });
+  if (untested !== '') tell?.(untested);
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
   const { dataDirectory } = secrets.place;

@@ -22,7 +22,7 @@ import {
 } from './join-protocol.js';
 import { hostStore, isRemovedApp, type EtcdAccess } from '../programs/roster.js';
 import type { Tokens } from './tokens.js';
-import { numberOf } from '../versions.js';
+import { numberOf } from '../../domain/checks/versions.js';
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { reading } from '../programs/etcd.js';
 import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';

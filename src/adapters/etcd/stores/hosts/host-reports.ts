@@ -24,6 +24,14 @@ export const hostReport = new StoredRecord<HostReport>(
       name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
       certificates: list(object(certificateEnd), 10, 'The certificates that the host uses.'),
       old: list(id(''), 20, 'The systemd units whose program or libraries were replaced since their start.'),
+      versions: object({
+        postgres: text(32, 'The major version of PostgreSQL.').optional(),
+        pgbouncer: text(32, 'The version of PgBouncer.').optional(),
+        etcd: text(32, 'The version of etcd.').optional(),
+        pgbackrest: text(32, 'The version of pgBackRest.').optional(),
+      })
+        .optional()
+        .meta({ description: 'The installed programs that the host uses. Earlier releases omit it.' }),
       answer: object({
         order: id('The id of the order.'),
         problem: text(1_000, 'Why it has failed. Empty if it has not.'),
@@ -35,6 +43,7 @@ export const hostReport = new StoredRecord<HostReport>(
       keys: list(id(''), 50, "The ids of the host's keys for the record of the backup repository."),
     }),
     'answer',
+    'versions',
   ),
 );
 

@@ -1,0 +1,15 @@
+import { versionTable, type BadVersions } from '../../src/domain/checks/versions.js';
+import { replaceGenerated, table } from './markdown.js';
+
+const describe = ({ from, fixed, why }: BadVersions): string =>
+  `${from === undefined ? 'before' : `from ${from}, and before`} ${fixed}: ${why}`;
+
+/** Fills in the table of versions in docs/install.md. */
+export function withVersionTable(document: string): string {
+  const rows = Object.values(versionTable).map(({ name, tested, bad }) => [
+    name,
+    tested.join(', '),
+    bad.map(describe).join('<br>') || '-',
+  ]);
+  return replaceGenerated(document, 'versions', table([['program', 'tested', 'known to be bad'], ...rows]));
+}

@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { Hosts } from '../../playground/hosts/hosts.js';
+import { createCluster, debianPackage, readmeHosts } from '../../playground/hosts/installed.js';
+import { eventually } from '../support/eventually.js';
+import { patiently, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
+import { bouncerUnits, checkEndpoints, restartPooled } from './installed-endpoints.js';
+import { installFromUnstable } from './next-debian.js';
+
+const patient = { timeoutMs: 300_000 };
+const PACKAGES = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'pgbackrest', 'bubblewrap'];
+
+describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debian unstable', () => {
+  let hosts: Hosts;
+  before(async () => {
+    const pgcm = await debianPackage();
+    hosts = await Hosts.create({ name: 't-newest', release: 'trixie' });
+    for (const [host, address] of Object.entries(readmeHosts)) {
+      await hosts.up(host, address, host === 'pg01' ? undefined : 'pg01');
+      if (host === 'pg01') await installFromUnstable(hosts, host, pgcm, PACKAGES);
+    }
+    await createCluster(hosts, () => undefined);
+  });
+  after(() => hosts.end());
+
+  it('the table of versions has them', async () => {
+    console.log(await hosts.check('pg01', `dpkg-query --show ${PACKAGES.join(' ')}`));
+    assert.doesNotMatch(
+      await untilWell(hosts, 'app1'),
+      /is\s+not\s+tested\s+with/,
+      'If the other tests of this file pass, add the version to src/domain/checks/versions.ts',
+    );
+  });
+
+  it('a backup and a switchover cause no error', async () => {
+    const writers = await Writers.start(hosts, ['app1']);
+    await hosts.check(
+      'pg01',
+      'install -d -o postgres /mnt/shared/backups && pgcm backup setup /mnt/shared/backups --verify-every 0 && pgcm backup now',
+      patient,
+    );
+    await switchOver(hosts, 'pg01');
+    await writers.stopAndCheck();
+    await checkEndpoints(hosts, 'app1');
+  });
+
+  it('a restart of PgBouncer refuses no connection, and lets a transaction end', () =>
+    restartPooled(hosts, 'app1'));
+
+  it('after a restart of each service, clients follow a failover, and no row is lost', async () => {
+    await sql(hosts, 'app1', 'drop table if exists written_on_app1');
+    const writers = await Writers.start(hosts, ['app1']);
+    const lost = await primaryOf(hosts);
+    const other = lost === 'pg01' ? 'pg02' : 'pg01';
+    for (const unit of ['pgcm-etcd', 'pgcm-supervise', 'pgcm-proxy', ...bouncerUnits])
+      await hosts.check(other, `systemctl restart ${unit}`, patient);
+    await untilWell(hosts, 'app1');
+    await hosts.check(lost, `${patiently} pgcm restart ${other}`, patient);
+    await untilWell(hosts, 'app1');
+    await hosts.kill(lost);
+    await eventually(async () => (await primaryOf(hosts).catch(() => lost)) !== lost, {
+      limit: 60_000,
+      every: 500,
+    });
+    await hosts.start(lost);
+    await untilWell(hosts, 'app1');
+    await writers.stopAndCheck('allowed');
+    for (const host of ['app1', other] as const) await checkEndpoints(hosts, host);
+  });
+
+  it('a restore of the cluster brings a dropped table back', async () => {
+    await sql(hosts, 'app1', 'create table orders as select generate_series(1, 100) as id');
+    const time = await sql(hosts, 'app1', 'select now()');
+    await sql(hosts, 'app1', 'drop table orders');
+    await hosts.check('pg01', `${patiently} pgcm restore --to '${time}' --yes`, patient);
+    await untilWell(hosts, 'app1');
+    assert.equal(await sql(hosts, 'app1', 'select count(*) from orders'), '100');
+  });
+
+  it('status names an untested version after an update of its package', async () => {
+    await hosts.check(
+      'pg02',
+      `set -e; mkdir -p later/DEBIAN later/usr/bin
+      printf '%s\\n' 'Package: pgbackrest' 'Version: 9.1' 'Architecture: all' >later/DEBIAN/control
+      printf '#!/bin/sh\\necho pgBackRest 9.1\\n' >later/usr/bin/pgbackrest; chmod 755 later/usr/bin/pgbackrest
+      dpkg-deb --build later; dpkg --install later.deb`,
+    );
+    const { stdout } = await hosts.run('app1', `${patiently} pgcm status --json`);
+    assert.match(stdout, /pg02: pgcm is not tested with pgBackRest 9\.1/);
+  });
+});

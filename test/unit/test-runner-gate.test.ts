@@ -57,7 +57,10 @@ describe('the subjects', () => {
   });
 
   it("let a change to a test's helper run that test", () => {
-    assert.deepEqual(ids(slowAfter('test/acceptance/next-debian.ts')), ['acceptance: debian-upgrade', 'acceptance: newest']);
+    assert.deepEqual(ids(slowAfter('test/acceptance/next-debian.ts')), [
+      'acceptance: debian-upgrade',
+      'acceptance: newest',
+    ]);
   });
 });
 

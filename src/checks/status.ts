@@ -8,6 +8,7 @@ import { obstaclesOf } from './findings/manager.js';
 import { pausedHostFindings } from './findings/paused-hosts.js';
 import type { JournalEntry } from '../domain/operations/operation.js';
 import { vanishedProxies } from './findings/proxies.js';
+import { QUICK_REHEARSAL } from '../domain/checks/rehearsal.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { sleep } from '../util/time/deadline.js';
@@ -104,7 +105,7 @@ async function observeUntilSettled(
 ): Promise<{ readonly facts: Facts; readonly findings: readonly Finding[] }> {
   const [began, date] = [monotonic(), now().getTime()];
   // A single look has the members rehearse now.
-  for (let rehearsalAge = settle > 0 ? 0 : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
+  for (let rehearsalAge = settle > 0 ? QUICK_REHEARSAL : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
     const facts = await observe(sources, { ...timeouts, rehearsalAge }, signal);
     const findings = statusFindings(facts).filter(({ subject }) => !isReserve(subject, facts));
     const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;

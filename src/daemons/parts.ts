@@ -16,6 +16,7 @@ import { EtcdProxyRegistry } from '../adapters/etcd/stores/cluster/proxy-registr
 import { EtcdRouteStore } from '../adapters/etcd/stores/cluster/route-store.js';
 import { EtcdTopologyStore } from '../adapters/etcd/stores/cluster/topology-store.js';
 import type { ClientIdentity } from '../adapters/grpc/client.js';
+import type { ConsoleOptions } from '../adapters/pgbouncer/console-connection.js';
 import { PgBouncer } from '../adapters/pgbouncer/console.js';
 import type { PostgresTls } from '../adapters/postgres/client/login.js';
 import { places, ports } from '../setup/places.js';
@@ -143,6 +144,7 @@ export function bouncersOf(
     | 'pgbouncer-database'
     | 'pgbouncer-timeout'
   >,
+  gate: Pick<ConsoleOptions, 'delaysPackets' | 'log'> = { delaysPackets: false },
 ): readonly PgBouncer[] {
   // `pgbouncerSockets` returns undefined if the lists pgbouncer-socket-dir and pgbouncer-port have incompatible
   // lengths. That cannot happen here, because the config loader rejects such lists.
@@ -157,6 +159,7 @@ export function bouncersOf(
         database: config['pgbouncer-database'],
         timeout: config['pgbouncer-timeout'],
         staysOpen: true,
+        ...gate,
       }),
   );
 }

@@ -61,9 +61,7 @@ export function proxyTrials(
     ways: readonly ClientWay[],
     signal: AbortSignal,
   ): Promise<readonly Failure[]> => {
-    const clients = ways.flatMap(
-      ({ client, isServed, hasClients }) => ((isServed === true || hasClients === true) && client) || [],
-    );
+    const clients = ways.flatMap(({ client, isServed }) => (isServed === true && client) || []);
     if (user === '' || clients.length === 0) return [];
     const closed = await withConnection(
       { ...role, socketDir: primary, timeout: 0 },

@@ -1,3 +1,3 @@
 import type { OptionName } from '../config/options.js';
 
-export type OptionValues = Partial<Record<OptionName, string | number | readonly string[]>>;
+export type OptionValues = Partial<Record<OptionName, string | number | boolean | readonly string[]>>;

@@ -26,7 +26,7 @@ const DATA = '$(echo /var/lib/postgresql/*/pgcm)';
 const RELOAD = `kill -HUP $(head -n 1 ${DATA}/postmaster.pid)`;
 const { app1: APP } = readmeHosts;
 
-/** Drops packets that leave this host, as a firewall would. The hosts have no nftables. */
+/** Drops packets that leave this host, as a firewall would. */
 function firewall(host: ReadmeHost, ...rules: readonly string[]): Pick<Mistake, 'make' | 'undo'> {
   const all = (verb: string): Commands =>
     rules.map((rule) => [host, `ip rule ${verb} ipproto tcp ${rule} blackhole`]);

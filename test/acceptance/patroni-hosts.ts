@@ -10,7 +10,7 @@ const preinstalled: Preinstalled = {
   name: 'patroni',
   packages: [
     ...['patroni', 'python3-etcd', 'etcd-server', 'etcd-client', 'postgresql'],
-    ...['pgbouncer', 'openssl', 'logrotate'],
+    ...['pgbouncer', 'openssl', 'logrotate', 'nftables'],
   ],
 };
 

@@ -129,7 +129,7 @@ export class EndpointHost {
       registration: { ...registration, set: (state) => void (this.state = state) },
       bouncers: [bouncer],
       connections: [bouncer.connections],
-      endpoints: endpointsOf(options, config, abilities, staged),
+      endpoints: endpointsOf(options, config, abilities, this.log, staged),
       replicas: { maxLag: 16_777_216, fallback: this.#fallback },
       hold: {
         probe: {

@@ -99,20 +99,24 @@ describe("PgBouncer's console", () => {
       await eventually(async () => (await slowServers()) === 2);
       await writer.query('COMMIT');
       await reading;
-      await as({ loginWait: 10_000 }).pause(['slow'], soon());
+      await as({ loginWait: 10_000 }).untilNoLogins(['slow'], soon());
+      await bouncer.pause(['slow'], soon());
       await bouncer.resume(soon());
       assert.equal((await writer.query('SELECT 1')).rowCount, 1);
     }));
 
   it('a login that hangs does not prevent a pause', () =>
     duringLogin(60, async () => {
+      await bouncer.untilNoLogins('all', AbortSignal.timeout(10_000));
       await bouncer.pause('all', AbortSignal.timeout(10_000));
       assert.equal(await bouncer.resume(soon()), 'resumed');
     }));
 
   it('a pause does not wait for logins to databases that are not being paused', () =>
     duringLogin(60, async () => {
-      await as({ loginWait: 60_000 }).pause(['app'], AbortSignal.timeout(10_000));
+      const limit = AbortSignal.timeout(10_000);
+      await as({ loginWait: 60_000 }).untilNoLogins(['app'], limit);
+      await bouncer.pause(['app'], limit);
       assert.equal(await bouncer.resume(soon()), 'resumed');
     }));
 

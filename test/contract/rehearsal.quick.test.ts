@@ -100,6 +100,28 @@ describe('what a standby tries on itself', () => {
     await primary.ask(`DROP ROLE clerk; ALTER DATABASE "the shop" RESET ALL; DROP EXTENSION hstore`);
   });
 
+  it('finds a locale that a column needs, and the files of dictionaries', async () => {
+    await primary.ask(`
+      CREATE SCHEMA "a shop"; SET LOCAL search_path = "a shop";
+      CREATE COLLATION "it's" (locale = 'C.utf8'); CREATE COLLATION unused (locale = 'C.utf8');
+      CREATE TABLE people (name text COLLATE "it's", town text COLLATE "de-x-icu");
+      CREATE TEXT SEARCH DICTIONARY words (TEMPLATE = synonym, SYNONYMS = synonym_sample);
+      CREATE TEXT SEARCH DICTIONARY terms (TEMPLATE = thesaurus, DictFile = thesaurus_sample, Dictionary = english_stem);
+      CREATE TEXT SEARCH DICTIONARY forms (TEMPLATE = ispell, DictFile = ispell_sample, AffFile = ispell_sample, StopWords = english);
+      CREATE EXTENSION unaccent`);
+    assert.equal(await found(), '');
+    await primary.ask(`
+      UPDATE pg_collation SET collcollate = 'xx_XX.utf8', collctype = 'xx_XX.utf8' WHERE oid >= 16384;
+      UPDATE pg_ts_dict SET dictinitoption = replace(dictinitoption, '_sample', '') WHERE oid >= 16384`);
+    assert.deepEqual((await found()).split('\n'), [
+      `library postgres: the collation "a shop"."it's" cannot load its locale xx_XX.utf8`,
+      ...['ispell.affix', 'ispell.dict', 'synonym.syn', 'thesaurus.ths'].map(
+        (file) => `library postgres: the dictionary file tsearch_data/${file} is missing or unreadable`,
+      ),
+    ]);
+    await primary.ask('DROP SCHEMA "a shop" CASCADE');
+  });
+
   it('finds what only a promotion needs', async () => {
     const { stateDirectory } = standby.options;
     chmodSync(stateDirectory, 0o500);
@@ -272,9 +294,7 @@ describe('the way of the clients', () => {
         await primary.ask('CREATE ROLE owner LOGIN');
         for (const database of ['alias', 'the shop']) await (await server.connect(database)).end();
       });
-      const waysNow = () => server.bouncer.ways('127.0.0.1', 1, never);
-      await eventually(async () => (await waysNow()).every(({ hasClients }) => hasClients === undefined));
-      const ways = await waysNow();
+      const ways = await server.bouncer.ways('127.0.0.1', 1, never);
       const tls = { mode: 'prefer', ca: certificates.ca, cert: '', key: '' };
       assert.deepEqual(ways, [
         { port, tls, client: { user: 'owner', database: 'postgres' }, isServed: true },

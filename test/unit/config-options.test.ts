@@ -224,6 +224,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'probe-interval': '2s',
   'probe-keep-connection': 'false',
   'hold-timeout': '45s',
+  'delay-packets': 'true',
   'destroy-sockets': 'false',
   'checkpoint-timeout': '7s',
   'no-checkpoint': 'true',

@@ -82,6 +82,16 @@ describe('the pause manager', () => {
     assert.equal(log.of(events.pgbouncerPauseExpired).length, 1);
   });
 
+  it('waits for logins before the PAUSE, and then gives open transactions their whole time', async () => {
+    Object.assign(bouncers[0], { untilNoLogins: () => sleep(250, never), openTransactions: 1 });
+    const pausing = pause(300, 10_000);
+    await sleep(200, never);
+    assert.deepEqual(paused(), [false, true]);
+    await sleep(200, never);
+    bouncers[0].endTransaction();
+    await pausing;
+  });
+
   it('resumes every PgBouncer if one of them cannot be paused', async () => {
     bouncers[1].openTransactions = 1;
     await assert.rejects(pause(50, 10_000), (error) => hasCode(error, 'timed-out'));
@@ -242,6 +252,19 @@ describe('the pause manager', () => {
     await running;
     await assert.rejects(pause(1_000, 'never'), (error) => hasCode(error, 'unavailable'));
     assert.deepEqual(paused(), [false, false]);
+  });
+
+  it('holds that fail again and again do not count as expired, and log one error', async () => {
+    await sleep(10, never);
+    for (const bouncer of bouncers) bouncer.stop();
+    for (let round = 0; round < 5; round++) {
+      await assert.rejects(pauses.hold('hold', { timeout: 'none', endsAt: Infinity }, old, never));
+      await sleep(1_000, never);
+    }
+    for (const bouncer of bouncers) bouncer.start();
+    await eventually(() => !pauses.paused);
+    assert.deepEqual([log.of(events.pgbouncerPauseExpired).length, pauses.expired.of('hold')], [0, 0]);
+    assert.equal(log.of(events.pgbouncerError).length, 1);
   });
 
   it('logs only once that it cannot end an expired pause', async () => {

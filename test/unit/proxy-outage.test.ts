@@ -73,6 +73,22 @@ describe("PgBouncer's limit for a wait", () => {
     assert.equal(bouncer.commands.filter((command) => command.startsWith('SET')).length, 4);
   });
 
+  it('returns although the first SET fails', async () => {
+    assert.equal(await limitAfter(600), '0');
+    bouncer.freeze();
+    outage.isOn.set(false);
+    await sleep(8_000, never);
+    bouncer.thaw();
+    assert.equal(await limitAfter(6_000), '120');
+  });
+
+  it('is lifted although the first attempt fails', async () => {
+    bouncer.freeze();
+    await sleep(3_000, never);
+    bouncer.thaw();
+    assert.equal(await limitAfter(2_000), '0');
+  });
+
   it('stays lifted if the next outage follows soon', async () => {
     for (const isOn of [false, true]) {
       await sleep(1_000, never);

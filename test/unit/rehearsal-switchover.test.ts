@@ -46,6 +46,20 @@ describe('the rehearsal before a switchover', () => {
     assert.deepEqual(leftovers(cluster), nothing);
   });
 
+  it('does not refuse for a file that the primary lacks too, in whichever database it has noticed that', async () => {
+    cluster.nodeFailures = (member) => [
+      { part: 'library', member, about: `db_${member}`, why: 'no postgis' },
+    ];
+    assert.equal((await run()).status, 0);
+  });
+
+  it('says so if the target could not rehearse', async () => {
+    cluster.nodeFailures = (node) => (node === 'pg02' ? assert.fail('too slow') : []);
+    const context = cluster.context();
+    assert.deepEqual(await examine(context, never, 0), []);
+    assert.ok(context.findings.some(({ kind, subject }) => kind === 'not-rehearsed' && subject === 'pg02'));
+  });
+
   it('does not refuse for a failure that the administrator has just removed', async () => {
     stored([shutOut('pg02')]);
     assert.equal((await run()).status, 0);
@@ -217,7 +231,7 @@ describe('the rehearsal in the status', () => {
       why: 'no postgis',
     });
     cluster.nodeFailures = (node) => (node === 'pg02' ? [lacks(node)] : []);
-    assert.match(String(await found()), /^forbids: pg02: functions in the database shop fail/);
+    assert.match(String(await found()), /^forbids: pg02: tables or functions in the database shop fail/);
     cluster.nodeFailures = (node) => [lacks(node)];
     assert.deepEqual(
       (await found()).map((text) => text.slice(0, 6)),

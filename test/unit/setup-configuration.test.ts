@@ -52,8 +52,8 @@ describe('the files that pgcm init and pgcm join write', () => {
   });
 
   for (const [kind, config, count] of [
-    ['a database host', databaseHostConfig(host, place, etcdAccess(endpoints)), 12],
-    ['an application host', appHostConfig(host, 5432, etcdAccess(endpoints)), 5],
+    ['a database host', databaseHostConfig(host, place, etcdAccess(endpoints)), 13],
+    ['an application host', appHostConfig(host, 5432, etcdAccess(endpoints)), 6],
   ] as const) {
     it(`the configuration of ${kind} explains its choices, and they show the values that are in effect`, async () => {
       const choice = /^(# \S.*\n)#(?=[a-z-]+ = )/gm;
@@ -75,6 +75,14 @@ describe('the files that pgcm init and pgcm join write', () => {
       );
     assert.deepEqual(linesFor(newSecrets('17', place)), Array(2).fill('replica-fallback = "primary"'));
     assert.deepEqual(linesFor({}), Array(2).fill('#replica-fallback = "none"'));
+  });
+
+  it('only the hosts of a new cluster change their firewall', () => {
+    const areOn = (cluster: object): readonly boolean[] =>
+      [databaseHostConfig(host, place, {}, cluster), appHostConfig(host, 5432, {}, cluster)].map((text) =>
+        /^delay-packets = true$/m.test(text),
+      );
+    assert.deepEqual([...areOn(newSecrets('17', place)), ...areOn({})], [true, true, false, false]);
   });
 
   it('an update of etcd-endpoints leaves the rest of the configuration file unchanged', () => {

@@ -401,7 +401,7 @@ describe('the step `verify`', () => {
       Object.assign(stage.api(name), { rehearse });
     }
     await stage.run(verify);
-    assert.deepEqual([asked, stage.state.findings], [['pg01 0', 'pg02 0'], []]);
+    assert.deepEqual([asked, stage.state.findings], [['pg01 1', 'pg02 1'], []]);
   });
 
   it('refuses a new failure that only a proxy finds', async () => {

@@ -163,7 +163,7 @@ export const subjects: readonly Subject[] = [
   subject('packages', ['package|npm-package|lintian|pgbouncer-backport'], 'package/', 'scripts/package/'),
   subject(
     'status',
-    ['status|native-status|(native-)?notify|mistakes|http|(monitoring|web)-.*'],
+    ['status|native-status|(native-)?notify|mistakes|many-databases|http|(monitoring|web)-.*'],
     src(
       'checks/ domain/checks/ cli/status/ cli/report/ notify/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
     ),

@@ -111,7 +111,9 @@ function observers(node: Partial<NodeService>, unary: Unary): Handlers {
       return inspectResponse.encode(may === 'everything' ? found : withoutSql(found)) as object;
     }),
     unlogged_tables: unary('unlogged_tables', anyMessage, async (_request, signal, call) => {
-      const found = await serviceWith(node, 'unloggedTables', call).unloggedTables(signal);
+      const found = await withinCallerTimeout(call, signal, (on) =>
+        serviceWith(node, 'unloggedTables', call).unloggedTables(on),
+      );
       return unloggedTablesResponse.encode(found) as object;
     }),
     rehearse: unary('rehearse', rehearseRequest, async ({ maxAge }, signal, call) => {

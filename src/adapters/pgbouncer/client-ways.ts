@@ -32,11 +32,8 @@ export async function waysTo(
   const ways = (await console.ask('SHOW POOLS', signal)).flatMap(({ database: name, user, ...pool }) => {
     const { port, database, force_user: forced } = databases.get(name) ?? {};
     const client = { user: textOf(forced) || textOf(user), database: textOf(database) };
-    const has = (...columns: readonly string[]): boolean =>
-      columns.some((column) => Number(pool[column]) > 0);
-    const isServed = has('sv_active', 'sv_idle', 'sv_used');
-    const clients = has('cl_active', 'cl_waiting') && { hasClients: true };
-    return port === undefined ? [] : { port: Number(port), tls, client, isServed, ...clients };
+    const isServed = ['sv_active', 'sv_idle', 'sv_used'].some((column) => Number(pool[column]) > 0);
+    return port === undefined ? [] : { port: Number(port), tls, client, isServed };
   });
   if (ways.length > 0) return ways;
   const ports = new Set([...databases.values()].map(({ port }) => Number(port)));

@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../../domain/errors.js';
+import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
@@ -29,6 +30,9 @@ export interface ConsoleOptions {
   readonly loginWait?: Milliseconds;
   /** For daemons: an idle connection stays open, because PgBouncer logs each login. */
   readonly staysOpen?: boolean;
+  /** With false, `resume` does without `LoginGate`. The proxy passes its option delay-packets. */
+  readonly delaysPackets?: boolean;
+  readonly log?: Log;
 }
 
 export type ConsoleRow = Record<string, unknown>;

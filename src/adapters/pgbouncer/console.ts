@@ -23,6 +23,7 @@ import type { Dialect } from './dialect.js';
 import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
 import { ConfigLoader } from './loading/config-loader.js';
+import { LoginGate } from './pausing/login-gate.js';
 import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
@@ -59,6 +60,7 @@ export class PgBouncer implements Bouncer {
   readonly loader: ConfigLoader;
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
+  readonly #gate: LoginGate | undefined;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
   /** Resolves when a failed PAUSE has been undone. */
@@ -67,6 +69,7 @@ export class PgBouncer implements Bouncer {
   constructor(options: ConsoleOptions) {
     this.#options = options;
     this.#console = new ConsoleClient(options);
+    this.#gate = options.delaysPackets === false ? undefined : new LoginGate(this.#console, options);
     this.loader = new ConfigLoader(this.#console);
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
@@ -92,7 +95,6 @@ export class PgBouncer implements Bouncer {
     // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME for that earlier PAUSE could also end
     // this new pause.
     await this.#undoing;
-    await this.#untilNoLogins(scope, signal);
     this.#paused = scope;
     const commands = pauseCommands(scope);
     const progress = { sent: false, answered: false };
@@ -102,6 +104,7 @@ export class PgBouncer implements Bouncer {
       );
       progress.answered = true;
       await this.#untilDrained(scope, signal);
+      this.#gate?.prepare();
     } catch (error) {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
       const isRefused = commands.length === 1 && !progress.answered && hasCode(error, 'refused');
@@ -112,28 +115,19 @@ export class PgBouncer implements Bouncer {
     }
   }
 
-  /**
-   * Waits briefly until PgBouncer has finished its logins to PostgreSQL. PAUSE would interrupt these logins, and
-   * PgBouncer would then reject queries after the pause. See docs/developers/architecture.md.
-   */
-  async #untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    const isLoggingIn = (pool: ConsoleRow): boolean =>
-      this.#isIn(scope, pool) && this.#number(pool, 'sv_login') > 0;
-    await this.#untilNone('SHOW POOLS', isLoggingIn, signal);
+  untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    return this.#untilNone((server) => this.#isIn(scope, server) && server['state'] === 'new', signal);
   }
 
-  async #untilNone(
-    command: string,
-    isLogin: (row: ConsoleRow) => boolean,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #untilNone(isLogin: (server: ConsoleRow) => boolean, signal: AbortSignal): Promise<void> {
     try {
       await runWithDeadline(
         'waiting for logins',
         this.#options.loginWait ?? LOGIN_WAIT,
         signal,
         async (on) => {
-          while ((await this.#console.ask(command, on)).some(isLogin)) await sleep(LOGIN_CHECK_INTERVAL, on);
+          while ((await this.#console.ask('SHOW SERVERS', on)).some(isLogin))
+            await sleep(LOGIN_CHECK_INTERVAL, on);
         },
       );
     } catch (error) {
@@ -157,6 +151,7 @@ export class PgBouncer implements Bouncer {
     await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
       this.#pauseWithoutWaiting(command, on),
     );
+    this.#gate?.prepare();
   }
 
   /**
@@ -177,7 +172,18 @@ export class PgBouncer implements Bouncer {
     }
   }
 
-  async resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
+  /** See `PgBouncerConnections.pauseAtOnce`. */
+  async holdAtOnce(signal: AbortSignal): Promise<void> {
+    this.#paused = 'all';
+    await this.connections.pauseAtOnce(signal);
+    this.#gate?.prepare();
+  }
+
+  resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
+    return this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
+  }
+
+  async #resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
     const lifted: string[] = [];
     const lift = async (command: string): Promise<void> => {
       if (await this.#lift(command, signal)) lifted.push(command);
@@ -208,7 +214,7 @@ export class PgBouncer implements Bouncer {
     // to a lost primary has no TLS yet, so it does not delay a failover.
     const isShakingHands = (server: ConsoleRow): boolean =>
       server['state'] === 'new' && Boolean(server['tls']);
-    await this.loader.reload(() => this.#untilNone('SHOW SERVERS', isShakingHands, signal), signal);
+    await this.loader.reload(() => this.#untilNone(isShakingHands, signal), signal);
   }
 
   async setting(name: string, signal: AbortSignal): Promise<string> {
@@ -244,12 +250,11 @@ export class PgBouncer implements Bouncer {
    * - Once anybody has run WAIT_CLOSE, PgBouncer 1.18 and 1.24 answer every PAUSE at once.
    */
   async #untilDrained(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    const inUse = (row: ConsoleRow): number =>
-      this.#number(row, 'sv_active') + this.#number(row, 'sv_tested');
+    const isInUse = (server: ConsoleRow): boolean =>
+      this.#isIn(scope, server) && ['active', 'tested'].includes(this.#text(server, 'state') ?? '');
+    // With many roles, SHOW POOLS has far more rows.
     const isDrained = async (): Promise<boolean> =>
-      !(await this.#console.ask('SHOW POOLS', signal)).some(
-        (row) => this.#isIn(scope, row) && inUse(row) > 0,
-      );
+      !(await this.#console.ask('SHOW SERVERS', signal)).some(isInUse);
     const what = `PgBouncer at ${this.name}: waiting for open transactions`;
     await until(isDrained, { what, every: DRAIN_CHECK_INTERVAL }, signal);
   }
@@ -272,8 +277,8 @@ export class PgBouncer implements Bouncer {
     }
   }
 
-  #isIn(scope: PauseScope, pool: ConsoleRow): boolean {
-    return scope === 'all' || scope.includes(this.#text(pool, 'database') ?? '');
+  #isIn(scope: PauseScope, row: ConsoleRow): boolean {
+    return scope === 'all' || scope.includes(this.#text(row, 'database') ?? '');
   }
 
   #database(row: ConsoleRow): BouncerDatabase {

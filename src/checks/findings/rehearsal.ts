@@ -132,8 +132,8 @@ function wordsFor(
     case 'library':
       return {
         kind: 'library-missing',
-        text: `functions in the database ${databases} fail on this member: ${why}`,
-        wayOut: "install the extension's package on this member",
+        text: `tables or functions in the database ${databases} fail on this member: ${why}`,
+        wayOut: 'install it on this member; PostgreSQL may see a new locale only after a restart',
       };
     case 'replication':
       return {
@@ -247,6 +247,7 @@ export function rehearsalFindings(facts: Facts, target: string | undefined): rea
     ...describeFailures(blocking).map(({ kind, subject, text, wayOut }) =>
       finding(kind, subject, text, wayOut),
     ),
+    ...unproven(facts).filter(({ subject }) => subject === target),
     ...describeFailures(others).map(({ kind, subject, text, wayOut }) => notice(kind, subject, text, wayOut)),
   ].slice(0, 2 * MOST_FINDINGS);
 }

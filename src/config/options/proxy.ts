@@ -79,6 +79,16 @@ export const proxyOptions = {
       'ttl setting of Patroni. If pgcm does not know how long the cluster manager needs, "auto" means 30s. ' +
       'If silence-timeout is raised, "auto" grows by as much.',
   }),
+  'delay-packets': option({
+    kind: boolean(),
+    default: false,
+    commands: ['proxy'],
+    explain:
+      'After a pause or a hold, delays new statements until PgBouncer has logged in to PostgreSQL again. Otherwise, ' +
+      'PgBouncer can refuse them with "server login has been failing". The proxy adds a table to nftables that drops ' +
+      'their packets for at most 2.8s, and TCP sends them again. This needs the program nft and the capability ' +
+      'CAP_NET_ADMIN. The hosts of a cluster that pgcm init creates have it turned on.',
+  }),
   'destroy-sockets': option({
     kind: boolean(),
     default: true,

@@ -1,4 +1,5 @@
 import type { ConfigOf } from '../../config/options.js';
+import type { Log } from '../../domain/log.js';
 import type { Endpoint, EndpointName } from '../../domain/routing/endpoints.js';
 import type { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
 import { PgBouncer } from '../../adapters/pgbouncer/console.js';
@@ -17,6 +18,7 @@ export function endpointsOf(
   config: ConfigOf<'proxy'>,
   pooled: PgBouncerIni,
   abilities: BouncerAbilities,
+  log: Log,
   staged?: StagedFiles,
 ): EndpointParts & { readonly session: { readonly bouncer: PgBouncer } | undefined } {
   const timeout = config['pgbouncer-timeout'];
@@ -35,6 +37,8 @@ export function endpointsOf(
       database: config['pgbouncer-database'],
       timeout,
       staysOpen: true,
+      delaysPackets: config['delay-packets'],
+      log,
     });
     const options = { endpoint: name, port, derive, pooled, abilities, timeout };
     return {

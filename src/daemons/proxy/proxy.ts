@@ -34,7 +34,7 @@ import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
-  const bouncers = bouncersOf(config);
+  const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
   const abilities = new BouncerAbilities(bouncers);
   const staged = stagedFiles(config['pgbouncer-timeout'], log);
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
@@ -47,7 +47,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const vitals = new Vitals();
   const running = await version(signal);
   const toPostgres = await postgresTls(config);
-  const endpoints = endpointsOf(config, bouncerConfig, abilities, staged);
+  const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
   const { daemon, choosing, silence } = wireProxy(config, {

@@ -13,7 +13,7 @@ import type { Milliseconds } from '../time.js';
  * - `route`: a proxy writes and loads the configuration of its PgBouncer.
  * - `pool`: PostgreSQL would admit the role of a pool again.
  * - `database`: a member logs in to one of its own databases.
- * - `library`: a member has the libraries that the functions of a database need.
+ * - `library`: a member has the libraries, locales and dictionary files that a database needs.
  * - `replication`: a member opens a replication connection to another one.
  * - `promotion`: a standby has the files and settings that a primary needs.
  * - `etcd`: a host reaches etcd without the host of the primary.
@@ -42,7 +42,9 @@ export interface Failure {
 
 /** Whether the same thing has failed, perhaps on another member. */
 export function isSameFailure(one: Failure, other: Failure): boolean {
-  const isByText = one.part === 'library' || (one.part === 'database' && one.about === '');
+  // A host lacks a file for all its databases, also for those that it has not tried yet.
+  if (one.part === 'library') return other.part === 'library' && one.why === other.why;
+  const isByText = one.part === 'database' && one.about === '';
   return one.part === other.part && one.about === other.about && (!isByText || one.why === other.why);
 }
 
@@ -87,7 +89,6 @@ export interface ClientWay {
   readonly client?: { readonly user: string; readonly database: string } | undefined;
   /** Whether PgBouncer has a connection to the primary for this client now. */
   readonly isServed?: boolean;
-  readonly hasClients?: boolean;
 }
 
 /** What a proxy can try. The methods throw only if the signal is aborted, except for `ways` and `proxies`. */
@@ -104,8 +105,11 @@ export interface ProxyTrials {
   proxies(signal: AbortSignal): Promise<number>;
 }
 
-/** How much of its databases a member tries in one round. */
-export type Extent = 'some' | 'all';
+/** How much of its databases a member tries in one round: a regular one, one for the status, or one for a switchover. */
+export type Extent = 'some' | 'more' | 'all';
+
+/** With this `maxAge`, a member rehearses now, but quickly. With 0, it takes the time for all its databases. */
+export const QUICK_REHEARSAL: Milliseconds = 1;
 
 /** What a member can try. The methods throw only if the signal is aborted. */
 export interface MemberTrials {

@@ -57,6 +57,12 @@ export interface Bouncer {
   pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
 
   /**
+   * Waits briefly for the logins to PostgreSQL that a PAUSE would interrupt: see docs/developers/architecture.md. Clients
+   * work meanwhile, so call this before the time limit for `pause` begins.
+   */
+  untilNoLogins?(scope: PauseScope, signal: AbortSignal): Promise<void>;
+
+  /**
    * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer
    * is already paused, or if a database does not exist. On an abort or a timeout, this method first cancels the pause
    * and then throws. So PgBouncer does not stay paused.

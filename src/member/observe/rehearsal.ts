@@ -78,12 +78,12 @@ export class MemberRehearser implements Service {
     });
   }
 
-  /** Returns the last result if it began within `maxAge`. Otherwise rehearses now, with all databases. */
+  /** Returns the last result if it began within `maxAge`. Otherwise rehearses now: see `QUICK_REHEARSAL`. */
   result(maxAge: Milliseconds, signal: AbortSignal): Promise<MemberRehearsal> {
     if (!this.#runs(this.#options.member)) return Promise.resolve(NOTHING);
     if (monotonic() - this.#triedAt < maxAge && this.#options.diskFault?.() === undefined)
       return Promise.resolve(this.#result);
-    this.#extent = 'all';
+    if (this.#extent !== 'all') this.#extent = maxAge === 0 ? 'all' : 'more';
     return this.#ask(signal);
   }
 

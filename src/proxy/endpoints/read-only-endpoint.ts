@@ -12,7 +12,7 @@ import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
-  readonly bouncer: Pick<Bouncer, 'name' | 'pause' | 'hold' | 'resume'>;
+  readonly bouncer: Pick<Bouncer, 'name' | 'untilNoLogins' | 'pause' | 'hold' | 'resume'>;
   readonly routes: Latest<RouteState>;
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly views: Pick<RouteViews, 'of'>;
@@ -61,7 +61,9 @@ export class ReadOnlyEndpoint implements Service {
     const { bouncer } = this.#options;
     this.#told = 'paused';
     const what = `PAUSE on ${bouncer.name}, which waits for open transactions`;
-    const pause = runWithDeadline(what, timeout, signal, (on) => bouncer.pause('all', on));
+    const pause = Promise.resolve(bouncer.untilNoLogins?.('all', signal)).then(() =>
+      runWithDeadline(what, timeout, signal, (on) => bouncer.pause('all', on)),
+    );
     this.#pause = pause.catch(() => undefined);
     // A PgBouncer that is down has no clients, and must not prevent a switchover.
     await pause.catch((error: unknown) => {

@@ -43,7 +43,8 @@ export class Outage implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (!this.isOn.value) await this.isOn.changed(undefined, signal);
+      // Limits that could not be restored are tried again.
+      if (!this.isOn.value && this.#usual.size === 0) await this.isOn.changed(undefined, signal);
       // Beside the PAUSE, each command would need a login of its own, and that would delay the pause.
       await sleep(FIRST_DELAY, signal);
       while (this.isOn.value && !(signal as { aborted: boolean }).aborted) {
@@ -75,8 +76,8 @@ export class Outage implements Service {
   async #restore(): Promise<void> {
     await this.#onAll(async (bouncer, signal) => {
       for (const [name, value] of this.#usual.get(bouncer) ?? []) await bouncer.set(name, value, signal);
+      this.#usual.delete(bouncer);
     });
-    this.#usual.clear();
   }
 
   async #onAll(work: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>): Promise<void> {

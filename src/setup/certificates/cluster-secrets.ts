@@ -43,6 +43,8 @@ export const clusterSecrets = z.looseObject({
   bouncer: bouncerAccess.optional(),
   /** The option replica-fallback of each new host. The clusters of earlier releases lack it. */
   replicaFallback: z.enum(['none', 'primary']).optional(),
+  /** The same for the option delay-packets. */
+  delayPackets: z.boolean().optional(),
   passwords: z.looseObject({
     /** The password of the role `replicator`. Members connect to each other with this role. */
     standby: password,
@@ -96,6 +98,7 @@ export function newSecrets(postgres: string, place: Place): ClusterSecrets {
     postgres,
     place,
     replicaFallback: 'primary',
+    delayPackets: true,
     passwords: { standby: newPassword(), proxy: newPassword(), app: newPassword() },
   };
 }

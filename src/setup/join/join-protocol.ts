@@ -80,6 +80,7 @@ export const appAnswer = z.object({
   port: z.number().int(),
   passwords: clusterSecrets.shape.passwords.omit({ standby: true }),
   replicaFallback: clusterSecrets.shape.replicaFallback,
+  delayPackets: clusterSecrets.shape.delayPackets,
   endpoints,
   namespace,
 });

@@ -150,6 +150,7 @@ async function admit(
     passwords: { proxy, app },
     port: secrets.place.port,
     replicaFallback: secrets.replicaFallback,
+    delayPackets: secrets.delayPackets,
     endpoints,
     namespace,
   };

@@ -32,6 +32,10 @@ export const choices: readonly (readonly [OptionName, string])[] = [
     'With "primary", readers use the primary while no standby is healthy. With "none", they get errors.',
   ],
   [
+    'delay-packets',
+    'Right after a pause, a rule in nftables delays the statements that PgBouncer could refuse.',
+  ],
+  [
     'route-allow',
     'Clients are sent only to these networks, for example ["10.0.0.0/24"]. An empty list allows all.',
   ],

@@ -35,10 +35,12 @@ const proxy = (port: number): OptionValues => ({
 
 const section = (title: string, settings: OptionValues): string => toToml(settings, `# ${title}\n`);
 
-type ClusterChoices = Pick<ClusterSecrets, 'replicaFallback'>;
+type ClusterChoices = Pick<ClusterSecrets, 'replicaFallback' | 'delayPackets'>;
 
-const chosenBy = ({ replicaFallback }: ClusterChoices): OptionValues =>
-  replicaFallback === undefined ? {} : { 'replica-fallback': replicaFallback };
+const chosenBy = ({ replicaFallback, delayPackets }: ClusterChoices): OptionValues => ({
+  ...(replicaFallback !== undefined && { 'replica-fallback': replicaFallback }),
+  ...(delayPackets !== undefined && { 'delay-packets': delayPackets }),
+});
 
 export function databaseHostConfig(
   { name, address }: Host,

@@ -19,7 +19,7 @@ export class PgBouncerSessions implements SessionControl {
   }
 
   hold(signal: AbortSignal): Promise<void> {
-    return this.#bouncer.connections.pauseAtOnce(signal);
+    return this.#bouncer.holdAtOnce(signal);
   }
 
   async sessions(signal: AbortSignal): Promise<readonly number[]> {

@@ -32,6 +32,8 @@ export interface ActivePause {
   readonly isStrict: boolean;
   /** For each PgBouncer, the databases that pointed to the primary when the pause began. */
   readonly ledBefore: Map<Bouncer, ReadonlySet<string>>;
+  /** The PAUSE has failed, and so has the RESUME after it. The pause remains only to repeat that RESUME. */
+  readonly hasFailed?: true;
   /** Whether the PAUSE has succeeded, and no RESUME has begun. */
   complete: boolean;
 }

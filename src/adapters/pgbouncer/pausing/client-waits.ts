@@ -80,8 +80,8 @@ export class ClientWaits {
     // On a busy PgBouncer, an earlier sample has seen the oldest client, so the RESUME is not delayed.
     if (!this.#knowsOldest(bouncer)) await this.#sample(bouncer, TIMEOUT_BEFORE_RESUME);
     const last = this.#samples.get(bouncer);
-    const resumedAt = monotonic();
     await resume();
+    const resumedAt = monotonic();
     if (last?.clientsWaiting === 0) return;
     if (last !== undefined) this.#longest = Math.max(this.#longest, last.longestWait + resumedAt - last.at);
     this.#watches.push(this.#watch(bouncer, resumedAt));

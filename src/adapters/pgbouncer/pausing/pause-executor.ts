@@ -109,6 +109,7 @@ export class PauseExecutor {
     }
     await inLanes(bouncers, bouncers.length, signal, async (bouncer, on) => {
       await note(bouncer, on);
+      await bouncer.untilNoLogins?.(scope, on);
       // PgBouncer blocks new statements as soon as it receives PAUSE, even while transactions are still open. Clients
       // must not wait beyond `endsAt`, so PAUSE must time out by then.
       // PAUSE usually times out because of open transactions, so the error message mentions them. But PAUSE also times

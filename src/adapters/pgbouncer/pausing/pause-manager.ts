@@ -66,6 +66,8 @@ const API = 'api';
  */
 const CHECK_INTERVAL: Milliseconds = 250;
 
+const ENDING = 'ending a pause';
+
 /** Constructing an Error is slow. So this error is created in advance, and not while clients are waiting. */
 const INTERRUPTED = new PgcmError('aborted', 'the check of the paused PgBouncers was interrupted');
 
@@ -271,6 +273,7 @@ export class PauseManager implements Service {
     const { hasStrict } = this.#active;
     this.#active.markIncomplete();
     await this.#executor.resumeAll(!hasStrict, signal);
+    this.#problems.settle(ENDING);
     this.#active.clear();
     this.pausing.set(false);
     clearTimeout(this.#nextCheck);
@@ -325,7 +328,7 @@ export class PauseManager implements Service {
       await this.#resumeAll(new AbortController().signal);
       return error;
     } catch (failure) {
-      this.#active.put({ ...pause, endsAt: monotonic() });
+      this.#active.put({ ...pause, endsAt: monotonic(), hasFailed: true });
       const code = error instanceof PgcmError ? error.code : 'internal';
       const message =
         `${describeError(error)}. The RESUME after this error failed, too: ${describeError(failure)}. ` +
@@ -337,36 +340,34 @@ export class PauseManager implements Service {
   /** Ends an expired pause. Retries until it succeeds, because leaving clients paused would cause an outage. */
   async #expire(pause: ActivePause): Promise<void> {
     const { reason } = pause;
-    let isLogged = false;
-    await this.#retry('ending an expired pause', { min: 100, max: 1_000 }, this.#lifetime, (signal) => {
+    let shouldLog = pause.hasFailed !== true;
+    await this.#retry(ENDING, { min: 100, max: 1_000 }, this.#lifetime, (signal) => {
       this.#interruptCheck();
       return this.#enqueue(async () => {
         // While this call waited in the queue, the pause may have ended, or a new pause may have replaced it.
         if (this.#active.get(reason) !== pause) return;
-        if (!isLogged) {
+        if (shouldLog) {
           this.expired.add(kindOfPause(reason));
           const text = 'the time limit of this pause has passed, so pgcm lets the clients continue';
           this.#log.warn(events.pgbouncerPauseExpired, { reason }, text);
         }
-        isLogged = true;
+        shouldLog = false;
         await this.#end(reason, signal);
       });
     });
   }
 
-  async #retry<T>(
+  #retry<T>(
     tried: string,
     backoff: Parameters<typeof retryForever>[1],
     signal: AbortSignal,
     work: (signal: AbortSignal) => Promise<T>,
   ): Promise<{ readonly value: T } | undefined> {
-    const result = await retryForever(work, backoff, signal, (thrown, retryIn) => {
+    return retryForever(work, backoff, signal, (thrown, retryIn) => {
       const error = describeError(thrown);
       if (this.#problems.isNew(tried, error))
         this.#log.error(events.pgbouncerError, { tried, error, retry_in: formatDuration(retryIn) });
     });
-    this.#problems.settle(tried);
-    return result;
   }
 
   #scheduleCheck(ms: Milliseconds): void {

@@ -59,10 +59,8 @@ export class PostgresDoctor implements Doctor {
     };
   }
 
-  unloggedTables(signal: AbortSignal): Promise<UnloggedTables> {
-    return this.#questions.ask('the unlogged tables', signal, async (on) =>
-      unloggedTables(await this.#options.login(on), on),
-    );
+  async unloggedTables(signal: AbortSignal): Promise<UnloggedTables> {
+    return unloggedTables(await this.#options.login(signal), signal);
   }
 }
 

@@ -1,10 +1,9 @@
 import type { UnloggedTables } from '../../../domain/checks/checkup.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { monotonic } from '../../../util/time/clock.js';
 import { sqlState, textOf, withConnection, type PostgresOptions } from '../client/connection.js';
 
-/** After this time, the remaining databases are skipped, so that a switchover is not held up. */
-const TIME_LIMIT: Milliseconds = 1_500;
+/** For one database. */
+const TIME_LIMIT: Milliseconds = 3_000;
 const CONNECTIONS = 4;
 const MOST_NAMES = 10;
 
@@ -19,14 +18,16 @@ const tablesWith = (condition: string): string => `
 
 const LOCK_NOT_AVAILABLE = '55P03';
 
-/** Looks in every database for unlogged tables that are not empty. Reads only the catalog and the sizes of files. */
+/**
+ * Looks in every database for unlogged tables that are not empty. Reads only the catalog and the sizes of files. After
+ * an abort, the remaining databases count as skipped.
+ */
 export async function unloggedTables(options: PostgresOptions, signal: AbortSignal): Promise<UnloggedTables> {
-  const end = monotonic() + TIME_LIMIT;
   const rows = await withConnection(options, TIME_LIMIT, signal, (connection) => connection.query(DATABASES));
   const waiting = rows.map(({ datname }) => textOf(datname));
   const found = { names: [] as string[], count: 0, skipped: [] as string[] };
   const look = async (database: string): Promise<void> => {
-    const tables = await withConnection({ ...options, database }, end - monotonic(), signal, (connection) =>
+    const tables = await withConnection({ ...options, database }, TIME_LIMIT, signal, (connection) =>
       connection.query(tablesWith('pg_relation_size(c.oid) > 0')).catch((error: unknown) => {
         // The size of a locked table cannot be read. Name all tables, rather than none.
         if (sqlState(error) === LOCK_NOT_AVAILABLE) return connection.query(tablesWith('true'));
@@ -37,7 +38,7 @@ export async function unloggedTables(options: PostgresOptions, signal: AbortSign
     found.count += Number(tables[0]?.['count'] ?? 0);
   };
   const work = async (): Promise<void> => {
-    while (monotonic() < end && !signal.aborted) {
+    while (!signal.aborted) {
       const database = waiting.shift();
       if (database === undefined) return;
       await look(database).catch(() => found.skipped.push(database));

@@ -5,6 +5,7 @@ import { inLanes } from '../../../util/tasks/lanes.js';
 import { INSUFFICIENT_PRIVILEGE, textOf, withConnection, type Session } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
+import { tryCollations, tryDictionaries } from './text-files.js';
 import { stateOf, trialOf } from './trial.js';
 
 /**
@@ -18,12 +19,16 @@ const DATABASES = `
   SELECT datname::text AS name, oid IN (SELECT oid FROM locked) AS is_locked
   FROM pg_database WHERE datallowconn AND datconnlimit <> -2`;
 
-/** Objects below 16384 come with PostgreSQL. */
-const LIBRARIES = `SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND probin <> '' ORDER BY 1`;
+/** The owner of a database can set its search_path. Objects below 16384 come with PostgreSQL. */
+const LIBRARIES = `
+  SET search_path = pg_catalog;
+  SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND probin <> '' ORDER BY 1`;
 
 /** How many databases a regular round tries. */
-const SOME = 8;
-const ROUND_LIMIT: Milliseconds = 2_000;
+export const SOME = 8;
+const SOME_LIMIT: Milliseconds = 2_000;
+/** Until when a round tries further databases. */
+export const FURTHER_LIMIT: Readonly<Record<Extent, Milliseconds>> = { some: 0, more: 300, all: 10_000 };
 const LOGIN_LIMIT: Milliseconds = 2_000;
 const LANES = 2;
 
@@ -32,6 +37,11 @@ const LANES = 2;
  * writes, which it cannot on a standby.
  */
 const NO_PROOF: readonly (string | undefined)[] = ['28000', '28P01', INSUFFICIENT_PRIVILEGE, '25006'];
+
+export interface ServerFolders extends LibraryPath {
+  /** PostgreSQL's SHAREDIR. */
+  readonly shared: string;
+}
 
 export interface Listed {
   readonly name: string;
@@ -53,12 +63,13 @@ export class DatabaseTrials {
     this.#options = options;
   }
 
+  /** @returns the number of databases for which there was no time */
   async run(
     listed: readonly Listed[],
     extent: Extent,
-    path: LibraryPath,
+    path: ServerFolders,
     signal: AbortSignal,
-  ): Promise<void> {
+  ): Promise<number> {
     const free = new Set(listed.flatMap(({ name, isLocked }) => (isLocked ? [] : name)));
     const known = [...this.#results].filter(([name]) => free.has(name));
     const due = new Set([
@@ -66,13 +77,16 @@ export class DatabaseTrials {
       ...[...free].filter((name) => !this.#results.has(name)),
       ...known.map(([name]) => name),
     ]);
-    const end = monotonic() + ROUND_LIMIT;
-    await inLanes([...due].slice(0, extent === 'all' ? undefined : SOME), LANES, signal, async (name, on) => {
-      if (monotonic() > end) return;
+    const began = monotonic();
+    let tried = 0;
+    await inLanes([...due], LANES, signal, async (name, on) => {
+      if (monotonic() - began >= Math.max(FURTHER_LIMIT[extent], tried < SOME ? SOME_LIMIT : 0)) return;
+      tried += 1;
       const failures = (await this.#try(name, path, on)) ?? this.#results.get(name) ?? [];
       this.#results.delete(name);
       this.#results.set(name, failures);
     });
+    return due.size - tried;
   }
 
   /** The results for these databases. Forgets the others. */
@@ -88,24 +102,18 @@ export class DatabaseTrials {
   /** @returns undefined if the attempt has proved nothing */
   async #try(
     database: string,
-    path: LibraryPath,
+    path: ServerFolders,
     signal: AbortSignal,
   ): Promise<readonly Failure[] | undefined> {
     const { member, local } = this.#options;
     try {
-      const rows = await withConnection(
+      const missing = await withConnection(
         { ...local, database, timeout: 0 },
         LOGIN_LIMIT,
         signal,
-        (connection) => connection.query(LIBRARIES),
+        (session) => missingIn(session, path),
       );
-      const needed = rows.map((row) => textOf(row['probin']));
-      return (await missingLibraries(needed, path)).map((library) => ({
-        part: 'library',
-        member,
-        about: database,
-        why: `the library ${library} is not installed`,
-      }));
+      return missing.map((why) => ({ part: 'library', member, about: database, why }));
     } catch (error) {
       signal.throwIfAborted();
       const [trial, state] = [trialOf(error), stateOf(error)];
@@ -116,4 +124,13 @@ export class DatabaseTrials {
       ];
     }
   }
+}
+
+async function missingIn(session: Session, folders: ServerFolders): Promise<readonly string[]> {
+  const needed = (await session.query(LIBRARIES)).map((row) => textOf(row['probin']));
+  return [
+    ...(await missingLibraries(needed, folders)).map((library) => `the library ${library} is not installed`),
+    ...(await tryCollations(session)),
+    ...(await tryDictionaries(session, folders.shared)),
+  ];
 }

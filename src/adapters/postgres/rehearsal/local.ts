@@ -2,14 +2,15 @@ import type { Extent, Failure, MemberRehearsal } from '../../../domain/checks/re
 import { itemsOf } from '../checkup/next-start.js';
 import { textOf, withConnection, type Session } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
-import { DatabaseTrials, listDatabases } from './databases.js';
+import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
 import { stateOf, trialOf } from './trial.js';
 
 const STATE = `
   SELECT pg_is_in_recovery() AS is_standby, current_setting('dynamic_library_path') AS path,
-         (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') AS folder`;
+         (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR') AS folder,
+         (SELECT setting FROM pg_config WHERE name = 'SHAREDIR') AS shared`;
 
 const PRELOADED = `
   SELECT DISTINCT pg_get_userbyid(setrole)::text AS role, line FROM pg_db_role_setting, unnest(setconfig) AS line
@@ -29,7 +30,8 @@ export class LocalTrials {
   async run(extent: Extent, standbys: number, signal: AbortSignal): Promise<MemberRehearsal> {
     const { member, local } = this.#options;
     try {
-      this.#last = await withConnection(local, 2 * local.timeout, signal, (connection, on) =>
+      const limit = 2 * local.timeout + FURTHER_LIMIT[extent];
+      this.#last = await withConnection(local, limit, signal, (connection, on) =>
         this.#tryAll(connection, extent, standbys, on),
       );
     } catch (error) {
@@ -50,14 +52,19 @@ export class LocalTrials {
   ): Promise<MemberRehearsal> {
     const [state = {}] = await session.query(STATE);
     const isStandby = state['is_standby'] === true;
-    const path = { folder: textOf(state['folder']), path: textOf(state['path']) };
-    // The clients of a primary try its databases all the time.
-    if (isStandby || extent === 'all')
-      await this.#databases.run(await listDatabases(session), extent, path, signal);
+    const path = {
+      folder: textOf(state['folder']),
+      path: textOf(state['path']),
+      shared: textOf(state['shared']),
+    };
+    const listed = await listDatabases(session);
+    // A primary's results only show which failures of a standby it shares. If that is quick, it waits to be asked.
+    const isDue = isStandby || extent !== 'some' || listed.length > SOME;
+    const left = isDue ? await this.#databases.run(listed, extent, path, signal) : 0;
     // A database that was dropped meanwhile has not failed.
     const { failures, untried } = this.#databases.resultsFor(await listDatabases(session));
     return {
-      untried: isStandby ? untried : 0,
+      untried: isStandby ? Math.max(untried, extent === 'all' ? left : 0) : 0,
       failures: [
         ...(isStandby ? await tryPromotion(this.#options, session, standbys, signal) : []),
         ...(await this.#tryRoles(session, path)),

@@ -1,5 +1,6 @@
 import { describeFailures, failuresIn, sharesFailure } from '../../../checks/findings/rehearsal.js';
 import { ask, REHEARSAL_TIMEOUT, type Facts } from '../../../checks/observe.js';
+import { QUICK_REHEARSAL } from '../../../domain/checks/rehearsal.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
@@ -47,7 +48,8 @@ async function rehearseAgain(
         const { api, name } = node;
         const { rehearse } = api;
         if (!members.includes(name) || rehearse === undefined) return node;
-        const work = (on: AbortSignal): ReturnType<typeof rehearse> => rehearse(0, REHEARSAL_TIMEOUT, on);
+        const work = (on: AbortSignal): ReturnType<typeof rehearse> =>
+          rehearse(QUICK_REHEARSAL, REHEARSAL_TIMEOUT, on);
         return { ...node, rehearsal: await ask(work, api.endpoint, REHEARSAL_TIMEOUT, signal) };
       }),
     ),

@@ -1,0 +1,134 @@
+import { describeError, hasCode } from '../../../domain/errors.js';
+import { events } from '../../../domain/events.js';
+import type { Log } from '../../../domain/log.js';
+import type { PauseScope } from '../../../domain/routing/bouncer.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { PacketGate } from '../../../util/net/packet-gate.js';
+import { LogOnce } from '../../../util/tasks/log-once.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { until } from '../../../util/time/until.js';
+import {
+  socketPath,
+  type ConsoleClient,
+  type ConsoleOptions,
+  type ConsoleRow,
+} from '../console-connection.js';
+
+/** Just before TCP's fourth repetition of a packet. */
+const LONGEST_DELAY: Milliseconds = 2_800;
+/** How long the gate may put off the RESUME. */
+const CLOSE_TIMEOUT: Milliseconds = 2_000;
+const CHECK_INTERVAL: Milliseconds = 20;
+
+const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
+
+/**
+ * Keeps new statements away from PgBouncer between the RESUME and the first login of their pool. In that time, PgBouncer
+ * refuses them if the pool's previous login was interrupted or has failed. No command shows or clears that state. See
+ * "Failed logins during a pause" in docs/developers/architecture.md.
+ */
+export class LoginGate {
+  readonly #console: ConsoleClient;
+  readonly #name: string;
+  readonly #gate: PacketGate;
+  readonly #closeTimeout: Milliseconds;
+  readonly #log: Log | undefined;
+  readonly #problems = new LogOnce();
+  #state: 'idle' | 'paused' | 'unsupported' = 'idle';
+  #closing: Promise<unknown> = Promise.resolve();
+  #watching = new AbortController();
+  #opening: Promise<void> = Promise.resolve();
+
+  constructor(console: ConsoleClient, options: ConsoleOptions) {
+    this.#console = console;
+    this.#name = socketPath(options);
+    this.#gate = new PacketGate(options.port, this.#name);
+    this.#closeTimeout = Math.min(CLOSE_TIMEOUT, options.timeout / 2);
+    this.#log = options.log;
+  }
+
+  /** Call this when a pause has begun. */
+  prepare(): void {
+    if (this.#state !== 'idle') return;
+    this.#state = 'paused';
+    const prepare = async (): Promise<void> => {
+      const lists = await this.#console.ask('SHOW LISTS', new AbortController().signal);
+      // The console is a pool too.
+      const isUsed = lists.some(({ list, items }) => list === 'pools' && Number(items) > 1);
+      if (isUsed && this.#state === 'paused') this.#gate.prepare();
+    };
+    // `around` works without this, and reports the errors.
+    prepare().catch(() => undefined);
+  }
+
+  /** Runs `resume`, also if the gate cannot be closed. The gate opens in the background. */
+  async around<T>(paused: PauseScope, resume: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    if (this.#state === 'unsupported' || (paused !== 'all' && paused.length === 0)) return resume();
+    this.#state = 'idle';
+    this.#watching.abort();
+    const watching = (this.#watching = new AbortController());
+    const pools = new Set<string>();
+    try {
+      await runWithDeadline('delaying packets', this.#closeTimeout, signal, (on) =>
+        this.#close(paused, pools, on),
+      );
+    } catch (error) {
+      watching.abort();
+      if (hasCode(error, 'unsupported')) this.#state = 'unsupported';
+      // Without pools, the console has failed, and `resume` reports that.
+      if (pools.size > 0) this.#warn(error);
+    }
+    try {
+      return await resume();
+    } finally {
+      this.#gate.dismiss();
+      if (pools.size > 0) this.#opening = this.#open(pools, watching.signal);
+    }
+  }
+
+  /** Fills `pools` with those that will log in. */
+  async #close(paused: PauseScope, pools: Set<string>, signal: AbortSignal): Promise<void> {
+    await this.#opening;
+    const clients = await this.#console.ask('SHOW CLIENTS', signal);
+    for (const client of clients) {
+      const isPaused = paused === 'all' || paused.includes(String(client['database']));
+      if (isPaused && client['state'] === 'waiting') pools.add(poolOf(client));
+    }
+    if (pools.size === 0) return;
+    // PgBouncer refuses no client that waits or has a server. Clients that connect later are not in this list.
+    const spared = clients
+      .filter((one) => one['state'] === 'waiting' || Boolean(one['link']) || !pools.has(poolOf(one)))
+      .map((one) => ({ address: String(one['addr']), port: Number(one['port']) }));
+    await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
+    // With this answer, PgBouncer has also read the statements that passed just before.
+    await this.#console.ask('SHOW VERSION', signal);
+    this.#problems.settle('gate');
+  }
+
+  async #open(pools: Set<string>, interrupt: AbortSignal): Promise<void> {
+    // An aborted command would cost the connection to the console.
+    const { signal } = new AbortController();
+    const haveLoggedIn = async (): Promise<boolean> => {
+      if (interrupt.aborted) return true;
+      // A connection to the former primary does not count, because it is about to be closed.
+      for (const server of await this.#console.ask('SHOW SERVERS', signal))
+        if (server['state'] !== 'new' && Number(server['close_needed']) === 0) pools.delete(poolOf(server));
+      if (pools.size === 0) return true;
+      const all = await this.#console.ask('SHOW POOLS', signal);
+      return !all.some((pool) => pools.has(poolOf(pool)) && Number(pool['cl_waiting']) > 0);
+    };
+    const polling = { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_DELAY };
+    await Promise.allSettled([until(haveLoggedIn, polling, interrupt), this.#closing]);
+    await this.#gate.open(signal).catch((error: unknown) => this.#warn(error));
+  }
+
+  #warn(error: unknown): void {
+    if (!this.#problems.isNew('gate', '')) return;
+    this.#log?.warn(
+      events.pgbouncerError,
+      { bouncer: this.#name, error: describeError(error) },
+      'pgcm could not delay new statements until PgBouncer has logged in to PostgreSQL. Right after a pause, some can ' +
+        'fail with "server login has been failing". Check what the option delay-packets needs, and restart pgcm-proxy',
+    );
+  }
+}

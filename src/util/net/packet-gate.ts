@@ -1,0 +1,103 @@
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { isIP, type Socket } from 'node:net';
+import { PgcmError } from '../../domain/errors.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { execOk } from '../exec.js';
+
+const TIMEOUT: Milliseconds = 5_000;
+
+/** The other end of a TCP connection. */
+export interface TcpPeer {
+  readonly address: string;
+  readonly port: number;
+}
+
+/**
+ * Delays what clients send to a TCP port of this host. The kernel drops their packets, and TCP sends them again after
+ * about 0.2, 0.6, 1.4 and 3 s. The rules have a table of their own in nftables, so they cannot admit a packet that the
+ * host's firewall refuses. The methods need CAP_NET_ADMIN.
+ */
+export class PacketGate {
+  readonly #port: number;
+  readonly #table: string;
+  #nft: WaitingNft | undefined;
+
+  /** @param owner tells apart the gates of processes that share a port */
+  constructor(port: number, owner: string) {
+    this.#port = port;
+    this.#table = `inet pgcm_${port}_${createHash('sha256').update(owner).digest('hex').slice(0, 8)}`;
+  }
+
+  /** Starts nft in advance, so that `close` is quick. */
+  prepare(): void {
+    this.#nft ??= startNft();
+  }
+
+  /** Undoes `prepare`. */
+  dismiss(): void {
+    void this.#nft?.('').catch(() => undefined);
+    this.#nft = undefined;
+  }
+
+  /**
+   * Delays all clients but `spared`. The kernel opens the gate after `limit`, also if this process dies.
+   * @throws PgcmError `unsupported`
+   */
+  close(spared: readonly TcpPeer[], limit: Milliseconds): Promise<void> {
+    const nft = this.#nft ?? startNft();
+    this.#nft = undefined;
+    const spare = (version: number, family: string): string => {
+      const peers = spared
+        .filter(({ address }) => isIP(address) === version)
+        .map(({ address, port }) => `${address} . ${port}`);
+      return peers.length === 0 ? '' : `${family} saddr . tcp sport { ${[...new Set(peers)].join()} } accept`;
+    };
+    // A SYN passes, because TCP would repeat it only after a second. Nothing is deleted here, because nft would then
+    // wait for the kernel at its exit.
+    const table = `table ${this.#table} {
+      set closed { type inet_service; flags timeout; elements = { ${this.#port} timeout ${limit}ms }; }
+      chain input {
+        type filter hook input priority 0;
+        ${spare(4, 'ip')}
+        ${spare(6, 'ip6')}
+        tcp dport @closed tcp flags & syn == 0 drop
+      }
+    }`;
+    return nft(`${table}\n`);
+  }
+
+  /** @throws like `execOk` */
+  async open(signal: AbortSignal): Promise<void> {
+    // Only a table that exists can be deleted.
+    await execOk('nft', [`add table ${this.#table}; delete table ${this.#table}`], {
+      signal,
+      timeout: TIMEOUT,
+    });
+  }
+}
+
+/** Runs these commands as one transaction. */
+type WaitingNft = (commands: string) => Promise<void>;
+
+/** `exec` needs the input at the start. This nft waits for it, and does not keep pgcm from exiting meanwhile. */
+function startNft(): WaitingNft {
+  // Node.js passes a socket, but newer versions of nft read only from a file or a pipe.
+  const child = spawn('bash', ['--norc', '-c', 'exec nft --file - < <(cat)'], {
+    stdio: ['pipe', 'ignore', 'pipe'],
+  });
+  let said = '';
+  const status = new Promise((resolve) =>
+    child.on('error', (error) => (said += error.message)).on('close', resolve),
+  );
+  const handles = [child, child.stdin as Socket, child.stderr as Socket];
+  child.stdin.on('error', () => undefined);
+  child.stderr.setEncoding('utf8').on('data', (text: string) => (said += text));
+  for (const handle of handles) handle.unref();
+  return async (commands) => {
+    for (const handle of handles) handle.ref();
+    child.stdin.end(commands);
+    if ((await status) !== 0)
+      throw new PgcmError('unsupported', `nft has failed: ${said.trim().slice(0, 200)}`);
+  };
+}

@@ -1,0 +1,188 @@
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { after, afterEach, before, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Client } from 'pg';
+import type { ConsoleOptions } from '../../src/adapters/pgbouncer/console-connection.js';
+import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
+import { describeError } from '../../src/domain/errors.js';
+import { events } from '../../src/domain/events.js';
+import { PacketGate } from '../../src/util/net/packet-gate.js';
+import { FakeLog } from '../fakes/log.js';
+import { eventually } from '../support/eventually.js';
+import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
+import { startPostgres, type PostgresServer } from './postgres-server.js';
+
+const never = new AbortController().signal;
+const REFUSED = /server login has been failing/;
+
+const isGateGone = (): boolean => execFileSync('nft', ['list', 'tables'], { encoding: 'utf8' }) === '';
+
+for (const version of ['new', 'old'] as const) {
+  describe(`a pause that interrupts a login, with the ${version} PgBouncer`, () => {
+    let postgres: PostgresServer;
+    let server: PgBouncerServer;
+    let bouncer: PgBouncer;
+    let log: FakeLog;
+    const clients: Client[] = [];
+
+    before(async () => {
+      postgres = await startPostgres({ addresses: ['127.0.0.1', '127.0.0.2'] });
+    });
+    after(() => postgres.stop());
+    afterEach(async () => {
+      postgres.signal('SIGCONT');
+      for (const one of clients.splice(0)) await one.end();
+      await server.kill();
+      await server.stop();
+    });
+
+    /** connect_query is part of the login, and makes it as slow as one over a network. */
+    function databases(host: string, seconds: number): string {
+      const to = `host=${host} port=${postgres.port} dbname=postgres`;
+      return `app = ${to} connect_query='SELECT pg_sleep(${seconds})'\nother = ${to}`;
+    }
+
+    async function start(loginSeconds: number, options: Partial<ConsoleOptions> = {}): Promise<void> {
+      const settings = 'server_login_retry = 0.1\nlisten_addr = 127.0.0.1, ::1';
+      server = await startPgBouncer({ version, databases: databases('127.0.0.1', loginSeconds), settings });
+      log = new FakeLog();
+      const login = { user: 'pgbouncer', password: '', database: 'pgbouncer' };
+      bouncer = new PgBouncer({
+        socketDir: server.folder,
+        port: server.port,
+        ...login,
+        timeout: 10_000,
+        log,
+        ...options,
+      });
+    }
+
+    async function connect(database = 'app', host = '127.0.0.1'): Promise<Client> {
+      const one = new Client({ host, port: server.port, user: 'postgres', database, ssl: false });
+      clients.push(one.on('error', () => undefined));
+      await one.connect();
+      return one;
+    }
+
+    /** Holds the clients while a login hangs. Logins go on hanging until the test continues PostgreSQL. */
+    async function interruptLogin(): Promise<{ readonly waiting: Promise<unknown> }> {
+      const first = await connect('app', '::1');
+      await bouncer.pause(['app'], never);
+      await bouncer.resume(never);
+      postgres.signal('SIGSTOP');
+      const waiting = first.query('SELECT 1');
+      await eventually(async () =>
+        (await server.console('SHOW SERVERS')).some(({ state }) => state === 'new'),
+      );
+      await bouncer.hold(['app'], never);
+      return { waiting };
+    }
+
+    it('PgBouncer alone refuses the next statement, whatever its console is told', async () => {
+      await start(0, { delaysPackets: false });
+      const idle = await connect();
+      const { waiting } = await interruptLogin();
+      for (const command of ['RECONNECT', 'DISABLE app', 'ENABLE app', 'RELOAD', 'SET server_login_retry=0'])
+        await server.console(command);
+      await bouncer.resume(never);
+      await assert.rejects(idle.query('SELECT 1'), REFUSED);
+      postgres.signal('SIGCONT');
+      await waiting;
+    });
+
+    it('idle and new clients wait for the login, and the clients of other pools do not', async () => {
+      await start(0);
+      const [idle, idle6, other] = [await connect(), await connect('app', '::1'), await connect('other')];
+      const { waiting } = await interruptLogin();
+      await bouncer.resume(never);
+      const late = Promise.all([idle, idle6, connect()].map(async (one) => (await one).query('SELECT 1')));
+      await other.query('SELECT pg_sleep(0.1)');
+      postgres.signal('SIGCONT');
+      await Promise.all([waiting, late]);
+      await eventually(isGateGone);
+    });
+
+    it('resumes without nftables, and warns once', async (context) => {
+      await start(0);
+      const path = process.env['PATH'];
+      context.after(() => (process.env['PATH'] = path));
+      process.env['PATH'] = '/usr/bin';
+      for (let round = 0; round < 2; round++) {
+        const { waiting } = await interruptLogin();
+        postgres.signal('SIGCONT');
+        assert.equal(await bouncer.resume(never), 'resumed');
+        await waiting;
+      }
+      assert.equal(log.of(events.pgbouncerError).length, 1);
+    });
+
+    it('a gate for 10,000 clients opens by itself if its owner dies', async () => {
+      await start(0);
+      const idle = await connect();
+      const gate = new PacketGate(server.port, 'dead');
+      const spared = Array.from({ length: 10_000 }, (_, n) => ({
+        address: '127.100.100.100',
+        port: 20_000 + n,
+      }));
+      const began = performance.now();
+      await gate.close(spared, 500);
+      await idle.query('SELECT 1');
+      assert.ok(performance.now() - began > 450);
+      await gate.open(never);
+    });
+
+    const [pauses, holds] = version === 'new' ? [200, 50] : [20, 5];
+    it(`no statement fails in ${pauses} pauses and ${holds} holds while the pool grows`, async (context) => {
+      await start(0.02);
+      const errors: string[] = [];
+      const done = new AbortController();
+      let served = 0;
+      const work = async (kept: Client | undefined, rest: number): Promise<void> => {
+        while (!done.signal.aborted) {
+          const one = kept ?? (await server.connect('app'));
+          await one.query('SELECT pg_sleep(0.01)');
+          if (rest > 0) served += 1;
+          if (kept === undefined) await one.end();
+          await delay(Math.random() * rest);
+        }
+      };
+      const kept = await Promise.all(Array.from({ length: 80 }, () => connect()));
+      // The first clients never rest, so the pool always has too few connections. The last connects each time.
+      const working = [...kept, undefined].map((one, n) =>
+        work(one, n < 10 ? 0 : 800).catch((error: unknown) => errors.push(describeError(error))),
+      );
+      // `untilNoLogins` is left out, because it would hide most interruptions.
+      const resumes: number[] = [];
+      try {
+        for (let round = 1; round <= pauses + holds && errors.length === 0; round++) {
+          const scope = round % 2 === 0 ? 'all' : ['app'];
+          if (round % 5 === 0) {
+            postgres.signal('SIGSTOP');
+            await delay(50);
+            await bouncer.hold(scope, never);
+            postgres.signal('SIGCONT');
+          } else await bouncer.pause(scope, never);
+          // Every third round moves the primary.
+          server.writeDatabases(databases(`127.0.0.${1 + (Math.floor(round / 3) % 2)}`, 0.02));
+          await bouncer.reload(never);
+          const began = performance.now();
+          await bouncer.resume(never);
+          resumes.push(Math.round(performance.now() - began));
+          const enough = served + 10;
+          await eventually(() => served >= enough || errors.length > 0);
+        }
+      } finally {
+        done.abort();
+      }
+      await Promise.all(working);
+      assert.deepEqual(errors, []);
+      assert.deepEqual(log.of(events.pgbouncerError), []);
+      const median = resumes.toSorted((a, b) => a - b)[resumes.length >> 1];
+      context.diagnostic(
+        `${served} statements of resting clients; a resume took ${median} ms (median), at least ${Math.min(...resumes)}`,
+      );
+      await eventually(isGateGone);
+    });
+  });
+}

@@ -6,6 +6,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { PacketGate } from '../../../util/net/packet-gate.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
+import { growsWith } from '../../../util/time/limits.js';
 import { until } from '../../../util/time/until.js';
 import {
   socketPath,
@@ -16,8 +17,6 @@ import {
 
 /** Just before TCP's fourth repetition of a packet. */
 const LONGEST_DELAY: Milliseconds = 2_800;
-/** How long the gate may put off the RESUME. */
-const CLOSE_TIMEOUT: Milliseconds = 2_000;
 const CHECK_INTERVAL: Milliseconds = 20;
 
 const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
@@ -43,7 +42,8 @@ export class LoginGate {
     this.#console = console;
     this.#name = socketPath(options);
     this.#gate = new PacketGate(options.port, this.#name);
-    this.#closeTimeout = Math.min(CLOSE_TIMEOUT, options.timeout / 2);
+    // The other half is left for the RESUME.
+    this.#closeTimeout = options.timeout / 2;
     this.#log = options.log;
   }
 
@@ -69,8 +69,11 @@ export class LoginGate {
     const watching = (this.#watching = new AbortController());
     const pools = new Set<string>();
     try {
-      await runWithDeadline('delaying packets', this.#closeTimeout, signal, (on) =>
-        this.#close(paused, pools, on),
+      await runWithDeadline(
+        'delaying packets',
+        growsWith(this.#closeTimeout, 'pgbouncer-timeout'),
+        signal,
+        (on) => this.#close(paused, pools, on),
       );
     } catch (error) {
       watching.abort();

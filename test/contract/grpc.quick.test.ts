@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { parseAddress } from '../../src/domain/address.js';
+import type { CachedRelation, Preparation } from '../../src/domain/cluster/preparation.js';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { nodeApi } from '../../src/adapters/grpc/client.js';
@@ -59,6 +60,29 @@ describe('the failover API', () => {
     } finally {
       api.close();
     }
+  });
+
+  it('transmits a list of cached pages that is larger than one request may be', async () => {
+    const cached = Array.from({ length: 2_000 }, (_, n) => ({
+      ...{ tablespace: 2 ** 31, database: 2 ** 31, node: 2 ** 31 + n },
+      parts: Array.from({ length: n === 0 ? 8_000 : 1 }, (__, part) => 2 ** 24 + part),
+    }));
+    const loaded: CachedRelation[] = [];
+    const prepareMove = (work: Preparation): Promise<readonly CachedRelation[]> => {
+      loaded.push(...work.cached);
+      return Promise.resolve(work.task === 'list-cache' ? cached : []);
+    };
+    Object.assign(node, { prepareMove });
+    const api = nodeApi(served.endpoint);
+    try {
+      const listed = await api.prepareMove?.({ task: 'list-cache', cached: [] }, mandate, 30_000, never);
+      await api.prepareMove?.({ task: 'load-cache', cached: listed ?? [] }, mandate, 30_000, never);
+    } finally {
+      api.close();
+    }
+    const partsOf = (one: CachedRelation): readonly string[] =>
+      one.parts.map((part) => `${one.node} ${part}`);
+    assert.deepEqual(loaded.flatMap(partsOf), cached.flatMap(partsOf));
   });
 
   it('transmits a complete inspection, and an inspection in which almost everything is unknown', async () => {

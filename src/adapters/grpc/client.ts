@@ -4,6 +4,7 @@ import { parseAddress, type Address } from '../../domain/address.js';
 import type { NodeApi, PauseOrder } from '../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
+import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { growsWith, type TimeoutOption } from '../../util/time/limits.js';
 import { probeHost } from '../../util/net/probe-host.js';
@@ -28,6 +29,7 @@ import {
   terminateResponse,
   upgradeFileResponse,
 } from './messages.js';
+import { cacheBatches } from './cache-batches.js';
 import { timeoutMetadata } from './caller-timeout.js';
 import { failoverService } from './proto.js';
 import { fromServiceError } from './status.js';
@@ -206,8 +208,14 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
         .state;
     },
     async prepareMove(work, mandate, timeout, signal) {
-      const request = { ...work, ...mandateMessage(mandate) };
-      return (await call('prepare_move', request, prepareMoveResponse, timeout, signal)).cached;
+      const end = monotonic() + timeout;
+      const answers = [];
+      for (const [at, cached] of cacheBatches(work.cached).entries()) {
+        const left = at === 0 ? timeout : Math.max(1, Math.round(end - monotonic()));
+        const request = { ...work, cached, ...mandateMessage(mandate) };
+        answers.push(await call('prepare_move', request, prepareMoveResponse, left, signal));
+      }
+      return answers.flatMap(({ cached }) => cached);
     },
     async terminate({ olderThan }, mandate, timeout, signal) {
       const request = { older_than_ms: optionalInt64Text(olderThan), ...mandateMessage(mandate) };

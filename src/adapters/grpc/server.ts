@@ -34,7 +34,7 @@ const SHUTDOWN_GRACE = 2_000;
 /** The maximum number of connections. `pgcm failover`, `pgcm status` and `pgcm cleanup` need far fewer. */
 const MAX_CONNECTIONS = 128;
 
-/** Limits for one connection. The largest valid request is only a few hundred bytes. */
+/** Limits for one connection. Requests have a few hundred bytes, except for those of `cacheBatches`. */
 const LIMITS: grpc.ServerOptions = {
   'grpc.max_receive_message_length': 16 * 1_024,
   'grpc.max_concurrent_streams': 16,

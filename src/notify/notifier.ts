@@ -86,9 +86,10 @@ export class Notifier {
   async #turn(signal: AbortSignal): Promise<void> {
     const state = await this.#read(signal);
     if (state === undefined) return;
-    if (state.failover === this.#failover?.id) this.#failover = undefined;
     // Every host fetches the URLs now, because it needs them most when etcd is gone.
     const receivers = await this.#receiversOf(state, signal).catch(describeError);
+    // Nothing may be awaited between this and the choice of the message.
+    if (state.failover === this.#failover?.id) this.#failover = undefined;
     if (this.#isSender(state) && monotonic() - this.#failedAt >= RETRY)
       await this.#send(state, receivers, signal);
     const changes = this.#unsaved;

@@ -30,6 +30,7 @@ describe('the notifiers of three hosts', () => {
     blocked: string[],
     heard: string[],
     beats: number;
+  let whileFetching: (notifier: Notifier) => void;
   let hosts: { notifier: Notifier; stop: AbortController; done: Promise<unknown> }[];
 
   beforeEach(() => {
@@ -41,14 +42,18 @@ describe('the notifiers of three hosts', () => {
       [],
       0,
     ];
+    whileFetching = () => undefined;
     const unless = <T>(fails: boolean, work: () => T): Promise<T> =>
       fails ? Promise.reject(new Error('no answer')) : Promise.resolve(work());
     hosts = senders.map((host) => {
-      const notifier = new Notifier({
+      const notifier: Notifier = new Notifier({
         ...{ host, cluster: '', kept: undefined, keep: () => undefined },
         store: {
           read: () => unless(etcd === 'lost', () => ({ ...state, senders })),
-          receivers: () => unless(etcd === 'lost', () => ({ webhook: 'hook', heartbeat: 'beat' })),
+          receivers: () =>
+            unless(etcd === 'lost', () => ({ webhook: 'hook', heartbeat: 'beat' })).finally(() =>
+              whileFetching(notifier),
+            ),
           change: (_, change) => unless(etcd !== 'works', () => void (state = change(state))),
         },
         call: (_, body) =>
@@ -94,6 +99,13 @@ describe('the notifiers of three hosts', () => {
     assert.deepEqual(await during(10), ['c failover']);
     assert.deepEqual(await during(60, down('a')), ['c problem member-down']);
     assert.deepEqual(await during(40), ['c resolved failover member-down']);
+  });
+
+  it('never tell a failover from before the setup, whenever they learn of it', async () => {
+    await during(10);
+    state = firstNotifyState('2', 'old');
+    whileFetching = (notifier) => notifier.seeFailover({ id: 'old', text: '', primary: 'a' });
+    assert.deepEqual(await during(20), []);
   });
 
   it('all send without etcd, and take no hidden problem for ended', async () => {

@@ -81,6 +81,15 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.match(lines.at(-1) ?? '', /^Latest {4}10m0s ago: pg01 has replaced pg02.*\.\.\.$/);
   });
 
+  it('shows the running jobs in one place', () => {
+    const { findings } = judge([
+      notice('turn', '', 'pg02 reboots'),
+      notice('backup', '', 'there are no backups'),
+      notice('ca-change', '', 'the CA is being replaced'),
+    ]);
+    assert.match(shown({ findings }), /^Running .*reboots\nRunning .*replaced\nNote .*backups$/m);
+  });
+
   it('with --verbose has the rest', () => {
     const text = shown({}, true);
     for (const part of [

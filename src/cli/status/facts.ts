@@ -68,6 +68,11 @@ export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
   });
 }
 
+export function withJobsTogether(facts: readonly Line[]): readonly Line[] {
+  const jobs = facts.filter(({ text }) => text.startsWith(fact('Running', '').text));
+  return facts.flatMap((line) => (line === jobs[0] ? jobs : jobs.includes(line) ? [] : [line]));
+}
+
 export function verboseFacts(status: ClusterStatus): readonly Line[] {
   const {
     lock,

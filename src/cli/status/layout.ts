@@ -2,7 +2,7 @@ import type { ClusterStatus } from '../../checks/status.js';
 import { paragraphs, type Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
-import { lastEventFact, mainFacts, noteFacts, verboseFacts, answerFacts } from './facts.js';
+import { lastEventFact, mainFacts, noteFacts, verboseFacts, answerFacts, withJobsTogether } from './facts.js';
 import { problemLines, eachAlone } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
 import { verdict } from './verdict.js';
@@ -33,7 +33,7 @@ export function statusLines(status: ClusterStatus, { verbose, events }: Layout):
     problemLines({ title: 'Wrong', tone: 'bad' }, of('problem')),
     problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
     memberTable(status, verbose),
-    [...facts, ...noteFacts(of('note'))],
+    withJobsTogether([...facts, ...noteFacts(of('note'))]),
     doingLines(status, verbose),
     proxyTable(status, verbose),
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],

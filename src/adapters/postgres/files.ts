@@ -14,6 +14,9 @@ import { geteuid } from 'node:process';
 import { moveTree, removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 
+/** A disk writes this much either completely or not at all. */
+export const SECTOR_BYTES = 512;
+
 /**
  * Replaces the content of a file, or creates the file. By default, only the owner can read it. After a crash or a power
  * failure, the file has either the old or the new content.

@@ -23,7 +23,7 @@ import {
   type DataProcess,
 } from './processes.js';
 import { launchOf, type Launch } from './program-watch.js';
-import { makeStandby, type Settings } from '../settings/settings.js';
+import { dropTornLines, makeStandby, type Settings } from '../settings/settings.js';
 import { startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from '../data/state-files.js';
@@ -93,6 +93,7 @@ async function prepare(
   // pg_rewind could still change the data.
   await killProcesses(dataDirectory, KILL_LIMIT, signal);
   await checkFolder(options);
+  await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);
   await removeFile(join(dataDirectory, 'postmaster.pid'));

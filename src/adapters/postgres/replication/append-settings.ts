@@ -1,10 +1,10 @@
 import { describeError } from '../../../domain/errors.js';
 import { textOf, type Connection } from '../client/connection.js';
-import { quoteSetting, quoteText, type Settings } from '../settings/settings.js';
+import { APPENDED, quoteSetting, quoteText, type Settings } from '../settings/settings.js';
 
 const FILE = 'postgresql.auto.conf';
 
-const MARK = '# pgcm has added the next lines, because the disk was full or slow. The last value counts.\n';
+const MARK = `${APPENDED}, because the disk was full or slow. The last value counts.\n`;
 
 /** Whether ALTER SYSTEM has failed because it could not write its temporary file. */
 export function isUnwritable(error: unknown): boolean {
@@ -33,8 +33,10 @@ export async function appendSettings(
   const isOwn = at !== -1 && following.every((line) => line === '' || (line.split(' ')[0] ?? '') in settings);
   const kept = isOwn ? at + base.length : content.length;
   const lines = `${isOwn ? '' : base}${linesOf(settings)}`.split('\n').slice(0, -1);
+  // Another session's ALTER SYSTEM may replace the file meanwhile, so it is not cut without need.
+  const cut = `truncate -s ${kept} ${FILE}`;
   // A half-written line would make PostgreSQL ignore all reloads.
-  const program = `truncate -s ${kept} ${FILE} && cat >>${FILE} || { truncate -s ${kept} ${FILE}; exit 1; }`;
+  const program = `${isOwn ? `${cut} && ` : ''}cat >>${FILE} || { ${cut}; exit 1; }`;
   await connection.query(
     `COPY (SELECT unnest(ARRAY[${lines.map(quoteText).join(', ')}])) TO PROGRAM ${quoteText(program)}`,
   );

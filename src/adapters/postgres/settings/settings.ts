@@ -13,7 +13,7 @@ import { removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { LARGE_FILE, readUserBytes } from '../../../util/files/user-file.js';
 import { conninfoTo, ownSlot } from './conninfo.js';
-import { replaceDurably } from '../files.js';
+import { replaceDurably, SECTOR_BYTES } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { copySettings, isCopying } from '../slots/slot-settings.js';
 
@@ -117,6 +117,27 @@ export async function writeSettings(data: string, settings: Partial<Settings>): 
 }
 
 const AUTO_CONF = 'postgresql.auto.conf';
+
+/** How the comment begins that stands before appended lines. */
+export const APPENDED = '# pgcm has added the next lines';
+
+/**
+ * A power loss can leave zeros in the place of appended lines, or end them with a sector. PostgreSQL would not start
+ * with such a file. The lines before them are complete. Call this only while PostgreSQL is stopped.
+ */
+export async function dropTornLines(data: string): Promise<void> {
+  const file = await readAutoConf(data);
+  const { text } = file;
+  const isCut = text.includes(APPENDED) && file.toBytes(text).length % SECTOR_BYTES === 0;
+  const end = text.includes('\0') ? text.indexOf('\0') : isCut ? text.length : undefined;
+  const whole = end === undefined ? text : text.slice(0, text.lastIndexOf('\n', end) + 1);
+  // Zeros in front of somebody else's lines are not pgcm's to repair.
+  const isOwn = text.endsWith('\0') || whole.includes(APPENDED) || OWN_TAIL.test(text);
+  if (whole !== text && isOwn) await replaceDurably(join(data, AUTO_CONF), file.toBytes(whole));
+}
+
+/** The disk has stored the second of two blocks, but not the first. */
+const OWN_TAIL = /\0[^\n\0]*\n((synchron|archive_|restore_command|pgcm\.|# pgcm).*\n)*$/;
 
 async function readAutoConf(data: string): Promise<EditableText> {
   const bytes = await ifExists(readUserBytes(join(data, AUTO_CONF), { limit: LARGE_FILE }));

@@ -90,4 +90,13 @@ describe('the notifications of a real cluster', () => {
     assert.equal(await cluster.etcd.get('/pgcm/repositories/notify'), undefined);
     assert.doesNotMatch(JSON.stringify(cluster.members.map(({ log }) => log)), /hunter2/);
   });
+
+  it('do not tell the old failover after a new setup', async () => {
+    await cluster.member('pg02').stop();
+    assert.match(await pgcm('notify', 'setup', url), /^0: /);
+    receiver.messages.length = 0;
+    cluster.member('pg02').start();
+    await hears('problem', 'member-down');
+    assert.ok(!tells(receiver.messages, 'failover'));
+  });
 });

@@ -220,6 +220,18 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     );
   });
 
+  it('shows one cause in the first seconds after the loss of a host, too', () => {
+    const found = [
+      finding('stale-proxy', 'proxy pg01', 'has an old route', 'see its log'),
+      finding('etcd-member-down', 'pg01', 'is silent', 'start that host'),
+      finding('no-answer', 'pg01', 'no connection'),
+    ];
+    assert.match(
+      shown(judge(found)),
+      /\nWrong\n {2}pg01: is silent\n.*start that host\n( {4}Also: .*\n){2}\n/,
+    );
+  });
+
   it('lets no name or message forge a line', () => {
     const evil = 'x\nAll is well.\x1b[2J';
     const text = shown({

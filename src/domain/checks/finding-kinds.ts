@@ -24,6 +24,8 @@ export interface KindRow {
 }
 
 const [HOST, PRIMARY, ETCD] = ['member-down', 'no-primary', 'no-quorum'];
+/** The first sign of a lost host, while its leases have not run out. */
+const JUST_LOST = 'etcd-member-down';
 
 /** docs/reference/findings.md says what each kind means. */
 // prettier-ignore
@@ -50,7 +52,7 @@ export const findingKinds = {
   nosync: { switchover: 'notice' },
   // Hosts and members
   'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD], planned: true },
-  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, ETCD], planned: true },
+  'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, JUST_LOST, ETCD], planned: true },
   'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST, ETCD, 'etcd-silent'], planned: true },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
   unreachable: { switchover: 'forbids', wait: 3_000 },
@@ -115,7 +117,7 @@ export const findingKinds = {
   'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients' },
   // PgBouncer and the proxies
   'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000, harms: 'clients', follows: [PRIMARY], planned: true },
-  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', planned: true },
+  'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', follows: [JUST_LOST], planned: true },
   'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', planned: true },
   'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning', follows: [HOST], planned: true },
   'unread-proxy': { switchover: 'overridable' },

@@ -1,8 +1,8 @@
 import { rowOf, type KindRow } from '../domain/checks/finding-kinds.js';
-import type { JudgedFinding } from '../domain/checks/verdict.js';
+import { isDueToPlannedWork, type JudgedFinding } from '../domain/checks/verdict.js';
 import { answersAsPrimary } from './members.js';
 import type { ClusterStatus } from './status.js';
-import { hostsOf } from '../domain/checks/causes.js';
+import { hostsOf, seemsLost } from '../domain/checks/causes.js';
 
 /** What somebody who was just woken up asks first. */
 export interface FirstAnswers {
@@ -19,6 +19,7 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     const { status: weight, harms } = rowOf(kind);
     // Without etcd, nobody is confirmed as the primary, but the last one goes on.
     if (kind === 'no-primary' && primary !== undefined) return 'failover';
+    if (kind === 'stale-proxy' && seemsLost(subject, findings)) return undefined;
     // On a standby, it would harm clients only after a failover.
     return weight === 'needed' && subject !== primary ? undefined : harms;
   };
@@ -51,7 +52,9 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     if (harming('failover')) return `would not work (${harming('failover')})`;
     if (primary === undefined) return harming('writes') ? 'has not happened' : 'not known';
     if (status.losesMajority === true) return 'would not work (etcd would lose its majority)';
-    const down = serious.flatMap((one) => (one.kind === 'member-down' ? hostsOf(one) : []));
+    const isAway = (one: JudgedFinding): boolean =>
+      isDueToPlannedWork(one) && members.some(({ name }) => name === one.subject && name !== primary);
+    const down = serious.flatMap((one) => (one.kind === 'member-down' || isAway(one) ? hostsOf(one) : []));
     const isHarmless = (one: JudgedFinding): boolean =>
       one.level === 'note' ||
       one.kind === 'backup' ||

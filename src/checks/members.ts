@@ -141,7 +141,7 @@ function whatIsWrong(
   native: boolean,
 ): string | undefined {
   if (online === false && native)
-    return 'this member is offline: its pgcm supervise is down, or cannot write to etcd';
+    return 'this member is offline: its host or its pgcm supervise is down, or cannot write to etcd';
   if (online === false) return 'the cluster manager reports this member as offline';
   if (role === 'stopped') return 'PostgreSQL on this member is stopped';
   if (role !== 'standby' || streaming !== false) return undefined;

@@ -69,6 +69,12 @@ export class Episodes {
   ended(open: readonly OpenProblem[]): readonly OpenProblem[] {
     const isPast = (to: Milliseconds): boolean => this.#isOver({ from: to, to, relapses: 0 });
     if (!isPast(this.#sightedSince ?? this.#now)) return [];
+    // The parts of a host return one after the other. One message tells of them all.
+    const isEnding = (one: OpenProblem): boolean => {
+      const to = one.kind === FAILOVER.kind ? this.#aftermathAt : this.#all.get(keyOf(one))?.to;
+      return to !== undefined && to < this.#now && !isPast(to);
+    };
+    if (open.some(isEnding)) return [];
     const present = new Set(this.#findings.map(keyOf));
     const silent = this.#findings.filter(({ level }) => level === 'unknown').flatMap(hostsOf);
     return open.filter((one) => {

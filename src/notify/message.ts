@@ -49,7 +49,11 @@ function linesOf(news: Notification, severity: string): readonly string[] {
     `Problem (${severity}): ${[...new Set(causes.map(({ first }) => first.kind))].join(', ')}`,
     ...causes
       .slice(0, MOST_CAUSES)
-      .flatMap((cause) => [describeAlike(cause), `Next: ${cause.first.wayOut || 'run: pgcm status'}`]),
+      .flatMap((cause) => [
+        describeAlike(cause),
+        `Next: ${cause.first.wayOut || 'run: pgcm status'}`,
+        ...cause.consequences.slice(0, MOST_CAUSES).map((one) => `Also: ${describeAlike(one)}`),
+      ]),
   ];
 }
 

@@ -242,7 +242,7 @@ export function mistakesFor(roles: Roles): readonly Mistake[] {
     ],
     [
       "a standby's replay is paused",
-      /paused/,
+      /replay is paused|paused the replay/,
       pair(
         sync,
         psql('SELECT pg_wal_replay_pause()'),

@@ -15,6 +15,7 @@ import { primaryChanges } from '../../src/notify/failovers.js';
 import { messageOf } from '../../src/notify/message.js';
 import { Notifier } from '../../src/notify/notifier.js';
 import { sleep } from '../../src/util/time/deadline.js';
+import { renewingOnReturn } from '../../src/web/collecting/connections.js';
 import type { Message } from '../support/receiver.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -101,6 +102,13 @@ describe('the notifiers of three hosts', () => {
     assert.deepEqual(await during(40), ['c resolved failover member-down']);
   });
 
+  it('give one all-clear for a host whose parts return one after the other', async () => {
+    const mute = finding('no-answer', 'c', '');
+    await during(60, down('c'), mute);
+    await during(20, mute);
+    assert.deepEqual(await during(40), ['a resolved member-down no-answer']);
+  });
+
   it('never tell a failover from before the setup, whenever they learn of it', async () => {
     await during(10);
     state = firstNotifyState('2', 'old');
@@ -175,6 +183,26 @@ describe('notifications', () => {
     );
     for (name of ['a', 'a', 'b', 'c', 'c']) see({ primary: { name, state: 'up', since: '' } });
     assert.deepEqual(texts, ['c has replaced b']);
+  });
+
+  it('name the consequences of a lost member', () => {
+    const { findings } = judge([down('a'), finding('etcd-member-down', 'a', 'there is no failover')]);
+    const body = messageOf({ event: 'problem', findings }, { host: 'b', cluster: '' });
+    assert.match((JSON.parse(body) as Message).text, /^Also: a: there is no failover$/m);
+  });
+
+  it('come from a new connection once a lost member is back', () => {
+    const closed: string[] = [];
+    const connect = (endpoint: string): { endpoint: string; close: () => void } => ({
+      endpoint,
+      close: () => void closed.push(endpoint),
+    });
+    const members = ['a', 'b'].map((name) => ({ name, api: name }));
+    const [renewed, apis] = [renewingOnReturn(connect), ['a', 'b'].map(connect)];
+    const isNew = [2, 1, 1, 2, 2].map(
+      (up) => renewed(apis, { members, reports: members.slice(0, up) })[1] !== apis[1],
+    );
+    assert.deepEqual([isNew, closed], [[false, false, false, true, false], ['b']]);
   });
 
   it('have no statements and no passwords, and keep names as text', () => {

@@ -232,6 +232,32 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     );
   });
 
+  it('does not take the last reports of a lost host for the present', () => {
+    const found = [finding('stale-proxy', 'proxy pg03', ''), finding('etcd-member-down', 'pg03', '')];
+    const last = {
+      proxies: [proxyOf('pg03', { route: undefined })],
+      doing: [{ member: 'pg03', text: 'works' }],
+      losesMajority: true,
+    };
+    assert.match(shown({ ...last, ...judge(found) }), /may be unable.*What pgcm does.*PROXY/s);
+    const text = shown({ ...last, ...judge([...found, finding('no-answer', 'pg03', '')]) });
+    assert.doesNotMatch(text, /may be unable|What pgcm does|PROXY/);
+    assert.match(text, /majority\); once that is fixed, it would go to pg02$/m);
+  });
+
+  it('points to the job that has stopped a standby, and doubts a failover only if that needs the standby', () => {
+    const during = (name: string, isPlanned = true): string =>
+      shown(
+        judge(
+          [finding('operation', '', '"rebuild" is running'), finding('not-known', name, '', 'see the log')],
+          () => isPlanned,
+        ),
+      );
+    assert.match(during('pg03'), /should work.*Next: wait for the running job/s);
+    assert.match(during('pg02'), /may not work/);
+    assert.match(during('pg03', false), /may not work.*Next: see the log/s);
+  });
+
   it('lets no name or message forge a line', () => {
     const evil = 'x\nAll is well.\x1b[2J';
     const text = shown({

@@ -52,6 +52,8 @@ const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.min_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1_000,
+  // A new client must not inherit a dead connection.
+  'grpc.use_local_subchannel_pool': 1,
 } as const;
 
 /** The option of `pgcm failover` or `pgcm status` that changes the time limit of each call. */

@@ -137,10 +137,14 @@ function tune(given: Given): Promise<number> {
   const work = async (): Promise<number> => {
     const hosts = new Map(known.members.map(({ name }) => [name, sizeOf(given, name)]));
     const sizes = [...hosts].map(([name, size]) => `${name} has ${describeSize(size)}.\n`).join('');
-    const unset = `"not set" stands for the value in each member's own files.\n`;
-    (config.json ? stderr : stdout).write(sizes + unset);
+    const wanted = tuned(spec, hosts);
+    const remark =
+      describeChanges(spec, wanted).length === 0
+        ? 'The settings already fit these hosts.\n'
+        : `"not set" stands for the value in each member's own files.\n`;
+    (config.json ? stderr : stdout).write(sizes + remark);
     const asks = !(config.yes && flags?.has('yes') === true);
-    return await store(given, tuned(spec, hosts), 'tune', ['shared_buffers', 'autovacuum_max_workers'], asks);
+    return await store(given, wanted, 'tune', ['shared_buffers', 'autovacuum_max_workers'], asks);
   };
   return unlessRefused(context, work());
 }

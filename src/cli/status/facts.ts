@@ -22,7 +22,9 @@ function fact(label: string, text: string): Line {
 export function answerFacts(status: ClusterStatus): readonly Line[] {
   if (isWell(status)) return [];
   const { writes, data, failover } = firstAnswers(status);
-  const successors = status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status)}`;
+  const isBlocked = failover.startsWith('would not');
+  const successors =
+    status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status, isBlocked)}`;
   return [fact('Writes', writes), fact('Data', data), fact('Failover', failover + successors)];
 }
 
@@ -57,14 +59,13 @@ export function lastEventFact(events: readonly ClusterEvent[] | undefined, now: 
   return last === undefined ? [] : [cut(fact('Latest', eventText(last, now)), WIDTH)];
 }
 
+export const isRunningJob = ({ kind, text }: Finding): boolean =>
+  ['turn', 'ca-change', 'moving'].includes(kind) || (kind === 'operation' && text.includes('" is running'));
+
 export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
   return notes.map((note) => {
-    const { kind, text } = note.first;
-    const isRunning =
-      ['turn', 'ca-change', 'moving'].includes(kind) ||
-      (kind === 'operation' && text.includes('" is running'));
     const line = describeFinding({ ...note.first, subject: '', text: describeAlike(note) });
-    return { ...fact(isRunning ? 'Running' : 'Note', line), tone: 'doubtful' };
+    return { ...fact(isRunningJob(note.first) ? 'Running' : 'Note', line), tone: 'doubtful' };
   });
 }
 
@@ -105,13 +106,15 @@ export function verboseFacts(status: ClusterStatus): readonly Line[] {
   ];
 }
 
-function successorsText(entitled: readonly string[], { members }: ClusterStatus): string {
+function successorsText(entitled: readonly string[], { members }: ClusterStatus, isBlocked = false): string {
   const successors = entitled.flatMap((name) => {
     const { online, role } = members.find((member) => member.name === name) ?? {};
     if (online === false) return [`${name} (offline)`];
     if (role === 'primary') return [];
     return [role === 'stopped' ? `${name} (stopped)` : name];
   });
+  if (isBlocked && successors.length > 0)
+    return `once that is fixed, it would go to ${successors.join(' or ')}`;
   return `${successors.join(' or ') || 'no standby'} may be promoted`;
 }
 

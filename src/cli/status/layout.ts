@@ -2,13 +2,21 @@ import type { ClusterStatus } from '../../checks/status.js';
 import { paragraphs, type Line } from '../terminal/lines.js';
 import { LONGEST_ENTRY, plainUpTo } from '../text/format.js';
 import { eventLines, type ClusterEvent } from './events.js';
-import { lastEventFact, mainFacts, noteFacts, verboseFacts, answerFacts, withJobsTogether } from './facts.js';
+import {
+  isRunningJob,
+  lastEventFact,
+  mainFacts,
+  noteFacts,
+  verboseFacts,
+  answerFacts,
+  withJobsTogether,
+} from './facts.js';
 import { problemLines, eachAlone } from './problems.js';
 import { memberTable, proxyTable } from './tables.js';
 import { verdict } from './verdict.js';
-import { isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
+import { isDueToPlannedWork, isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
-import { causesOf } from '../../domain/checks/causes.js';
+import { causesOf, seemsLost } from '../../domain/checks/causes.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -24,7 +32,7 @@ export function statusLines(status: ClusterStatus, { verbose, events }: Layout):
     ...mainFacts(status),
     ...(verbose ? verboseFacts(status) : lastEventFact(events, status.takenAt)),
   ];
-  const urgent = [...status.findings].sort((a, b) => rankOf(a) - rankOf(b));
+  const urgent = pointingToJob(status.findings).sort((a, b) => rankOf(a) - rankOf(b));
   const causes = verbose ? eachAlone(urgent) : causesOf(urgent);
   const of = (level: JudgedFinding['level']): typeof causes =>
     causes.filter(({ first }) => first.level === level);
@@ -37,6 +45,18 @@ export function statusLines(status: ClusterStatus, { verbose, events }: Layout):
     doingLines(status, verbose),
     proxyTable(status, verbose),
     verbose ? eventLines(events?.slice(0, VERBOSE_EVENTS)) : [],
+  );
+}
+
+function pointingToJob(findings: readonly JudgedFinding[]): JudgedFinding[] {
+  const hasJob = findings.some((one) => one.level === 'note' && isRunningJob(one));
+  return findings.map((one) =>
+    hasJob && isDueToPlannedWork(one)
+      ? {
+          ...one,
+          wayOut: `wait for the running job (see below)${one.wayOut && `. If it is stuck, ${one.wayOut}`}`,
+        }
+      : one,
   );
 }
 
@@ -53,7 +73,13 @@ function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const isAtRest = (member: string): boolean =>
     status.members.some(({ name, role, streaming }) => name === member && (role === 'primary' || streaming));
   const shown = status.doing.filter(
-    ({ member, text }) => verbose || !(SAYS_NOTHING.test(text) || (isWell(status) && isAtRest(member))),
+    ({ member, text }) =>
+      verbose ||
+      !(
+        SAYS_NOTHING.test(text) ||
+        seemsLost(member, status.findings) ||
+        (isWell(status) && isAtRest(member))
+      ),
   );
   if (shown.length === 0) return [];
   return [

@@ -103,7 +103,9 @@ function describe(state: NotifyReading, { webhook, heartbeat }: Receivers): stri
     `Heartbeat:  ${shown(heartbeat)}`,
     `Can send:   ${plainUpTo(2_000, state.senders.join(', ')) || 'no host'}`,
     `Reported:   ${open.join(', ') || 'no open problem'}`,
-    ...notifyFindings(state).map((found) => `Problem:    ${describeFinding(found)}`),
+    ...notifyFindings(state).map(
+      (found) => (found.weight === 'notice' ? 'Note:' : 'Problem:').padEnd(12) + describeFinding(found),
+    ),
     '',
   ].join('\n');
 }

@@ -1,5 +1,6 @@
 import { describeLag, type MemberStatus } from '../../checks/members.js';
 import type { ClusterStatus } from '../../checks/status.js';
+import { seemsLost } from '../../domain/checks/causes.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Line, Tone } from '../terminal/lines.js';
 import { columns } from '../text/format.js';
@@ -59,7 +60,7 @@ const MOST_PROXIES = 5;
 export function proxyTable(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const rows: readonly TableRow[] = [
     ...(status.proxies ?? [])
-      .filter((proxy) => verbose || !isServing(proxy, status))
+      .filter((proxy) => verbose || !(isServing(proxy, status) || seemsLost(proxy.id, status.findings)))
       .map((proxy): TableRow => ({
         cells: proxyCells(proxy, status.route),
         tone: isServing(proxy, status) ? undefined : 'doubtful',

@@ -14,6 +14,7 @@ import { followLock } from '../../adapters/etcd/stores/switchover/lock-view.js';
 import { nodeApi, type ClientIdentity } from '../../adapters/grpc/client.js';
 import { runServices } from '../../util/tasks/service-group.js';
 import { Collector, type CollectorSources, type CollectorPace } from '../../web/collecting/collector.js';
+import { renewingOnReturn } from '../../web/collecting/connections.js';
 import { viewText } from '../../web/conceal.js';
 import { apiEndpoints, certificates, openEtcd, POLL_INTERVAL } from '../parts.js';
 import { statusSources } from '../status-sources.js';
@@ -69,6 +70,7 @@ async function collect({ config: given, patience, hasEndpoints }: CollectorInput
 /** Keeps the connections to the members until the list of members changes. So they also outlast a loss of etcd. */
 function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): CollectorSources['apis'] {
   let kept: { readonly members: string | undefined; readonly apis: readonly NodeApi[] } | undefined;
+  const renewed = renewingOnReturn((endpoint) => nodeApi(endpoint, identity));
   return async ({ coordination }, signal) => {
     const members = coordination?.members.map(({ api }) => api).join();
     if (kept === undefined || kept.members !== members) {
@@ -76,6 +78,7 @@ function keptApis(config: Config, etcd: Etcd, identity: ClientIdentity): Collect
       const endpoints = await apiEndpoints(config, etcd, log, signal);
       kept = { members, apis: endpoints.map((endpoint) => nodeApi(endpoint, identity)) };
     }
+    kept = { members, apis: renewed(kept.apis, coordination) };
     return kept.apis;
   };
 }

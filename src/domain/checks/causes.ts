@@ -17,6 +17,14 @@ export function hostsOf({ subject }: Pick<Finding, 'subject'>): readonly string[
   return names.map((name) => name.replace(/\.\D.*/, ''));
 }
 
+/** Whether both pgcm and etcd are silent on the host of this member or proxy. Its last reports stay for some seconds. */
+export function seemsLost(subject: string, findings: readonly Finding[]): boolean {
+  const [host = ''] = hostsOf({ subject });
+  return ['no-answer', 'etcd-member-down'].every((kind) =>
+    findings.some((one) => one.kind === kind && hostsOf(one).includes(host)),
+  );
+}
+
 /** Puts each finding under its cause, and drops none. The order of the causes stays. */
 export function causesOf<F extends Finding>(findings: readonly F[]): readonly Cause<F>[] {
   const kinds = new Set(findings.flatMap(({ kind }) => rowOf(kind).follows ?? []));

@@ -54,7 +54,7 @@ export function notifyFindings(state: NotifyReading | undefined): readonly Findi
         kind,
         '',
         'no host sends notifications yet',
-        'if this lasts, update pgcm, and see the log of pgcm supervise',
+        'that is normal for some seconds after the setup; if it lasts, update pgcm, and see the log of pgcm supervise',
       ),
   ].filter((one) => one !== false);
 }

@@ -34,4 +34,7 @@ export function judge(all: readonly Finding[], isPlanned?: (found: Finding) => b
   };
 }
 
+export const isDueToPlannedWork = ({ kind, level, severity }: JudgedFinding): boolean =>
+  level !== 'note' && severity === 'none' && rowOf(kind).planned === true;
+
 export const isWell = ({ wrong, unknown }: HealthVerdict): boolean => wrong.length + unknown.length === 0;

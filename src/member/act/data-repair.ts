@@ -73,7 +73,7 @@ export class DataRepair {
     const began = monotonic();
     const onProgress = (step: string, percent: number): void => {
       orders?.answerWithoutData();
-      onReport(local, `${step}: ${percent} % of the newest backup`);
+      onReport(local, step.startsWith('copying') ? `${step}: ${percent} % of the newest backup` : step);
     };
     try {
       const tool = await backups();

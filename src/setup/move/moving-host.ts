@@ -28,6 +28,8 @@ const movingHost = z.looseObject({
   settings: values,
   /** Whether the site's PgBouncer was running. */
   ranBouncer: z.boolean().optional(),
+  /** The certificate of the CA that the site had put in place. */
+  authority: z.string().optional(),
 });
 
 export type MovingHost = z.infer<typeof movingHost>;

@@ -218,9 +218,10 @@ function deleteFiles(given: MovingBack): Step {
         );
       await system.succeeds('gpasswd', ['--delete', 'postgres', 'pgcm']);
       await system.removeFolders([places.tokens, places.proxyState]);
-      // Until this host has its key, a CA is one that the site has put there.
-      const hasBegun = secrets !== undefined || (await system.exists(places.key));
-      const own = OWN_FILES.filter((file) => hasBegun || (file !== places.ca && file !== places.caKey));
+      // The next move needs the site's own CA again.
+      const { authority } = given.host;
+      const isSites = authority !== undefined && authority.trim() === (await system.read(places.ca))?.trim();
+      const own = OWN_FILES.filter((file) => !isSites || (file !== places.ca && file !== places.caKey));
       for (const file of own.flatMap((one) => [`${one}.pgcm-new`, one])) await removeFile(file);
       await system.run('sync', ['--', dirname(places.config)]);
     },

@@ -55,6 +55,7 @@ function release(given: MovingIn): readonly Step[] {
             ...host,
             settings: examined.existing.takeover.settings,
             ranBouncer: await system.isActive(pooledEndpoint.unit),
+            authority: await system.read(places.ca),
           });
         await store.begin(move, signal, jobGate(given, moveJob('in')));
         await note(given, 'in', 'between');

@@ -27,18 +27,16 @@ export type MayUse = (how: 'read' | 'write', path: string) => Promise<boolean>;
  * @throws PgcmError if systemd cannot run anything in this way
  */
 export async function asService(system: System, unit: PgcmUnit, dropIn = ''): Promise<MayUse> {
-  const installed = await system.run('systemctl', [
-    'show',
-    '--property=DropInPaths',
-    '--value',
-    `${unit}.service`,
-  ]);
+  const show = (name: string): Promise<string> =>
+    system.run('systemctl', ['show', `--property=${name}`, '--value', `${unit}.service`]);
   const paths = [
-    packageFile('systemd', `${unit}.service`),
+    await show('FragmentPath'),
     ...(unit === 'pgcm-supervise' ? [packageFile('systemd', 'native.conf')] : []),
-    ...(installed.match(/\S+/g) ?? []),
+    ...((await show('DropInPaths')).match(/\S+/g) ?? []),
   ];
-  const files = await Promise.all(paths.map(async (path) => (await system.read(path)) ?? ''));
+  // A missing file must be an error: without its settings, the trial would run as root.
+  const what = `reading the unit ${unit} on ${hostname()}`;
+  const files = await Promise.all(paths.map((path) => system.run('cat', ['--', path], { what })));
   const settings = accessSettings([...files, dropIn]).map((one) => `--property=${one}`);
   // Unlike --wait, a oneshot needs no D-Bus.
   const how = ['--quiet', '--collect', '--service-type=oneshot', ...settings, '--'];

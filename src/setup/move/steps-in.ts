@@ -115,7 +115,10 @@ const admission = (step: Step): Step => ({
 async function keepsCertificate({ system, host, move, examined }: MovingIn): Promise<boolean> {
   const { existing, certificate, mayReplaceCertificate } = examined;
   const isAccepted = (await certificateOf(system, existing, host)) === 'accepted';
-  if (isAccepted || certificate !== 'accepted' || mayReplaceCertificate) return isAccepted;
+  // A second run has examined it with the new CA already.
+  const hadOther = host.authority !== undefined && host.authority !== (await system.read(places.ca));
+  const isExpected = certificate === 'accepted' || (certificate === 'foreign' && hadOther);
+  if (isAccepted || !isExpected || mayReplaceCertificate) return isAccepted;
   throw new PgcmError(
     'refused',
     `${host.name} cannot keep ${certificateFile(existing)}, because ${move.primary} had another CA in ${places.ca}. Give all hosts the same, or add --replace-certificate`,

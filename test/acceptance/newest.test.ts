@@ -36,9 +36,15 @@ describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debia
     const writers = await Writers.start(hosts, ['app1']);
     await hosts.check(
       'pg01',
-      'install -d -o postgres /mnt/shared/backups && pgcm backup setup /mnt/shared/backups --verify-every 0 && pgcm backup now',
+      'install -d -o postgres /mnt/shared/backups && pgcm backup setup /mnt/shared/backups --encrypt --verify-every 0 && pgcm backup now',
       patient,
     );
+    const config = '/var/lib/pgcm/pgbackrest.conf';
+    const site = `sed -n 's/^repo1-cipher-pass=//p' ${config} | openssl enc -d -aes-256-cbc -md sha1 -pass stdin -in /mnt/shared/backups/pgcm-site.json`;
+    await eventually(async () => (await hosts.run('pg01', site)).stdout.startsWith('{'), {
+      limit: 30_000,
+      every: 500,
+    });
     await switchOver(hosts, 'pg01');
     await writers.stopAndCheck();
     await checkEndpoints(hosts, 'app1');

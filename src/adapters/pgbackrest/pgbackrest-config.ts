@@ -92,3 +92,11 @@ export async function writeConfig(
 function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {
   return [`[${name}]`, ...Object.entries(options).map(([option, value]) => `${option}=${value}`)];
 }
+
+/** The options of the repository, without the prefix `repo1-`. */
+export type RepositorySettings = Readonly<Record<string, string>>;
+
+export async function readRepositorySettings(file: string): Promise<RepositorySettings> {
+  const lines = (await readFile(file, 'utf8')).matchAll(/^repo1-([\w-]+)=(.*)$/gm);
+  return Object.fromEntries([...lines].map(([, name = '', value = '']) => [name, value.trim()]));
+}

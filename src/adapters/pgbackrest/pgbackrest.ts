@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { env } from 'node:process';
 import { z } from 'zod';
 import type { Backup, Repository } from '../../domain/backup/backup.js';
@@ -11,7 +10,8 @@ import { DATA_DIRECTORY_VARIABLE } from '../postgres/process/processes.js';
 import { timelineOf } from '../postgres/wal/wal-segment.js';
 import { exec, type ExecOptions, type ExecResult, WHILE_ADVANCING } from '../../util/exec.js';
 import { shellWord } from '../../util/text/shell-word.js';
-import { writeConfig, type ToolPolicy } from './pgbackrest-config.js';
+import { decrypt, encrypt } from './cipher.js';
+import { readRepositorySettings, writeConfig, type ToolPolicy } from './pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import { retry } from '../../util/time/retry.js';
@@ -87,6 +87,8 @@ export interface ReadAhead {
 
 /** The exit status when the background process has not delivered within archive-timeout. */
 const NOT_DELIVERED = 82;
+
+const UNKNOWN_COMMAND = 48;
 
 export type OnPercent = (percent: number) => void;
 
@@ -169,27 +171,31 @@ export class PgBackRest {
     return status === 0 ? stdout : undefined;
   }
 
-  async put(name: string, input: string, signal: AbortSignal): Promise<void> {
-    await this.#run('write to the repository', ['repo-put', '--raw', name], { signal, input });
+  async put(name: string, input: string | Buffer, signal: AbortSignal): Promise<void> {
+    const args = ['repo-put', '--raw', name];
+    const { status } = await this.#run('write to the repository', args, { signal, input }, [UNKNOWN_COMMAND]);
+    if (status === 0) return;
+    const { writeDirectly } = await import('./direct-write.js');
+    const how = { member: this.#options.member, timeout: SHORT, signal };
+    await writeDirectly(await readRepositorySettings(this.#file), name, Buffer.from(input), how);
   }
 
   /** Stores a file of pgcm's own. It is encrypted if the repository is. */
   async writeText(name: string, text: string, signal: AbortSignal): Promise<void> {
-    await this.#run('write to the repository', ['repo-put', name], { signal, input: text });
+    const { 'cipher-pass': passphrase } = await readRepositorySettings(this.#file);
+    await this.put(name, passphrase === undefined ? text : encrypt(text, passphrase), signal);
   }
 
   /** @returns undefined if the repository has no such file */
   async readText(name: string, signal: AbortSignal): Promise<string | undefined> {
-    // pgBackRest finds the passphrase by itself only for its own files.
-    const passphrase = /^repo1-cipher-pass=(.*)$/m.exec(await readFile(this.#file, 'utf8'))?.[1]?.trim();
-    const how = { signal, environment: { PGBACKREST_CIPHER_PASS: passphrase } };
-    const { status, stdout } = await this.#run(
-      'read the repository',
-      ['repo-get', '--ignore-missing', name],
-      how,
-      [1],
-    );
-    return status === 0 ? stdout : undefined;
+    const { 'cipher-pass': passphrase } = await readRepositorySettings(this.#file);
+    const [what, args] = ['read the repository', ['repo-get', '--raw', '--ignore-missing', name]];
+    const { status, stdout } = await this.#run(what, args, { signal, encoding: 'latin1' }, [1]);
+    if (status !== 0) return undefined;
+    const bytes = Buffer.from(stdout, 'latin1');
+    const text = passphrase === undefined ? bytes.toString() : decrypt(bytes, passphrase);
+    if (text === undefined) throw this.#error(what, UNDECRYPTABLE);
+    return text;
   }
 
   async remove(name: string, signal: AbortSignal): Promise<void> {
@@ -353,6 +359,8 @@ export class PgBackRest {
   }
 }
 
+const UNDECRYPTABLE = 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
+
 const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
   [/unable to verify certificate/, '. For a private CA, add --s3-ca-file to pgcm backup setup'],
@@ -360,8 +368,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 
 /** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
 export function reasonIn(output: string): string {
-  if (/found outside of section|cipher header invalid|unable to flush/.test(output))
-    return 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
+  if (/found outside of section|cipher header invalid|unable to flush/.test(output)) return UNDECRYPTABLE;
   const [first = ''] = output.trim().split('\n');
   const [, advice = ''] = ADVICE.find(([pattern]) => pattern.test(first)) ?? [];
   const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];

@@ -12,6 +12,7 @@ const TUNABLE: readonly string[] = [
   'archive-timeout',
   'buffer-size',
   'checksum-page',
+  'checksum-page-error',
   'compress-level',
   'compress-level-network',
   'compress-type',

@@ -24,13 +24,14 @@ export async function writeDirectly(
 ): Promise<void> {
   const path = join(settings['path'] ?? '/', name);
   const what = `${member} tried to write ${name} to the repository`;
+  const failed = `pgcm on ${member} could not write to the repository`;
   if (settings['type'] === 's3') {
     return runWithDeadline(what, timeout, signal, (on) =>
       upload(settings, path, bytes, on).catch((error: unknown) => {
         on.throwIfAborted();
         throw new PgcmError(
           'unavailable',
-          `${what}: ${describeError(error)}. Check the bucket and the keys for S3`,
+          `${failed}: ${describeError(error)}. Check the bucket and the keys for S3`,
         );
       }),
     );
@@ -42,7 +43,7 @@ export async function writeDirectly(
   const { status, stderr } = await exec('sh', ['-c', script, 'sh', dirname(path), path], how);
   if (status === 0) return;
   const advice = 'The folder must exist on each member, and belong to the user postgres';
-  throw new PgcmError('unavailable', `${what}: ${stderr.trim()}. ${advice}`);
+  throw new PgcmError('unavailable', `${failed}: ${stderr.trim()}. ${advice}`);
 }
 
 const sha256 = (data: string | Buffer): string => createHash('sha256').update(data).digest('hex');

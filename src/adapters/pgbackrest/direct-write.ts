@@ -11,22 +11,21 @@ import { exec } from '../../util/exec.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import type { RepositorySettings } from './pgbackrest-config.js';
 
+const TIMEOUT: Milliseconds = 45_000;
+
 /** Stores a small file in the repository. pgBackRest 2.60 has no command for that. */
 export async function writeDirectly(
   settings: RepositorySettings,
   name: string,
   bytes: Buffer,
-  {
-    member,
-    timeout,
-    signal,
-  }: { readonly member: string; readonly timeout: Milliseconds; readonly signal: AbortSignal },
+  member: string,
+  signal: AbortSignal,
 ): Promise<void> {
   const path = join(settings['path'] ?? '/', name);
   const what = `${member} tried to write ${name} to the repository`;
   const failed = `pgcm on ${member} could not write to the repository`;
   if (settings['type'] === 's3') {
-    return runWithDeadline(what, timeout, signal, (on) =>
+    return runWithDeadline(what, TIMEOUT, signal, (on) =>
       upload(settings, path, bytes, on).catch((error: unknown) => {
         on.throwIfAborted();
         throw new PgcmError(
@@ -39,7 +38,7 @@ export async function writeDirectly(
   // In a process of its own, so that a mount that hangs blocks none of pgcm's threads.
   const script =
     'umask 027 && mkdir -p "$1" && cat >"$2.tmp" && sync "$2.tmp" && mv -fT "$2.tmp" "$2" && sync "$1"';
-  const how = { what, timeout, signal, input: bytes };
+  const how = { what, timeout: TIMEOUT, signal, input: bytes };
   const { status, stderr } = await exec('sh', ['-c', script, 'sh', dirname(path), path], how);
   if (status === 0) return;
   const advice = 'The folder must exist on each member, and belong to the user postgres';

@@ -176,8 +176,8 @@ export class PgBackRest {
     const { status } = await this.#run('write to the repository', args, { signal, input }, [UNKNOWN_COMMAND]);
     if (status === 0) return;
     const { writeDirectly } = await import('./direct-write.js');
-    const how = { member: this.#options.member, timeout: SHORT, signal };
-    await writeDirectly(await readRepositorySettings(this.#file), name, Buffer.from(input), how);
+    const settings = await readRepositorySettings(this.#file);
+    await writeDirectly(settings, name, Buffer.from(input), this.#options.member, signal);
   }
 
   /** Stores a file of pgcm's own. It is encrypted if the repository is. */

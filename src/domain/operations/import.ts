@@ -1,0 +1,133 @@
+import { finding, type Finding } from '../checks/finding.js';
+import type { ProxyState } from '../cluster/switchover.js';
+import type { Revision } from '../routing/route.js';
+import type { Operation } from './operation.js';
+
+/** The action of an operation is its first flag. `pgcm cancel import` requests `cancel`. */
+export const importActions = ['check', 'copy', 'switch', 'back', 'finish', 'detach', 'cancel'] as const;
+
+export type ImportAction = (typeof importActions)[number];
+
+/** `cancelled`: nothing is replicated any more, but the proxies still send clients to the source. */
+export const importStages = ['copying', 'ready', 'cancelled', 'ended'] as const;
+
+export const importSides = ['source', 'cluster'] as const;
+
+export type ImportSide = (typeof importSides)[number];
+
+export const sourceTlsModes = ['disable', 'require', 'verify-ca', 'verify-full'] as const;
+
+/** These names go into pgbouncer.ini. */
+export const SOURCE_HOST = /^[\w:][\w.:-]{0,252}$/;
+export const IMPORTED_NAME = /^\w[\w.-]{0,62}$/;
+
+export const MOST_AUTHORITY_BYTES = 50_000;
+
+export interface ImportSource {
+  readonly host: string;
+  readonly port: number;
+  readonly user: string;
+  readonly tls: (typeof sourceTlsModes)[number];
+  /** The certificates of its CA, or ''. */
+  readonly authority: string;
+}
+
+/** What the command has given. Application hosts cannot read it. */
+export interface ImportAccess {
+  readonly source: ImportSource;
+  readonly password: string;
+  /** Empty for all. */
+  readonly databases: readonly string[];
+  /** The SCRAM hashes of the applications' roles, and what has prevented others. */
+  readonly hashes: readonly (readonly [role: string, hash: string])[];
+  readonly obstacles: readonly string[];
+}
+
+export interface ImportedDatabase {
+  readonly name: string;
+  /** The roles with the privilege CONNECT before the last switch. `public` is everybody. */
+  readonly admitted: readonly string[];
+}
+
+export interface ImportState {
+  readonly id: string;
+  /** The id of the `ImportAccess`. */
+  readonly access: string;
+  readonly source: ImportSource;
+  readonly databases: readonly ImportedDatabase[];
+  readonly stage: (typeof importStages)[number];
+  /** The side that admits the applications. Its change is the commit of a switch. */
+  readonly side: ImportSide;
+  /** Whether the proxies follow `side`. */
+  readonly isRouted: boolean;
+  /** The databases that have ever had a line in pgbouncer.ini. Removing it would disconnect their clients. */
+  readonly listed: readonly string[];
+  /** False while the two servers may disagree with `side`. */
+  readonly isSettled: boolean;
+  /** The operation for which clients wait, or ''. */
+  readonly pausedFor: string;
+  /** What is wrong with the replication, or ''. */
+  readonly trouble: string;
+}
+
+export const isImporting = (state: ImportState | undefined): boolean =>
+  state?.stage === 'copying' || state?.stage === 'ready';
+
+/** What an import changes in pgbouncer.ini. */
+export interface Detour {
+  readonly listed: readonly string[];
+  /** Set while the clients of these databases go to the source. */
+  readonly to?: ImportSource & { readonly databases: readonly string[] };
+}
+
+export function detourOf({ listed, source, databases, side, isRouted }: ImportState): Detour {
+  if (!isRouted || side === 'cluster') return { listed };
+  return { listed, to: { ...source, databases: databases.map(({ name }) => name) } };
+}
+
+/** Its writes fail unless this member is the primary, so a former primary cannot commit a switch. */
+export interface ImportStore {
+  read(signal: AbortSignal): Promise<ImportState | undefined>;
+  /**
+   * Always writes, so that no earlier write can arrive afterwards. If the detour changes, the route is written again in
+   * the same transaction. That is how the proxies learn of it.
+   */
+  change(
+    change: Partial<ImportState>,
+    signal: AbortSignal,
+  ): Promise<{ readonly state: ImportState; readonly route: Revision }>;
+  tell(id: string, change: (operation: Operation) => Partial<Operation>, signal: AbortSignal): Promise<void>;
+  access(id: string, signal: AbortSignal): Promise<ImportAccess>;
+  /** Deletes each `ImportAccess` that neither the import nor an operation needs. */
+  forgetAccess(signal: AbortSignal): Promise<void>;
+  proxies(signal: AbortSignal): Promise<readonly ProxyState[]>;
+}
+
+export function describeImport({ stage, side, source }: ImportState): { text: string; advice: string } {
+  const from = `the import from ${source.host}`;
+  if (stage === 'copying')
+    return {
+      text: `${from} has not copied everything yet`,
+      advice: 'If it has stopped, repeat pgcm import copy, or run: pgcm cancel import',
+    };
+  if (stage === 'cancelled')
+    return {
+      text: `${from} is cancelled, but pgcm still sends clients there`,
+      advice: 'To end that, run: pgcm import detach',
+    };
+  return side === 'source'
+    ? { text: `${from} still sends clients there`, advice: 'Run pgcm import switch, or: pgcm cancel import' }
+    : { text: `${from} has switched to this cluster`, advice: 'When all is well, run: pgcm import finish' };
+}
+
+export function importFindings(state: ImportState | undefined): readonly Finding[] {
+  if (state === undefined || state.stage === 'ended') return [];
+  const { text, advice } = describeImport(state);
+  const end = state.side === 'source' ? 'pgcm cancel import' : 'pgcm import finish';
+  return [
+    finding('operation', '', `${text}. ${advice}`),
+    ...(state.trouble === '' || !isImporting(state)
+      ? []
+      : [finding('import-stalled', '', state.trouble, `see PostgreSQL's log on both sides, or run: ${end}`)]),
+  ];
+}

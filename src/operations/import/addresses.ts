@@ -1,0 +1,30 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { replaceDurably } from '../../adapters/postgres/files.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import type { ImportAccess, ImportSource } from '../../domain/operations/import.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { LOGIN_LIMIT } from './servers.js';
+
+/** How pg_dump and the cluster's subscriptions reach the source. */
+
+/** In the data directory, because a subscription must find it under one path on every member. */
+export const AUTHORITY_FILE = 'pgcm-import-ca.crt';
+
+export const conninfo = (parameters: Readonly<Record<string, string | number>>): string =>
+  Object.entries(parameters)
+    .map(([name, value]) => `${name}='${String(value).replace(/['\\]/g, '\\$&')}'`)
+    .join(' ');
+
+export async function saveAuthority({ dataDirectory }: ServerOptions, { authority }: ImportSource): Promise<void> {
+  const path = join(dataDirectory, AUTHORITY_FILE);
+  if (authority !== '' && authority !== (await ifExists(readFile(path, 'utf8')))) await replaceDurably(path, authority);
+}
+
+export function sourceAddress({ host, port, user, tls, authority }: ImportSource, dbname: string, sslrootcert: string): Record<string, string | number> {
+  const limits = { connect_timeout: LOGIN_LIMIT / 1_000, keepalives_idle: LOGIN_LIMIT / 1_000 };
+  return { host, port, user, dbname, sslmode: tls, ...limits, ...(authority !== '' && { sslrootcert }) };
+}
+
+export const subscriptionAddress = ({ source, password }: ImportAccess, database: string): string =>
+  conninfo({ ...sourceAddress(source, database, AUTHORITY_FILE), password });

@@ -1,0 +1,85 @@
+import { PgcmError } from '../../domain/errors.js';
+import type { ImportedDatabase } from '../../domain/operations/import.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { until } from '../../util/time/until.js';
+import { ident, OWN, some, type ImportServer } from './servers.js';
+
+/**
+ * Only one side grants the privilege CONNECT. NOLOGIN would also close the other databases of the source, and would take
+ * the cluster's roles out of PgBouncer's list.
+ */
+
+export const DATABASE_RIGHTS = `(
+  SELECT CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee)::text END AS role, a.*
+  FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba))) a WHERE datname = current_database())`;
+
+export async function admittedTo(server: ImportServer, name: string): Promise<ImportedDatabase> {
+  const sql = `SELECT DISTINCT role FROM ${DATABASE_RIGHTS} r WHERE privilege_type = 'CONNECT' ORDER BY 1`;
+  const roles = await server.list(name, sql);
+  return { name, admitted: roles.filter((role) => server.side === 'source' || role !== OWN) };
+}
+
+export const grantOf = ({ name, admitted }: ImportedDatabase): string =>
+  admitted.length === 0 ? '' : `GRANT CONNECT ON DATABASE ${ident(name)} TO ${admitted.map(ident).join(', ')}`;
+
+export async function admit(server: ImportServer, { name, admitted }: ImportedDatabase): Promise<void> {
+  const existing = await server.list(
+    name,
+    `SELECT role FROM unnest($1::text[]) role WHERE role = 'public' OR role IN (SELECT rolname FROM pg_roles)`,
+    admitted,
+  );
+  const own = server.side === 'source' ? `REVOKE CONNECT ON DATABASE ${ident(name)} FROM CURRENT_USER` : '';
+  await server.rows(name, `${own}; ${grantOf({ name, admitted: existing })}`);
+}
+
+/** Without privileges, the type and the state of another role's session are NULL. */
+export const CLIENTS = `pg_stat_activity WHERE datname = current_database() AND usesysid IS NOT NULL
+  AND coalesce(backend_type, 'client backend') = 'client backend'
+  AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active)
+  AND NOT (usename = current_user AND application_name LIKE 'pgcm%')`;
+
+/** A login holds this lock from before its check of CONNECT until pg_stat_activity shows it. */
+const LOGINS = `pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::regclass AND mode = 'RowExclusiveLock'
+  AND objid = (SELECT oid FROM pg_database WHERE datname = current_database())`;
+
+/** For the open transaction of a client that is not pooled. */
+const GRACE: Milliseconds = 1_000;
+
+/** When this returns, only superusers and pgcm can commit in the database. */
+export async function shutOut(
+  server: ImportServer,
+  { name, admitted }: ImportedDatabase,
+  signal: AbortSignal,
+): Promise<void> {
+  const own = server.side === 'source' ? server.login.user : OWN;
+  await server.rows(
+    name,
+    `REVOKE CONNECT ON DATABASE ${ident(name)} FROM ${['public', ...admitted].map(ident).join()};
+     ${grantOf({ name, admitted: [own] })}`,
+  );
+  const polling = { what: `ending the sessions in ${name} on ${server.title}`, every: 3 };
+  await until(async () => !(await server.has(name, LOGINS)), polling, signal);
+  const end = monotonic() + GRACE;
+  const ending = `SELECT CASE WHEN $1 OR coalesce(state, 'idle') = 'idle' THEN pg_terminate_backend(pid) END FROM ${CLIENTS}`;
+  await until(async () => (await server.rows(name, ending, monotonic() > end)).length === 0, polling, signal);
+  const left = await server.list(
+    name,
+    `SELECT 'the role ' || rolname FROM pg_roles
+     WHERE rolcanlogin AND NOT rolsuper AND rolname <> $1 AND has_database_privilege(oid, current_database(), 'CONNECT')
+     UNION SELECT 'a prepared transaction (see pg_prepared_xacts)' FROM pg_prepared_xacts WHERE database = current_database()`,
+    own,
+  );
+  if (left.length > 0)
+    throw new PgcmError('refused', `database ${name}: ${some(left)} could still commit on ${server.title}`);
+}
+
+/** An interrupted task may still have a statement on its way, or a program running. Call this in the first session. */
+export async function endEarlierSessions(server: ImportServer, databases: readonly string[], signal: AbortSignal): Promise<void> {
+  // Another cluster may be importing other databases of the source.
+  const all = server.side === 'cluster' ? ['postgres', ...databases] : databases;
+  const sql = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+    WHERE usename = current_user AND application_name = $1 AND datname = ANY ($2) AND pid <> pg_backend_pid()`;
+  const areGone = async (): Promise<boolean> => (await server.rows(all[0] ?? '', sql, server.tag, all)).length === 0;
+  await until(areGone, { what: `ending pgcm's earlier sessions on ${server.title}`, every: 10 }, signal);
+}

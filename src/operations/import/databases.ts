@@ -1,0 +1,53 @@
+import { DATABASE_RIGHTS } from './admission.js';
+import { FUNCTIONS, RELATIONS } from './schema.js';
+import { ident, literal, OWN, type ImportServer, type ImportServers } from './servers.js';
+
+/** `copy`: this import has created it. */
+export async function databaseIn(cluster: ImportServer, name: string): Promise<'missing' | 'copy' | 'empty' | 'used'> {
+  if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
+  const marked = `pg_database, aclexplode(datacl) WHERE datname = $1 AND grantee = to_regrole('${OWN}')`;
+  if (await cluster.has('postgres', marked, name)) return 'copy';
+  return (await isEmpty(cluster, name)) ? 'empty' : 'used';
+}
+
+export const isEmpty = async (server: ImportServer, name: string): Promise<boolean> =>
+  !(await server.has(name, `${RELATIONS} c UNION ALL SELECT FROM ${FUNCTIONS} p UNION ALL SELECT FROM pg_largeobject_metadata`));
+
+export async function dropDatabase(cluster: ImportServer, name: string): Promise<void> {
+  cluster.disconnect();
+  await cluster.rows('postgres', `DROP DATABASE ${ident(name)} WITH (FORCE)`);
+}
+
+/** The columns of pg_database differ between the versions. */
+export async function propertiesOf(source: ImportServer, name: string): Promise<Readonly<Record<string, string | undefined>>> {
+  const sql = `SELECT jsonb_strip_nulls(to_jsonb(d)) || jsonb_build_object('encoding', pg_encoding_to_char(encoding), 'owner', pg_get_userbyid(datdba))
+    FROM pg_database d WHERE datname = current_database()`;
+  return (await source.value<Record<string, string>>(name, sql)) ?? {};
+}
+
+/** Keeps the locale, because another would change ORDER BY. No application can connect to the new database. */
+export async function createDatabase({ source, cluster }: ImportServers, name: string): Promise<void> {
+  const found = await propertiesOf(source, name);
+  const provider = { i: 'icu', b: 'builtin' }[found['datlocprovider'] ?? ''] ?? 'libc';
+  const options = Object.entries({
+    owner: found['owner'],
+    encoding: found['encoding'],
+    lc_collate: found['datcollate'],
+    lc_ctype: found['datctype'],
+    locale_provider: (await cluster.version('postgres')) >= 15 ? provider : undefined,
+    [`${provider}_locale`]: found['datlocale'] ?? found['daticulocale'],
+    icu_rules: found['daticurules'],
+  }).flatMap(([option, value]) => (value === undefined ? [] : `${option} ${literal(value)}`));
+  const grants = await source.list(
+    name,
+    `SELECT format('GRANT %s ON DATABASE %I TO %I', privilege_type, current_database(), role)
+     FROM ${DATABASE_RIGHTS} r WHERE privilege_type <> 'CONNECT'`,
+  );
+  const database = `DATABASE ${ident(name)}`;
+  await cluster.rows('postgres', `CREATE ${database} TEMPLATE template0 CONNECTION LIMIT 0 ${options.join(' ')}`);
+  await cluster.rows(
+    'postgres',
+    `REVOKE ALL ON ${database} FROM PUBLIC, ${ident(found['owner'] ?? '')}; GRANT CONNECT ON ${database} TO ${OWN};
+     ALTER ${database} CONNECTION LIMIT ${Number(found['datconnlimit'])}; ${grants.join(';')}`,
+  );
+}

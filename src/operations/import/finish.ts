@@ -1,0 +1,56 @@
+import { join } from 'node:path';
+import { describeError } from '../../domain/errors.js';
+import type { ImportState } from '../../domain/operations/import.js';
+import { isDryRun } from '../../domain/operations/operation.js';
+import { removeFile } from '../../util/files/folders.js';
+import { AUTHORITY_FILE } from './addresses.js';
+import { grantOf } from './admission.js';
+import { databaseIn, dropDatabase } from './databases.js';
+import { ident, OWN, reversed, type Flow } from './servers.js';
+import { unpublish, unsubscribe } from './stream.js';
+import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
+
+/** `pgcm import finish` and `pgcm cancel`. The clients stay where they are. */
+export async function finish(task: ImportTask, state: ImportState): Promise<ImportEnding> {
+  const { source, cluster, operation, store, say, signal } = task;
+  const flows = flowsOf(task, { ...state, side: 'source' });
+  const silence = await Promise.all(flows.map(({ database }) => source.version(database))).then(() => '', describeError);
+  if (silence !== '' && !operation.flags.includes('force'))
+    return ['stopped', `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`];
+  // Without the source, the cluster may have the last copy.
+  const dropsCopies = state.side === 'source' && silence === '';
+  const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
+  await say(
+    silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
+    ...(dropsCopies ? ['In the cluster, pgcm drops the copied databases, and keeps the roles'] : []),
+  );
+  if (isDryRun(operation)) return ['done', `the clients would stay on ${task[state.side].title}`];
+
+  for (const flow of flows) {
+    await unsubscribe(flow);
+    if (silence === '') {
+      await unsubscribe(reversed(flow));
+      await clear(flow, signal);
+    }
+    if ((await databaseIn(cluster, flow.database)) !== 'copy') continue;
+    await clear(reversed(flow), signal);
+    if (dropsCopies) await dropDatabase(cluster, flow.database);
+    else await cluster.rows(flow.database, `REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`);
+  }
+  await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);
+  await removeFile(join(task.options.dataDirectory, AUTHORITY_FILE));
+  const isRouted = state.isRouted && state.side === 'source';
+  await store.change({ stage: isRouted ? 'cancelled' : 'ended', isRouted, isSettled: true, pausedFor: '', trouble: '' }, signal);
+  const ending = [
+    'the import has ended',
+    state.side === 'cluster' && `The source stays closed to the applications. To open it, run there: ${state.databases.map(grantOf).join('; ')}`,
+    state.side === 'source' && !dropsCopies && 'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',
+    isRouted && 'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
+  ];
+  return [operation.flags[0] === 'finish' ? 'done' : 'cancelled', ending.filter(Boolean).join('. ')];
+}
+
+async function clear(flow: Flow, signal: AbortSignal): Promise<void> {
+  await unpublish(flow, signal);
+  await flow.from.rows(flow.database, `DROP TABLE IF EXISTS ${OWN}.marker, ${OWN}.differences; DROP SCHEMA IF EXISTS ${OWN}`);
+}

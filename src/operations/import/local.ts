@@ -1,0 +1,195 @@
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { describeError } from '../../domain/errors.js';
+import { oneLine } from '../../domain/one-line.js';
+import { describeImport, isImporting } from '../../domain/operations/import.js';
+import type { ImportAccess, ImportSide, ImportState, ImportStore } from '../../domain/operations/import.js';
+import { isDryRun, type Operation } from '../../domain/operations/operation.js';
+import type { Pauser } from '../../domain/operations/upgrade.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { runWithDeadline } from '../../util/time/deadline.js';
+import { retry } from '../../util/time/retry.js';
+import { saveAuthority } from './addresses.js';
+import { copy } from './copy.js';
+import { finish } from './finish.js';
+import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
+import { settle } from './settle.js';
+import { switched, switchTo } from './switch.js';
+import type { ImportEnding, ImportTask } from './task.js';
+import { troubleOf } from './watch.js';
+
+/** For a few short statements. They are repeated if a server hangs. */
+const SHORT_WORK: Milliseconds = 60_000;
+
+/** Long enough for a restart of the source. After it, the operation ends, and the keeper goes on trying. */
+const SETTLE_PATIENCE: Milliseconds = 20_000;
+
+const MOST_STEPS = 150;
+
+const TARGETS: Readonly<Record<string, ImportSide | undefined>> = { switch: 'cluster', back: 'source' };
+
+/** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
+export class LocalImport {
+  readonly #options: ServerOptions;
+  readonly #store: ImportStore;
+  readonly #pauser: () => Pauser;
+  /** Why the servers could not be settled, or ''. */
+  #unsettled = '';
+  #hadTrouble = false;
+
+  constructor(options: ServerOptions, store: ImportStore, pauser: () => Pauser) {
+    this.#options = options;
+    this.#store = store;
+    this.#pauser = pauser;
+  }
+
+  /** Stores the result in the operation. Throws if it is interrupted, or etcd fails. */
+  async carryOut(operation: Operation, addresses: readonly string[], signal: AbortSignal): Promise<void> {
+    const [phase, failure] = await this.#act(operation, addresses, signal).catch((error: unknown) =>
+      this.#afterError(operation, describeError(error), signal),
+    );
+    signal.throwIfAborted();
+    // The keeper withdraws its signal as soon as it sees the result.
+    const { signal: never } = new AbortController();
+    await this.#store.tell(operation.id, () => ({ phase, failure }), never);
+    await this.#store.forgetAccess(never);
+  }
+
+  async settle(signal: AbortSignal): Promise<void> {
+    const state = await this.#store.read(signal);
+    try {
+      if (state?.isSettled === false) await this.#briefly(state, 'work', signal, (servers, on) => settle(servers, this.#store, on));
+      this.#unsettled = '';
+    } catch (error) {
+      const closed = state?.pausedFor === '' ? '' : `, so the ${state?.side ?? ''} may be closed to the clients`;
+      this.#unsettled = `pgcm could not clean up yet${closed}. It keeps trying: ${describeError(error)}`;
+      throw error;
+    }
+  }
+
+  async watch(state: ImportState, isPrimary: boolean, signal: AbortSignal): Promise<void> {
+    if (state.pausedFor !== '' && this.#unsettled === '') return;
+    if (!isPrimary) {
+      // A former primary would keep WAL for its slots forever. A server that is down has its turn later.
+      const sql = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
+        WHERE pg_is_in_recovery() AND slot_type = 'logical' AND slot_name ~ '^${OWN}_'`;
+      await this.#briefly(state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)).catch(() => undefined);
+      return;
+    }
+    await saveAuthority(this.#options, state.source);
+    const found =
+      (!state.isSettled && this.#unsettled) ||
+      (await this.#briefly(state, 'watch', signal, (servers) => troubleOf(servers, state)).catch(
+        (error: unknown) => `the import cannot reach ${describeError(error)}`,
+      ));
+    // A subscription needs some seconds to begin.
+    const trouble = this.#hadTrouble || state.trouble !== '' ? found : '';
+    this.#hadTrouble = found !== '';
+    if (trouble !== state.trouble) await this.#store.change({ trouble }, signal);
+  }
+
+  async #act(operation: Operation, addresses: readonly string[], signal: AbortSignal): Promise<ImportEnding> {
+    const { flags, isCancelled, target = '', id } = operation;
+    const [action = ''] = flags;
+    const side = TARGETS[action];
+    const wasPaused = (await this.#store.read(signal))?.pausedFor === id;
+    if (side !== undefined && (wasPaused || isCancelled))
+      return this.#afterError(operation, isCancelled ? 'an administrator has cancelled it' : 'pgcm was interrupted', signal);
+    await this.settle(signal).catch(async (error: unknown) => {
+      // A new password may be the cure, and a source may be gone for good. But closed databases must be opened first.
+      const { pausedFor, side: active } = (await this.#store.read(signal)) ?? {};
+      if (side !== undefined || (pausedFor !== '' && !(active === 'source' && flags.includes('force')))) throw error;
+    });
+    const state = await this.#store.read(signal);
+    const run = async (access: string, work: (task: ImportTask) => Promise<ImportEnding>): Promise<ImportEnding> => {
+      const found = await this.#store.access(access, signal);
+      return this.#connected(found, 'work', signal, (servers) =>
+        work({ ...servers, ...this.#voiceOf(id, signal), operation, addresses, signal, access: found, store: this.#store, options: this.#options, pauser: this.#pauser }),
+      );
+    };
+    if (action === 'check' || action === 'copy') {
+      if (!isCancelled) return run(target, (task) => copy(task, state));
+      if (state?.access !== target || !isImporting(state)) return ['cancelled', 'nothing is being copied'];
+    } else if (isCancelled) return ['stopped', `"${operation.summary}" may have done a part of its work. Repeat it`];
+    if (state === undefined || state.stage === 'ended')
+      return [state && side === undefined ? 'done' : 'refused', 'no import is running'];
+    const { text, advice } = describeImport(state);
+    const refusal: ImportEnding = ['refused', `${text}. ${advice}`];
+    if (action === 'detach') return state.stage === 'cancelled' ? this.#detach(operation, signal) : refusal;
+    if (side !== undefined) {
+      if (state.stage !== 'ready') return refusal;
+      return state.side === side ? ['done', switched(side)] : run(state.access, (task) => switchTo(task, state, side));
+    }
+    if (state.stage === 'cancelled') return [action === 'finish' ? 'done' : 'cancelled', refusal[1]];
+    if (action !== 'finish' && state.side === 'cluster') return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
+    return run(state.access, (task) => finish(task, state));
+  }
+
+  async #detach(operation: Operation, signal: AbortSignal): Promise<ImportEnding> {
+    if (isDryRun(operation)) return ['done', 'pgcm would no longer send clients to the source'];
+    await this.#store.change({ stage: 'ended', isRouted: false }, signal);
+    return ['done', 'pgcm no longer sends clients to the source'];
+  }
+
+  /** The result follows from what etcd has afterwards, because a failed write may have been applied. */
+  async #afterError({ flags, target, isCancelled }: Operation, error: string, signal: AbortSignal): Promise<ImportEnding> {
+    signal.throwIfAborted();
+    const [action = ''] = flags;
+    const hadBegun = (await this.#store.read(signal))?.isSettled === false;
+    const end = monotonic() + SETTLE_PATIENCE;
+    await retry((on) => this.settle(on), { min: 100, max: 1_000 }, signal, () => monotonic() < end).catch(() => undefined);
+    const [state, side] = [await this.#store.read(signal), TARGETS[action]];
+    const why = state?.isSettled === false ? `${error}. ${this.#unsettled}` : error;
+    if (state === undefined || (target !== undefined && state.access !== target)) return ['refused', error];
+    if (action === 'copy') return ['stopped', `${why}. Repeat the command, or run: pgcm cancel import`];
+    if (side === undefined) return ['stopped', `${why}. Repeat the command`];
+    if (state.side === side) return ['stopped', `the clients use the ${side} now, with all rows. But ${why}. See: pgcm status`];
+    const result = !state.isSettled ? 'stopped' : isCancelled ? 'cancelled' : hadBegun ? 'undone' : 'refused';
+    return [result, `${why}. The clients stay on the ${state.side}`];
+  }
+
+  #voiceOf(id: string, signal: AbortSignal): Pick<ImportTask, 'say' | 'progress'> {
+    let shown = { what: '', waitsFor: '', at: 0 };
+    return {
+      say: (...lines) =>
+        this.#store.tell(id, ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MOST_STEPS), waitsFor: '' }), signal),
+      progress: async (what, share) => {
+        const waitsFor = share === undefined ? what : `${what} (about ${Math.min(99, Math.floor(share * 100))} %)`;
+        // The command prints only a text that has lasted for some seconds.
+        if (waitsFor === shown.waitsFor || (what === shown.what && monotonic() - shown.at < 5_000)) return;
+        shown = { what, waitsFor, at: monotonic() };
+        await this.#store.tell(id, () => ({ waitsFor }), signal).catch(() => undefined);
+      },
+    };
+  }
+
+  async #briefly<T>(
+    state: ImportState,
+    purpose: 'work' | 'watch',
+    signal: AbortSignal,
+    work: (servers: ImportServers, signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const access = await this.#store.access(state.access, signal);
+    return runWithDeadline(`the source ${state.source.host}, or the cluster`, SHORT_WORK, signal, (on) =>
+      this.#connected(access, purpose, on, (servers) => work(servers, on)),
+    );
+  }
+
+  async #connected<T>(
+    access: ImportAccess,
+    purpose: 'work' | 'watch',
+    signal: AbortSignal,
+    work: (servers: ImportServers) => Promise<T>,
+  ): Promise<T> {
+    signal.throwIfAborted();
+    const tag = `pgcm import ${purpose}`;
+    const source = new ImportServer('source', sourceLogin(access.source, access.password), tag);
+    const cluster = new ImportServer('cluster', clusterLogin(this.#options), tag);
+    try {
+      return await runWithDeadline('pgcm import', Infinity, signal, () => work({ source, cluster }));
+    } finally {
+      source.close();
+      cluster.close();
+    }
+  }
+}

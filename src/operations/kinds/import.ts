@@ -1,0 +1,28 @@
+import { results } from '../../domain/operations/operation.js';
+import { end, step, wait, type Next, type Planner, type World } from '../planning.js';
+
+const NO_PRIMARY = 'the cluster has a primary';
+
+/**
+ * `pgcm import`. Whichever member is the primary does the work (see import/keeper.ts), because a switch needs the same
+ * connections before and during its pause. That member adds the steps, and leaves the result as the last phase.
+ */
+export const importing: Planner = {
+  ...Object.fromEntries(
+    results.map((result) => [result, ({ operation }: World): Next => end(result, operation.failure)]),
+  ),
+
+  begin({ primary, reports }) {
+    if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
+    if (new Set(reports.map(({ build }) => build)).size > 1)
+      return end('refused', 'the members run different builds of pgcm. Complete their update first');
+    return step('work', '');
+  },
+
+  work({ primary, operation: { isCancelled, waitsFor } }) {
+    if (primary !== '') return wait(waitsFor === NO_PRIMARY ? '' : waitsFor);
+    return isCancelled
+      ? end('stopped', 'the cluster has no primary, so pgcm could not clean up yet. See: pgcm status')
+      : wait(NO_PRIMARY);
+  },
+};

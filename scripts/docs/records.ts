@@ -32,6 +32,7 @@ import { vipReport, virtualAddress } from '../../src/adapters/etcd/stores/hosts/
 import { code, escapeBars, table } from './markdown.js';
 import { caChange, certificateNames } from '../../src/adapters/etcd/stores/hosts/certificate-store.js';
 import { moveInRecord } from '../../src/adapters/etcd/stores/hosts/move-in-store.js';
+import { importRecord } from '../../src/adapters/etcd/stores/operations/import-records.js';
 import { hostReport } from '../../src/adapters/etcd/stores/hosts/host-reports.js';
 import { sortOrderRecord } from '../../src/adapters/etcd/stores/cluster/sort-order-store.js';
 import { twinReport } from '../../src/adapters/etcd/stores/hosts/twins.js';
@@ -118,6 +119,13 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/cluster/move-in',
     about: '`pgcm move-in` writes this key. It stays until `pgcm move-back` has ended, which needs it.',
     record: moveInRecord,
+  },
+  {
+    title: 'An import',
+    where: '/pgcm/cluster/import',
+    about:
+      'The primary writes this key for `pgcm import`. A proxy reads it at its start, and after each write of the route.',
+    record: importRecord,
   },
   {
     title: 'The virtual address',

@@ -1,4 +1,5 @@
 import type { Coordination } from '../domain/cluster/coordination.js';
+import { importFindings } from '../domain/operations/import.js';
 import { titleOf, unfinished } from '../domain/operations/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/operations/spec.js';
 import type { Upgraded } from '../domain/operations/upgrade-state.js';
@@ -9,7 +10,8 @@ export function operationNotes({
   reports,
   spec,
   operations,
-}: Pick<Coordination, 'reports' | 'spec' | 'operations'>): readonly Finding[] {
+  imported,
+}: Pick<Coordination, 'reports' | 'spec' | 'operations' | 'imported'>): readonly Finding[] {
   const old = reports
     .filter(({ isOldProgram, exposure }) => isOldProgram && exposure !== 'mixed')
     .map(({ name }) => name);
@@ -45,6 +47,7 @@ export function operationNotes({
   const isPending = old.length > 0 && reports.every(({ obeys }) => obeys !== undefined);
   return [
     ...work.map((text) => finding('operation', '', text)),
+    ...importFindings(imported),
     ...settings.map((text) => finding('member-setting', '', text)),
     ...(isPending ? [finding('old-code', '', update)] : []),
   ];

@@ -381,6 +381,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   maintenance: '[MEMBER]',
   operations: '[ID]',
   cancel: 'ID',
+  import: 'ACTION [URI [DATABASE...]]',
   notify: '[show | setup URL [HEARTBEAT_URL] | test | off]',
 };
 

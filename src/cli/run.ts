@@ -53,6 +53,7 @@ export const allCommands: Commands = {
   member: () => import('./operations/member.js'),
   restart: () => import('./operations/restart.js'),
   reload: () => import('./operations/reload.js'),
+  import: () => import('./operations/import.js'),
   upgrade: () => import('./operations/upgrade.js'),
   rebuild: () => import('./operations/rebuild.js'),
   backup: () => import('./backup/backup.js'),

@@ -19,7 +19,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
     task: 'Add, update and remove hosts',
     topics: ['init', 'token', 'join', 'update-setup', 'certificates', 'leave', 'remove'],
   },
-  { task: 'Come from another cluster manager', topics: ['move-in', 'move-back'] },
+  { task: 'Come from another server or cluster manager', topics: ['import', 'move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
   {
     task: 'Internal, run by systemd or by pgcm',
@@ -91,6 +91,14 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   upgrade: {
     examples: ['pgcm upgrade --to 17 --dry-run', 'pgcm upgrade --to 17', 'pgcm upgrade --finish'],
     options: ['to', 'max-pause', 'finish', 'back', 'at', 'dry-run', 'json'],
+  },
+  import: {
+    examples: [
+      "pgcm import copy 'postgres://mover@old?sslrootcert=ca' --passwords-file pw",
+      'pgcm import switch',
+      'pgcm import finish',
+    ],
+    options: ['passwords-file', 'accept-new-types', 'one-way', 'max-pause', 'dry-run', 'json'],
   },
   rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'discard-data', 'dry-run', 'json'] },
   backup: {

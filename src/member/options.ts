@@ -25,6 +25,7 @@ import type { KeeperOptions } from '../operations/backup/keeper.js';
 import type { PresenceOptions } from '../operations/backup/presence.js';
 import type { RunnerOptions } from '../operations/runner.js';
 import type { Prepare } from '../domain/cluster/preparation.js';
+import type { ImportKeeperOptions } from '../operations/import/keeper.js';
 
 export interface MemberOptions {
   /** This member, as it appears in the member list in etcd. */
@@ -69,6 +70,7 @@ export interface MemberOptions {
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;
   readonly presence: Pick<PresenceOptions, 'wasOn' | 'parts'>;
+  readonly imports?: ImportKeeperOptions['local'];
   readonly upgrades: Pick<UpgradingOptions, 'local' | 'mark'>;
   /** Resolves when this member may act: the cluster may have been recovered without it while it was down. */
   readonly clearance?: ((signal: AbortSignal) => Promise<void>) | undefined;

@@ -2,6 +2,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { holdsClients } from '../domain/operations/upgrade.js';
 import { backupSetup } from './kinds/backup-setup.js';
 import { configure } from './kinds/configure.js';
+import { importing } from './kinds/import.js';
 import { maintain } from './kinds/maintain.js';
 import { rebuild } from './kinds/rebuild.js';
 import { reload } from './kinds/reload.js';
@@ -17,6 +18,7 @@ import { describeJob, isBrief, type ClusterJob } from '../domain/operations/jobs
 const planners: Readonly<Record<string, Planner | undefined>> = {
   'backup-setup': backupSetup,
   configure,
+  import: importing,
   maintain,
   rebuild,
   reload,
@@ -64,8 +66,9 @@ function choose(world: World): Next {
       `this dry run has made way for "${rival.summary}", which ${rival.by} has requested`,
     );
   const hasBegun = operation.phase !== '';
+  const cleansUp = operation.kind === 'import' && hasBegun;
   // Clients that wait for an upgrade must first get a primary again.
-  if (operation.isCancelled && !holdsClients(operation) && operation.phase !== 'undone') {
+  if (operation.isCancelled && !cleansUp && !holdsClients(operation) && operation.phase !== 'undone') {
     if (has(world, 'dry-run')) return end('cancelled', 'a dry run changes nothing');
     if (operation.kind === 'restore' && operation.phase === 'prepare')
       return end('cancelled', 'the cluster keeps its present data');
@@ -87,7 +90,7 @@ function choose(world: World): Next {
   if (silent.length > 0)
     return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
   // A failover has priority. But new settings, or older data, may be all that a primary needs to start.
-  if (primary === '' && !['configure', 'restore', 'upgrade'].includes(operation.kind))
+  if (primary === '' && !['configure', 'import', 'restore', 'upgrade'].includes(operation.kind))
     return withoutPrimary(world, phase);
   return phase(world);
 }

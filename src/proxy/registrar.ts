@@ -42,6 +42,7 @@ export interface RegistrarOptions {
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
+  readonly importError?: (() => string) | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -198,6 +199,7 @@ export class Registrar implements Service {
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
       repeatsPauses: true,
       knowsOutage: true,
+      ...(this.#options.importError && { importError: this.#options.importError() }),
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),

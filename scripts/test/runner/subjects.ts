@@ -131,6 +131,16 @@ export const subjects: readonly Subject[] = [
     src('member/act/upgrading setup/follow-version'),
   ),
   subject(
+    'import',
+    ['(native-)?import(-.*)?'],
+    src(
+      'operations/import/ operations/kinds/import operations/switchover/upgrade-pause cli/operations/import',
+    ),
+    src(
+      'domain/operations/import adapters/etcd/stores/operations/import- adapters/pgbouncer/detour proxy/routing/detour-feed',
+    ),
+  ),
+  subject(
     'recovery',
     ['recover|recovery-wal|lost-(hosts|member)'],
     src('operations/recovery/ cli/recovery/ domain/replication/recovery'),

@@ -17,12 +17,15 @@ export function withDetour(ini: string, { detour, host, members }: RouteView, co
   if (detour === undefined) return ini;
   const { listed, to } = detour;
   const lines = linesOf(ini);
-  const named = lines.flatMap(({ section, entry }) => (section === 'databases' && entry ? unquoted(entry.key) : []));
+  const named = lines.flatMap(({ section, entry }) =>
+    section === 'databases' && entry ? unquoted(entry.key) : [],
+  );
   const own = new Set<string>([host, ...members.map(({ address }) => address)]);
   const redirected = (key: string, value: string): string | undefined => {
     const given = new Map(parametersOf(value));
     const isOfCluster = (given.get('host') ?? '').split(',').some((one) => own.has(one));
-    if (!isOfCluster || to?.databases.includes(given.get('dbname') ?? unquoted(key)) !== true) return undefined;
+    if (!isOfCluster || to?.databases.includes(given.get('dbname') ?? unquoted(key)) !== true)
+      return undefined;
     given.set('host', to.host).set('port', String(to.port));
     return `${key} = ${[...given].map(([name, text]) => `${name}='${text.replaceAll("'", "''")}'`).join(' ')}`;
   };
@@ -42,7 +45,11 @@ export function withDetour(ini: string, { detour, host, members }: RouteView, co
 const STRICTNESS: readonly string[] = ['prefer', 'require', 'verify-ca', 'verify-full'];
 
 /** PgBouncer has one mode and one list of CAs for all servers. */
-function tlsFor({ tls, authority }: ImportSource, settings: BouncerSettings, configFile: string): BouncerSettings {
+function tlsFor(
+  { tls, authority }: ImportSource,
+  settings: BouncerSettings,
+  configFile: string,
+): BouncerSettings {
   const possible = tls === 'disable' ? 'prefer' : tls;
   const isTooStrict =
     STRICTNESS.indexOf(String(settings['server_tls_sslmode']).toLowerCase()) > STRICTNESS.indexOf(possible);

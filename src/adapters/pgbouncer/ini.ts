@@ -4,14 +4,16 @@ import { iniItems } from './ini-syntax.js';
 /**
  * Finds the databases in a pgbouncer.ini that list `address` in their `host=` setting. Does not follow %include lines.
  * For the format see https://www.pgbouncer.org/config.html, "Section [databases]".
+ * @param source the source of an import, which stands in for the primary
  */
-export function leadsTo(ini: string, address: string): PrimaryDatabases {
+export function leadsTo(ini: string, address: string, source?: string): PrimaryDatabases {
   const databases = new Map<string, string>();
   const named = new Set<string>();
   let otherwise: string | undefined;
   for (const [name, connection] of databaseEntries(ini)) {
     const host = connectionValue(connection, 'host');
-    const leadsThere = host !== undefined && host.split(',').some((one) => one.trim() === address);
+    const leadsThere =
+      host !== undefined && host.split(',').some((one) => [address, source].includes(one.trim()));
     if (name !== '*') named.add(name);
     if (name === '*') otherwise = leadsThere ? host : undefined;
     else if (leadsThere) databases.set(name, host);

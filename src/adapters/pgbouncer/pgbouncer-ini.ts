@@ -7,6 +7,7 @@ import type { Template } from '../templates/template.js';
 import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
 import type { BouncerAbilities } from './abilities.js';
+import { withDetour } from './detour.js';
 import type { Dialect } from './dialect.js';
 import { withVerifiableHosts } from './endpoints/read-only-hosts.js';
 import { outlastingSilence } from './endpoints/silence-limits.js';
@@ -66,7 +67,7 @@ export class PgBouncerIni implements BouncerConfig {
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
     const text = withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
-    return outlastingSilence(text, view.silenceTimeout);
+    return outlastingSilence(withDetour(text, view, this.name), view.silenceTimeout);
   }
 
   isCurrent(view: RouteView): boolean {
@@ -94,7 +95,7 @@ export class PgBouncerIni implements BouncerConfig {
     checkHosts(text, this.#options.templateFile);
     this.#text = undefined;
     const outcome = await writer.write(text, signal);
-    const leads = leadsTo(text, view.host);
+    const leads = leadsTo(text, view.host, view.detour?.to?.host);
     this.#text = text;
     this.#leads = leads;
     return { outcome, leads, staleTemplate };

@@ -1,6 +1,7 @@
+import { randomBytes } from 'node:crypto';
 import { PgcmError } from '../../domain/errors.js';
 import type { ClusterJob } from '../../domain/operations/jobs.js';
-import type { Outcome } from '../../domain/operations/operation.js';
+import { newOperation, unfinished, type Outcome } from '../../domain/operations/operation.js';
 import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import { EtcdHistoryStore } from '../../adapters/etcd/stores/switchover/history-store.js';
@@ -13,7 +14,7 @@ import { isAppEtcdUser } from '../app-host.js';
 import type { Command, CommandContext } from '../context.js';
 import { requireRoot } from '../setup/setup.js';
 import { findOperation, otherJobs } from './operations.js';
-import { requireWords, withCluster, type Opened } from './request.js';
+import { requester, requireWords, withCluster, type Opened } from './request.js';
 import { showOutcome, watchOperation } from './watch.js';
 import { coordinationStore } from '../../daemons/parts.js';
 
@@ -26,13 +27,18 @@ export const run: Command<'cancel'> = async (context) => {
   return withCluster(context, 'schedule', async (opened) => {
     const [{ etcd, known }, [id = '']] = [opened, words];
     const job = (await otherJobs(context, opened)).find((one) => one.id === id);
-    if (job !== undefined && job.partOf === undefined) {
+    const ofImport = unfinished(known.operations).find(
+      ({ kind }) => job?.kind === 'import' && kind === 'import',
+    );
+    if (job?.kind === 'import' && ofImport === undefined) return cancelImport(context, opened);
+    const partOf = job?.partOf ?? ofImport?.id;
+    if (job !== undefined && partOf === undefined) {
       const outcome = await cancelJob(job, context, opened);
       const text = `${outcome.result === 'cancelled' ? 'Cancelled' : 'Not cancelled'}: ${outcome.message}`;
       stdout.write(`${config.json ? JSON.stringify({ id, outcome }) : text}\n`);
       return statusOf(outcome);
     }
-    const operation = findOperation(known, job?.partOf ?? id);
+    const operation = findOperation(known, partOf ?? id);
     await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).cancel(operation.id, signal);
     const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
     showOutcome(ended, config.json, stdout);
@@ -43,6 +49,26 @@ export const run: Command<'cancel'> = async (context) => {
 const statusOf = (outcome: Outcome | undefined): number => (outcome?.result === 'cancelled' ? 0 : 3);
 
 const refused = (message: string): Outcome => ({ result: 'refused', message });
+
+/** Cleaning up after an import is an operation of its own. */
+async function cancelImport(context: Context, { etcd }: Opened): Promise<number> {
+  const { config, log, signal, stdout } = context;
+  const operation = newOperation({
+    ...{
+      kind: 'import',
+      summary: 'cancel import',
+      flags: ['cancel'],
+      members: [],
+      at: undefined,
+      proposal: undefined,
+    },
+    ...{ id: randomBytes(4).toString('hex'), by: requester(), requestedAt: new Date().toISOString() },
+  });
+  await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).request(operation, signal);
+  const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
+  showOutcome(ended, config.json, stdout);
+  return statusOf(ended.outcome);
+}
 
 async function cancelJob(job: ClusterJob, context: Context, { etcd, known }: Opened): Promise<Outcome> {
   const { config, flags, signal } = context;

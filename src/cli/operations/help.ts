@@ -89,6 +89,16 @@ export const operationTexts = {
     ],
     statuses: operationStatuses,
   },
+  import: {
+    summary: 'bring in the databases of another PostgreSQL server',
+    about: [
+      '`check URI` names every obstacle. `copy URI` brings roles, schemas and rows, and sends clients on to the source. ' +
+        '`switch` moves them to the cluster in a pause, and `back` returns. `finish` cleans up. After pgcm cancel import, ' +
+        '`detach` stops sending clients to the source.',
+      'Requires cluster-manager = "native".',
+    ],
+    statuses: operationStatuses,
+  },
   operations: {
     summary: 'list the running and scheduled operations, or watch one',
     about: ['With an ID, the command shows the progress of this operation, and exits with its status.'],

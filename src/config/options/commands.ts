@@ -19,6 +19,7 @@ export const commandNames = [
   'backup',
   'restore',
   'upgrade',
+  'import',
   'operations',
   'cancel',
   'adopt',
@@ -67,6 +68,7 @@ export const requesting = [
   'backup',
   'restore',
   'upgrade',
+  'import',
 ] as const;
 export const operating = [...requesting, 'operations', 'cancel'] as const;
 /** The commands that may move the primary. */

@@ -136,9 +136,9 @@ export const operationOptions = {
   'max-pause': option({
     kind: duration(),
     default: 25_000,
-    commands: ['upgrade'],
+    commands: ['upgrade', 'import'],
     explain:
-      'The longest time for which clients may wait. pgcm refuses an upgrade that would take longer, and undoes one that is ' +
+      'The longest time for which clients may wait. pgcm refuses an upgrade or a switch that would take longer, and undoes one that is ' +
       'about to. Keep the value below the timeouts of your clients.',
   }),
   finish: option({
@@ -152,6 +152,27 @@ export const operationOptions = {
     default: false,
     commands: ['upgrade'],
     explain: 'Returns to the old version on the reserve. All commits since the upgrade are lost.',
+  }),
+  'passwords-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: ['import'],
+    explain:
+      "A file with lines of the form ROLE:PASSWORD, for the role in the source's URI and for those of the applications.",
+  }),
+  'one-way': option({
+    kind: boolean(),
+    default: false,
+    commands: ['import'],
+    explain:
+      'Switches without replicating to the source, so pgcm import back is not possible. It counts only as a flag.',
+  }),
+  'accept-new-types': option({
+    kind: boolean(),
+    default: false,
+    commands: ['import'],
+    explain:
+      'Switches although types such as enums get other OIDs. Restart the applications afterwards. It counts only as a flag.',
   }),
   'for-upgrade': option({
     kind: text({ empty: 'allowed' }, 'ID'),

@@ -37,7 +37,7 @@ export const switchoverOptions = {
   'health-check-timeout': option({
     kind: duration(),
     default: 2_000,
-    commands: ['supervise', ...moving, ...looking],
+    commands: ['supervise', ...moving, 'import', ...looking],
     explain:
       'How long each node may take to answer the checks of a switchover, an upgrade, pgcm status or the web page. Clients are not ' +
       'paused during these checks. Unless you set this option, a command waits up to 14s longer for a node whose host ' +
@@ -63,7 +63,7 @@ export const switchoverOptions = {
   'pause-timeout': option({
     kind: duration(),
     default: 5_000,
-    commands: ['failover'],
+    commands: ['failover', 'import'],
     explain:
       'How long PgBouncer may wait for open transactions to end. New statements wait meanwhile, so one ' +
       'long transaction can make all other clients wait this long. pgcm failover first tries shorter times, ' +

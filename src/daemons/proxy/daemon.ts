@@ -31,11 +31,13 @@ import { TopologyFeed } from '../../proxy/routing/topology-feed.js';
 import { isLost, TroubleWatch } from '../../proxy/holding/trouble-watch.js';
 import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.js';
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
+import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
   readonly certificateExpires?: () => Date | undefined;
   readonly routes: RouteStore;
+  readonly detours?: DetourFeed;
   readonly topologies: Pick<TopologyStore, 'follow'>;
   readonly requests: PauseRequests;
   readonly registration: Registration<ProxyState>;
@@ -126,7 +128,8 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
-  const { bouncers, config, log, timeout, routes, retryInterval } = parts;
+  const { bouncers, config, log, timeout, detours, retryInterval } = parts;
+  const routes = detours?.around(parts.routes) ?? parts.routes;
   const follows = (): BouncerConfig['follows'] => config.follows;
   const ready = (signal: AbortSignal): Promise<unknown> =>
     Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
@@ -142,7 +145,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     },
   });
   const topologies = new TopologyFeed(parts.topologies, log);
-  const views = new RouteViews(topologies.latest, parts.replicas, log);
+  const views = new RouteViews(topologies.latest, { ...parts.replicas, detour: () => detours?.detour }, log);
   const outage: Outage = new Outage(() => all, log);
   const afterReload = async (bouncer: Bouncer, on: AbortSignal): Promise<void> => {
     await outage.afterReload(bouncer, on);
@@ -252,6 +255,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     registration,
     identity,
     certificateExpires: parts.certificateExpires,
+    importError: detours && (() => detours.error),
     routes: proxy,
     requests,
     pauses,

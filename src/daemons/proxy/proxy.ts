@@ -21,6 +21,7 @@ import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
 import { bouncersOf, certificates, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { consoleUsersOf } from './console-users.js';
+import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
 import { copyRules } from './rules.js';
@@ -59,6 +60,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     bouncers,
     connections: bouncers.map(({ connections }) => connections),
     config: bouncerConfig,
+    detours: detourFeed(config, etcd, bouncerConfig),
     endpoints,
     trials: proxyTrials(config, etcd, writing, toPostgres),
     outputs: config.output.map((output) => new TemplatedOutput(output)),

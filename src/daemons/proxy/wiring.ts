@@ -27,6 +27,7 @@ type PassedOn =
   | 'config'
   | 'endpoints'
   | 'trials'
+  | 'detours'
   | 'outputs'
   | 'clients'
   | 'log';

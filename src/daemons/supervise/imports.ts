@@ -7,7 +7,12 @@ import type { Log } from '../../domain/log.js';
 import { LocalImport } from '../../operations/import/local.js';
 import { backupStoreOf, proxyRegistry } from '../parts.js';
 
-export function localImport(config: ConfigOf<'supervise'>, etcd: Etcd, options: ServerOptions, log: Log): LocalImport {
+export function localImport(
+  config: ConfigOf<'supervise'>,
+  etcd: Etcd,
+  options: ServerOptions,
+  log: Log,
+): LocalImport {
   const store = new EtcdImportStore({
     etcd,
     masterKey: config['etcd-postgres-master-key'],

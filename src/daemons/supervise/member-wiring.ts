@@ -48,6 +48,7 @@ type PassedOn =
   | 'backups'
   | 'presence'
   | 'upgrades'
+  | 'imports'
   | 'log';
 
 /** A member's access to PostgreSQL, its disks and the network. The simulation passes fakes. */

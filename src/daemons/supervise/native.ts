@@ -39,6 +39,7 @@ import type { Log } from '../../domain/log.js';
 import type { LocalParts } from '../../managers/registry.js';
 import type { LocalBackups } from '../../operations/backup/local.js';
 import type { PresenceParts } from '../../operations/backup/presence.js';
+import type { LocalImport } from '../../operations/import/local.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
 import { places } from '../../setup/places.js';
 import { markFormat, requireKnownFormat } from '../../util/files/state-format.js';
@@ -99,6 +100,7 @@ export async function nativeOptions(
       log,
       readPart: async (api, part, signal) => apiOf(api).upgradeFile?.(part, TRANSFER_TIMEOUT, signal),
     });
+  let imports: Promise<LocalImport> | undefined;
   const member: MemberOptions = wireMember(config, {
     etcd,
     vitals,
@@ -153,6 +155,8 @@ export async function nativeOptions(
       wasOn: async () => isOwnArchive(options, (await storedSettings(options))?.settings['archive_command']),
       parts: () => (presence ??= loadPresence()),
     },
+    imports: () =>
+      (imports ??= import('./imports.js').then(({ localImport }) => localImport(config, etcd, options, log))),
     upgrades: {
       local: () => (upgrade ??= loadUpgrade()),
       mark: { read: () => upgradeMark(options), write: (mark) => markUpgrade(options, mark) },

@@ -145,6 +145,7 @@ export const findingKinds = {
   'ca-change': { status: 'note' },
   turn: { status: 'note' },
   operation: { status: 'note' },
+  'import-stalled': { status: 'problem', alert: 'warning', harms: 'spare' },
   moving: { status: 'problem', alert: { none: 'it is planned work' } },
   'notify-failing': { status: 'problem', alert: 'warning', harms: 'spare' },
   // A switchover itself

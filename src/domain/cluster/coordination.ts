@@ -13,6 +13,7 @@ import type { MoveRequest } from './move-request.js';
 import type { HostSize } from '../operations/sizing.js';
 import type { MoveIn } from '../move/move-in.js';
 import type { NotifyReading } from '../checks/notifications.js';
+import type { ImportState } from '../operations/import.js';
 
 /**
  * A member of a cluster in which pgcm runs PostgreSQL. etcd has a list of these members. A member stays on this list
@@ -128,9 +129,10 @@ export interface Coordination {
   readonly turn?: Turn;
   /** Absent while notifications are off. */
   readonly notify?: NotifyReading;
-  /** These two stay after the end of their job. */
+  /** These three stay after the end of their job. */
   readonly caChange?: CaChange;
   readonly moveIn?: MoveIn;
+  readonly imported?: ImportState;
   /** Absent until a primary has stored it. */
   readonly sortOrder?: SortOrder;
   /** Absent if there is none. */

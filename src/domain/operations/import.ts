@@ -3,11 +3,6 @@ import type { ProxyState } from '../cluster/switchover.js';
 import type { Revision } from '../routing/route.js';
 import type { Operation } from './operation.js';
 
-/** The action of an operation is its first flag. `pgcm cancel import` requests `cancel`. */
-export const importActions = ['check', 'copy', 'switch', 'back', 'finish', 'detach', 'cancel'] as const;
-
-export type ImportAction = (typeof importActions)[number];
-
 /** `cancelled`: nothing is replicated any more, but the proxies still send clients to the source. */
 export const importStages = ['copying', 'ready', 'cancelled', 'ended'] as const;
 

@@ -1,6 +1,7 @@
 import type { Coordination } from '../cluster/coordination.js';
 import { PgcmError } from '../errors.js';
 import { isUnderWay, type MoveIn } from '../move/move-in.js';
+import { describeImport, type ImportState } from './import.js';
 import { attemptOf, idInAttempt, isDryRun, running, titleOf, type Operation } from './operation.js';
 import { holdsClients } from './upgrade.js';
 import type { Turn } from './upkeep.js';
@@ -17,7 +18,7 @@ import type { Turn } from './upkeep.js';
 const OPERATIONS = ['settings', 'chore', 'restart', 'rebuild', 'restore', 'upgrade'] as const;
 
 /** These have a record in etcd while they run. In a `turn`, one host reboots, or restarts its services. */
-export const jobKinds = [...OPERATIONS, 'switchover', 'turn', 'replace-ca', 'move'] as const;
+export const jobKinds = [...OPERATIONS, 'switchover', 'turn', 'replace-ca', 'move', 'import'] as const;
 
 type Recorded = (typeof jobKinds)[number];
 
@@ -29,13 +30,15 @@ const WAITS_FOR: Readonly<Record<Recorded | OnlyAsking, readonly Recorded[]>> = 
   chore: OPERATIONS,
   restart: [...OPERATIONS, 'switchover', 'turn', 'move'],
   rebuild: [...OPERATIONS, 'turn', 'move'],
-  restore: [...OPERATIONS, 'switchover', 'turn', 'move'],
-  upgrade: [...OPERATIONS, 'switchover', 'turn', 'move', 'replace-ca'],
+  restore: [...OPERATIONS, 'switchover', 'turn', 'move', 'import'],
+  upgrade: [...OPERATIONS, 'switchover', 'turn', 'move', 'replace-ca', 'import'],
   switchover: ['restart', 'restore', 'upgrade', 'switchover', 'turn', 'move'],
   turn: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'turn'],
   // It can wait days for a host, so it must not keep out a repair. Its restarts take turns.
-  'replace-ca': ['upgrade', 'move'],
-  move: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'replace-ca'],
+  'replace-ca': ['upgrade', 'move', 'import'],
+  move: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'replace-ca', 'import'],
+  // It lasts from the copy to its end. Each of its commands is an operation.
+  import: ['restore', 'upgrade', 'replace-ca', 'move'],
   backup: ['chore', 'restart', 'rebuild', 'restore', 'upgrade'],
   join: ['restore', 'upgrade', 'replace-ca'],
   'app-join': ['replace-ca'],
@@ -81,19 +84,20 @@ export class BusyError extends PgcmError {
   }
 }
 
-type JobRecords = Pick<Coordination, 'operations' | 'turn' | 'caChange' | 'moveIn'>;
+type JobRecords = Pick<Coordination, 'operations' | 'turn' | 'caChange' | 'moveIn' | 'imported'>;
 
 /** @param lock the failover lock, if somebody holds it */
 export function jobsIn(
   known: JobRecords,
   lock?: { readonly holder: { readonly id: string } | undefined },
 ): readonly ClusterJob[] {
-  const { operations, turn, caChange, moveIn } = known;
+  const { operations, turn, caChange, moveIn, imported } = known;
   const operation = running(operations);
   return [
     operation && operationJob(operation),
     moveIn && isUnderWay(moveIn) ? moveJob(moveIn.direction) : undefined,
     caChange && caChange.phase !== 'done' ? CA_JOB : undefined,
+    imported && imported.stage !== 'ended' ? importJob(imported) : undefined,
     turn && turnJob(turn),
     lock && switchoverJob(lock.holder?.id ?? 'switchover', known, holdsClients(operation)),
   ].filter((job) => job !== undefined);
@@ -123,6 +127,9 @@ export function jobKindOf({ kind, phase, flags }: Operation): Recorded {
       return flags.includes('off') ? 'chore' : 'restart';
     case 'switchover':
       return 'restart';
+    case 'import':
+      // A switchover would discard a copy, and would take the route that an import writes for its own.
+      return flags[0] === 'check' ? 'settings' : 'restart';
     case 'rebuild':
       return 'rebuild';
     case 'restore':
@@ -165,6 +172,12 @@ export const CA_JOB: ClusterJob = {
   advice:
     'To watch it, run on a database host: pgcm certificates replace-ca. To end it, run: pgcm cancel replace-ca',
 };
+
+const importJob = (state: ImportState): ClusterJob => ({
+  kind: 'import',
+  id: 'import',
+  ...describeImport(state),
+});
 
 export const moveJob = (direction: MoveIn['direction']): ClusterJob => ({
   kind: 'move',

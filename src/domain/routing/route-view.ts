@@ -3,6 +3,7 @@ import { PgcmError } from '../errors.js';
 import type { ReplicaHealth } from '../replication/replica-health.js';
 import { replayLagOf, type PublishedMember, type PublishedTopology } from '../cluster/published-topology.js';
 import type { Milliseconds } from '../time.js';
+import type { Detour } from '../operations/import.js';
 
 /**
  * A cluster member, as shown to configuration templates. Its name and address can be written to any configuration file
@@ -25,6 +26,8 @@ export interface RouteView {
   readonly preparedStatements?: boolean;
   /** The cluster's silence-timeout. It is no variable of the templates. */
   readonly silenceTimeout?: Milliseconds;
+  /** No variable of the templates either. */
+  readonly detour?: Detour;
   /**
    * The address of the primary, from the route key in etcd. etcd also has a list of the members and their roles. If
    * that list shows a different primary, templates still get the address from the route key.

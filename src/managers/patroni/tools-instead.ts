@@ -5,6 +5,7 @@ export const toolsInstead = {
   restart:
     'With Patroni, restart a standby with `patronictl restart CLUSTER MEMBER`, and move the primary with `pgcm failover`',
   rebuild: 'With Patroni, use: patronictl reinit CLUSTER MEMBER',
+  import: 'With Patroni, use pg_dump, or set up logical replication yourself',
   upgrade: 'With Patroni, run pg_upgrade yourself, as the manual of Patroni describes',
   backup:
     'With Patroni, set up pgBackRest yourself, and set its archive_command with: patronictl edit-config',

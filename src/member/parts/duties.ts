@@ -7,6 +7,7 @@ import type { Common } from './common.js';
 import type { Observing } from './observing.js';
 import { BackupKeeper } from '../../operations/backup/keeper.js';
 import { Presence } from '../../operations/backup/presence.js';
+import { ImportKeeper } from '../../operations/import/keeper.js';
 import { OperationRunner } from '../../operations/runner.js';
 import type { Service } from '../../util/tasks/service-group.js';
 
@@ -45,7 +46,7 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
 function nativeDuties(
   { options, member, shared, news, log }: Common,
   { observer }: Observing,
-): readonly Service[] {
+): Duties['services'] {
   const { self, operations, coordination, strict } = options;
   const runner = new OperationRunner({ ...operations, member, shared, coordination, strict, log });
   const keeper = new BackupKeeper({
@@ -63,11 +64,20 @@ function nativeDuties(
     known: () => shared.coordination,
     isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
   });
+  const imports =
+    options.imports &&
+    new ImportKeeper({
+      log,
+      local: options.imports,
+      known: () => shared.coordination,
+      isPrimary: () => shared.record?.kind === 'record' && shared.record.record.primary === member,
+    });
   news.changed.add(() => {
     runner.wake();
+    imports?.wake();
     keeper.wake();
   });
-  return [runner, keeper, presence];
+  return [runner, keeper, presence, imports];
 }
 
 /** Keeps this member's report in etcd up to date. */

@@ -16,12 +16,20 @@ export const conninfo = (parameters: Readonly<Record<string, string | number>>):
     .map(([name, value]) => `${name}='${String(value).replace(/['\\]/g, '\\$&')}'`)
     .join(' ');
 
-export async function saveAuthority({ dataDirectory }: ServerOptions, { authority }: ImportSource): Promise<void> {
+export async function saveAuthority(
+  { dataDirectory }: ServerOptions,
+  { authority }: ImportSource,
+): Promise<void> {
   const path = join(dataDirectory, AUTHORITY_FILE);
-  if (authority !== '' && authority !== (await ifExists(readFile(path, 'utf8')))) await replaceDurably(path, authority);
+  if (authority !== '' && authority !== (await ifExists(readFile(path, 'utf8'))))
+    await replaceDurably(path, authority);
 }
 
-export function sourceAddress({ host, port, user, tls, authority }: ImportSource, dbname: string, sslrootcert: string): Record<string, string | number> {
+export function sourceAddress(
+  { host, port, user, tls, authority }: ImportSource,
+  dbname: string,
+  sslrootcert: string,
+): Record<string, string | number> {
   const limits = { connect_timeout: LOGIN_LIMIT / 1_000, keepalives_idle: LOGIN_LIMIT / 1_000 };
   return { host, port, user, dbname, sslmode: tls, ...limits, ...(authority !== '' && { sslrootcert }) };
 }

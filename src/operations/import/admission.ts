@@ -21,7 +21,9 @@ export async function admittedTo(server: ImportServer, name: string): Promise<Im
 }
 
 export const grantOf = ({ name, admitted }: ImportedDatabase): string =>
-  admitted.length === 0 ? '' : `GRANT CONNECT ON DATABASE ${ident(name)} TO ${admitted.map(ident).join(', ')}`;
+  admitted.length === 0
+    ? ''
+    : `GRANT CONNECT ON DATABASE ${ident(name)} TO ${admitted.map(ident).join(', ')}`;
 
 export async function admit(server: ImportServer, { name, admitted }: ImportedDatabase): Promise<void> {
   const existing = await server.list(
@@ -75,11 +77,16 @@ export async function shutOut(
 }
 
 /** An interrupted task may still have a statement on its way, or a program running. Call this in the first session. */
-export async function endEarlierSessions(server: ImportServer, databases: readonly string[], signal: AbortSignal): Promise<void> {
+export async function endEarlierSessions(
+  server: ImportServer,
+  databases: readonly string[],
+  signal: AbortSignal,
+): Promise<void> {
   // Another cluster may be importing other databases of the source.
   const all = server.side === 'cluster' ? ['postgres', ...databases] : databases;
   const sql = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE usename = current_user AND application_name = $1 AND datname = ANY ($2) AND pid <> pg_backend_pid()`;
-  const areGone = async (): Promise<boolean> => (await server.rows(all[0] ?? '', sql, server.tag, all)).length === 0;
+  const areGone = async (): Promise<boolean> =>
+    (await server.rows(all[0] ?? '', sql, server.tag, all)).length === 0;
   await until(areGone, { what: `ending pgcm's earlier sessions on ${server.title}`, every: 10 }, signal);
 }

@@ -83,7 +83,11 @@ function mismatch({ database, from, to }: Flow, { table, keys }: Unproven): Pgcm
 }
 
 /** Looks at rows again. One that differs twice, with no write in between, is wrong. */
-async function narrow(flow: Flow, { table, keys }: Unproven, signal: AbortSignal): Promise<readonly Unproven[]> {
+async function narrow(
+  flow: Flow,
+  { table, keys }: Unproven,
+  signal: AbortSignal,
+): Promise<readonly Unproven[]> {
   const { database, from, to } = flow;
   let [left, before] = [keys, new Set<string>()];
   for (let round = 0; round < ROUNDS && left.length > 0; round += 1) {
@@ -150,7 +154,9 @@ export async function compareContents(
 /** Call this while nobody writes, and all changes have arrived. */
 export async function requireEqual(flow: Flow, unproven: readonly Unproven[]): Promise<void> {
   for (const one of unproven) {
-    const keys = differing(...(await onBoth(flow, (server) => rowsOf(server, flow.database, one.table, among(one)))));
+    const keys = differing(
+      ...(await onBoth(flow, (server) => rowsOf(server, flow.database, one.table, among(one)))),
+    );
     if (keys.length > 0) throw mismatch(flow, { ...one, keys });
   }
 }

@@ -3,7 +3,12 @@ import { join } from 'node:path';
 import { env } from 'node:process';
 import { programOf } from '../../adapters/postgres/process/programs.js';
 import { PgcmError } from '../../domain/errors.js';
-import { describeImport, isImporting, type ImportSource, type ImportState } from '../../domain/operations/import.js';
+import {
+  describeImport,
+  isImporting,
+  type ImportSource,
+  type ImportState,
+} from '../../domain/operations/import.js';
 import { isDryRun } from '../../domain/operations/operation.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -41,16 +46,31 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
   }
   const { databases, obstacles, notes } = await checkImport(task, earlier);
   const isCheck = operation.flags[0] === 'check' || isDryRun(operation);
-  if (isCheck) notes.push(...(await beginPause(task, true)('ended')).problems.map((text) => `a switch would be refused now: ${text}`));
+  if (isCheck)
+    notes.push(
+      ...(await beginPause(task, true)('ended')).problems.map(
+        (text) => `a switch would be refused now: ${text}`,
+      ),
+    );
   await say(...notes.map((text) => `Note: ${text}`), ...obstacles.map((text) => `Obstacle: ${text}`));
-  if (obstacles.length > 0) return ['refused', `remove the obstacles above (${obstacles.length}), and try again`];
+  if (obstacles.length > 0)
+    return ['refused', `remove the obstacles above (${obstacles.length}), and try again`];
   await say(...CHANGES);
   if (isCheck) return ['done', `pgcm import copy can bring ${some(databases)} from ${access.source.host}`];
   const { state } = await task.store.change(
     {
       ...{ access: operation.target ?? '', source: access.source, stage: 'copying', side: 'source' },
-      ...{ isRouted: earlier?.isRouted ?? false, listed: stored?.listed ?? [], isSettled: false, pausedFor: '', trouble: '' },
-      ...(!isImporting(earlier) && { id: randomBytes(4).toString('hex'), databases: databases.map((name) => ({ name, admitted: [] })) }),
+      ...{
+        isRouted: earlier?.isRouted ?? false,
+        listed: stored?.listed ?? [],
+        isSettled: false,
+        pausedFor: '',
+        trouble: '',
+      },
+      ...(!isImporting(earlier) && {
+        id: randomBytes(4).toString('hex'),
+        databases: databases.map((name) => ({ name, admitted: [] })),
+      }),
     },
     task.signal,
   );
@@ -59,7 +79,8 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
 
 function continues({ access }: ImportTask, state: ImportState): boolean {
   const place = ({ host, port, user }: ImportSource): string => JSON.stringify([host, port, user]);
-  const isSameList = access.databases.length === 0 || access.databases.toSorted().join() === namesIn(state).toSorted().join();
+  const isSameList =
+    access.databases.length === 0 || access.databases.toSorted().join() === namesIn(state).toSorted().join();
   return state.side === 'source' && place(access.source) === place(state.source) && isSameList;
 }
 
@@ -85,14 +106,18 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
   const { route } = await store.change({ stage: 'ready', isRouted: true, isSettled: true, listed }, signal);
   const what = 'the proxies send clients to the source';
   await task.progress(what);
-  const follow = async (): Promise<boolean> => (await store.proxies(signal)).every((proxy) => (proxy.route?.revision ?? 0n) >= route);
+  const follow = async (): Promise<boolean> =>
+    (await store.proxies(signal)).every((proxy) => (proxy.route?.revision ?? 0n) >= route);
   const problems = (await until(follow, { what, every: 200, limit: PROXIES_LIMIT }, signal))
     ? await proxyObstacles(task)
     : ['not every proxy sends clients to the source. See: pgcm status'];
   await canLogIn;
   const copied = `the cluster has ${some(names)}, and follows the source`;
   if (problems.length > 0) return ['stopped', `${copied}. But ${problems.join('. ')}`];
-  return ['done', `${copied}. Now connect the applications to pgcm, which sends them to the source. Then run: pgcm import switch`];
+  return [
+    'done',
+    `${copied}. Now connect the applications to pgcm, which sends them to the source. Then run: pgcm import switch`,
+  ];
 }
 
 /**
@@ -109,9 +134,15 @@ async function copyDatabase(task: ImportTask, flow: Flow, roles: readonly string
   await createDatabase(task, database);
   await task.progress('the transactions that are open on the source have ended');
   await publish(flow);
-  const [created] = await source.command<{ snapshot_name: string }>(database, `CREATE_REPLICATION_SLOT ${slot} LOGICAL pgoutput EXPORT_SNAPSHOT`);
+  const [created] = await source.command<{ snapshot_name: string }>(
+    database,
+    `CREATE_REPLICATION_SLOT ${slot} LOGICAL pgoutput EXPORT_SNAPSHOT`,
+  );
   const snapshot = created?.snapshot_name ?? '';
-  await source.rows(database, `BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT ${literal(snapshot)}`);
+  await source.rows(
+    database,
+    `BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT ${literal(snapshot)}`,
+  );
   const objects = await objectsOf(source, database);
   await source.rows(database, 'COMMIT');
   await dumpAndRestore(task, database, snapshot, size);
@@ -124,32 +155,61 @@ const PIPELINE = `"$1" --dbname="$2" --snapshot="$3" --no-password --no-publicat
   PGPASSWORD="$LOCAL_PASSWORD" "$4" --dbname="$5" -Xqw -o /dev/null -v ON_ERROR_STOP=1 -v VERBOSITY=terse -f - -c ANALYZE`;
 
 /** The commit of the subscription waits for a standby, and so for all of this. */
-const RESTORING = '-c synchronous_commit=off -c client_min_messages=error -c session_replication_role=replica';
+const RESTORING =
+  '-c synchronous_commit=off -c client_min_messages=error -c session_replication_role=replica';
 
-async function dumpAndRestore(task: ImportTask, database: string, snapshot: string, size: number): Promise<void> {
+async function dumpAndRestore(
+  task: ImportTask,
+  database: string,
+  snapshot: string,
+  size: number,
+): Promise<void> {
   const { source, cluster, access, options, signal } = task;
   const { host, port, user, password } = cluster.login;
   const authority = join(options.dataDirectory, AUTHORITY_FILE);
   const programs = [
     await programOf(options, 'pg_dump'),
-    conninfo({ ...sourceAddress(access.source, database, authority), application_name: source.tag, options: '-c role=none' }),
+    conninfo({
+      ...sourceAddress(access.source, database, authority),
+      application_name: source.tag,
+      options: '-c role=none',
+    }),
     snapshot,
     await programOf(options, 'psql'),
-    conninfo({ host, port, user, dbname: database, application_name: cluster.tag, options: `${SESSION_OPTIONS} ${RESTORING}` }),
+    conninfo({
+      host,
+      port,
+      user,
+      dbname: database,
+      application_name: cluster.tag,
+      options: `${SESSION_OPTIONS} ${RESTORING}`,
+    }),
   ];
   // Both programs are idle while the server builds an index.
   const working = `SELECT pg_database_size($1::name)::float8 AS size, (SELECT max(now())::text FROM pg_stat_activity
     WHERE datname = $1 AND application_name = $2 AND state = 'active' AND coalesce(wait_event_type, '') NOT IN ('Client', 'Lock')) AS at`;
-  const gaugeFrom = (effort: Gauge): Gauge => async (on) => {
-    const [found] = await cluster.rows<{ size: number; at: string | null }>('postgres', working, database, cluster.tag);
-    await task.progress(`${database} is copied`, (found?.size ?? 0) / size);
-    return `${String(await effort(on))} ${found?.at ?? ''}`;
-  };
+  const gaugeFrom =
+    (effort: Gauge): Gauge =>
+    async (on) => {
+      const [found] = await cluster.rows<{ size: number; at: string | null }>(
+        'postgres',
+        working,
+        database,
+        cluster.tag,
+      );
+      await task.progress(`${database} is copied`, (found?.size ?? 0) / size);
+      return `${String(await effort(on))} ${found?.at ?? ''}`;
+    };
   const what = `copying ${database} from ${source.title} to ${options.member}`;
   const { status, stderr } = await exec('bash', ['-o', 'pipefail', '-c', PIPELINE, 'bash', ...programs], {
     ...{ what, signal, timeout: { advancing: {}, gaugeFrom } },
     environment: { PATH: env['PATH'], LC_ALL: 'C', PGPASSWORD: access.password, LOCAL_PASSWORD: password },
   });
-  const reason = stderr.split('\n').filter((line) => /error|fatal/i.test(line)).slice(0, 2).join(' ');
-  if (status !== 0) throw new PgcmError('unavailable', `${what}: ${reason.slice(0, 600) || `exit status ${status}`}`);
+  const reason = stderr
+    .split('\n')
+    .filter((line) => /error|fatal/i.test(line))
+    .slice(0, 2)
+    .join(' ');
+  if (status !== 0)
+    throw new PgcmError('unavailable', `${what}: ${reason.slice(0, 600) || `exit status ${status}`}`);
 }

@@ -3,7 +3,10 @@ import { FUNCTIONS, RELATIONS } from './schema.js';
 import { ident, literal, OWN, type ImportServer, type ImportServers } from './servers.js';
 
 /** `copy`: this import has created it. */
-export async function databaseIn(cluster: ImportServer, name: string): Promise<'missing' | 'copy' | 'empty' | 'used'> {
+export async function databaseIn(
+  cluster: ImportServer,
+  name: string,
+): Promise<'missing' | 'copy' | 'empty' | 'used'> {
   if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
   const marked = `pg_database, aclexplode(datacl) WHERE datname = $1 AND grantee = to_regrole('${OWN}')`;
   if (await cluster.has('postgres', marked, name)) return 'copy';
@@ -11,7 +14,10 @@ export async function databaseIn(cluster: ImportServer, name: string): Promise<'
 }
 
 export const isEmpty = async (server: ImportServer, name: string): Promise<boolean> =>
-  !(await server.has(name, `${RELATIONS} c UNION ALL SELECT FROM ${FUNCTIONS} p UNION ALL SELECT FROM pg_largeobject_metadata`));
+  !(await server.has(
+    name,
+    `${RELATIONS} c UNION ALL SELECT FROM ${FUNCTIONS} p UNION ALL SELECT FROM pg_largeobject_metadata`,
+  ));
 
 export async function dropDatabase(cluster: ImportServer, name: string): Promise<void> {
   cluster.disconnect();
@@ -19,7 +25,10 @@ export async function dropDatabase(cluster: ImportServer, name: string): Promise
 }
 
 /** The columns of pg_database differ between the versions. */
-export async function propertiesOf(source: ImportServer, name: string): Promise<Readonly<Record<string, string | undefined>>> {
+export async function propertiesOf(
+  source: ImportServer,
+  name: string,
+): Promise<Readonly<Record<string, string | undefined>>> {
   const sql = `SELECT jsonb_strip_nulls(to_jsonb(d)) || jsonb_build_object('encoding', pg_encoding_to_char(encoding), 'owner', pg_get_userbyid(datdba))
     FROM pg_database d WHERE datname = current_database()`;
   return (await source.value<Record<string, string>>(name, sql)) ?? {};
@@ -44,7 +53,10 @@ export async function createDatabase({ source, cluster }: ImportServers, name: s
      FROM ${DATABASE_RIGHTS} r WHERE privilege_type <> 'CONNECT'`,
   );
   const database = `DATABASE ${ident(name)}`;
-  await cluster.rows('postgres', `CREATE ${database} TEMPLATE template0 CONNECTION LIMIT 0 ${options.join(' ')}`);
+  await cluster.rows(
+    'postgres',
+    `CREATE ${database} TEMPLATE template0 CONNECTION LIMIT 0 ${options.join(' ')}`,
+  );
   await cluster.rows(
     'postgres',
     `REVOKE ALL ON ${database} FROM PUBLIC, ${ident(found['owner'] ?? '')}; GRANT CONNECT ON ${database} TO ${OWN};

@@ -14,9 +14,15 @@ import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
 export async function finish(task: ImportTask, state: ImportState): Promise<ImportEnding> {
   const { source, cluster, operation, store, say, signal } = task;
   const flows = flowsOf(task, { ...state, side: 'source' });
-  const silence = await Promise.all(flows.map(({ database }) => source.version(database))).then(() => '', describeError);
+  const silence = await Promise.all(flows.map(({ database }) => source.version(database))).then(
+    () => '',
+    describeError,
+  );
   if (silence !== '' && !operation.flags.includes('force'))
-    return ['stopped', `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`];
+    return [
+      'stopped',
+      `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`,
+    ];
   // Without the source, the cluster may have the last copy.
   const dropsCopies = state.side === 'source' && silence === '';
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
@@ -40,17 +46,27 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);
   await removeFile(join(task.options.dataDirectory, AUTHORITY_FILE));
   const isRouted = state.isRouted && state.side === 'source';
-  await store.change({ stage: isRouted ? 'cancelled' : 'ended', isRouted, isSettled: true, pausedFor: '', trouble: '' }, signal);
+  await store.change(
+    { stage: isRouted ? 'cancelled' : 'ended', isRouted, isSettled: true, pausedFor: '', trouble: '' },
+    signal,
+  );
   const ending = [
     'the import has ended',
-    state.side === 'cluster' && `The source stays closed to the applications. To open it, run there: ${state.databases.map(grantOf).join('; ')}`,
-    state.side === 'source' && !dropsCopies && 'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',
-    isRouted && 'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
+    state.side === 'cluster' &&
+      `The source stays closed to the applications. To open it, run there: ${state.databases.map(grantOf).join('; ')}`,
+    state.side === 'source' &&
+      !dropsCopies &&
+      'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',
+    isRouted &&
+      'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
   ];
   return [operation.flags[0] === 'finish' ? 'done' : 'cancelled', ending.filter(Boolean).join('. ')];
 }
 
 async function clear(flow: Flow, signal: AbortSignal): Promise<void> {
   await unpublish(flow, signal);
-  await flow.from.rows(flow.database, `DROP TABLE IF EXISTS ${OWN}.marker, ${OWN}.differences; DROP SCHEMA IF EXISTS ${OWN}`);
+  await flow.from.rows(
+    flow.database,
+    `DROP TABLE IF EXISTS ${OWN}.marker, ${OWN}.differences; DROP SCHEMA IF EXISTS ${OWN}`,
+  );
 }

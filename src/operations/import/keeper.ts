@@ -39,7 +39,11 @@ export class ImportKeeper implements Service {
   wake(): void {
     const { known, isPrimary } = this.#options;
     const [due, current] = [this.#due, this.#current];
-    if (due?.id !== current?.operation.id || due?.isCancelled !== current?.operation.isCancelled || !isPrimary())
+    if (
+      due?.id !== current?.operation.id ||
+      due?.isCancelled !== current?.operation.isCancelled ||
+      !isPrimary()
+    )
       current?.stop.abort();
     if (due !== undefined) this.#work.now();
     const watched = isImporting(known()?.imported) ? `${isPrimary()} ${this.#isUnsettled}` : '';
@@ -51,20 +55,25 @@ export class ImportKeeper implements Service {
     const { known, isPrimary, local, log } = this.#options;
     const onError = (error: string): void =>
       log.warn(events.operationError, { error }, 'pgcm could not continue the import, and tries again');
-    const working = (): Milliseconds | undefined => (this.#due || this.#isUnsettled ? RETRY_INTERVAL : undefined);
-    const watching = (): Milliseconds | undefined => (isImporting(known()?.imported) ? WATCH_INTERVAL : undefined);
+    const working = (): Milliseconds | undefined =>
+      this.#due || this.#isUnsettled ? RETRY_INTERVAL : undefined;
+    const watching = (): Milliseconds | undefined =>
+      isImporting(known()?.imported) ? WATCH_INTERVAL : undefined;
     await Promise.all([
       periodically({ interval: working, wake: this.#work, onError }, signal, () => this.#turn(signal)),
       periodically({ interval: watching, wake: this.#watch, onError }, signal, async () => {
         const state = known()?.imported;
-        if (state !== undefined && isImporting(state)) await (await local()).watch(state, isPrimary(), signal);
+        if (state !== undefined && isImporting(state))
+          await (await local()).watch(state, isPrimary(), signal);
       }),
     ]);
   }
 
   get #due(): Operation | undefined {
     const found = running(this.#options.known()?.operations);
-    return found?.kind === 'import' && found.phase === 'work' && found.id !== this.#lastEnded ? found : undefined;
+    return found?.kind === 'import' && found.phase === 'work' && found.id !== this.#lastEnded
+      ? found
+      : undefined;
   }
 
   get #isUnsettled(): boolean {

@@ -58,25 +58,29 @@ export class LocalImport {
   async settle(signal: AbortSignal): Promise<void> {
     const state = await this.#store.read(signal);
     try {
-      if (state?.isSettled === false) await this.#briefly(state, 'work', signal, (servers, on) => settle(servers, this.#store, on));
+      if (state?.isSettled === false)
+        await this.#briefly(state, 'work', signal, (servers, on) => settle(servers, this.#store, on));
       this.#unsettled = '';
     } catch (error) {
-      const closed = state?.pausedFor === '' ? '' : `, so the ${state?.side ?? ''} may be closed to the clients`;
+      const closed =
+        state?.pausedFor === '' ? '' : `, so the ${state?.side ?? ''} may be closed to the clients`;
       this.#unsettled = `pgcm could not clean up yet${closed}. It keeps trying: ${describeError(error)}`;
       throw error;
     }
   }
 
   async watch(state: ImportState, isPrimary: boolean, signal: AbortSignal): Promise<void> {
+    if (isPrimary) await saveAuthority(this.#options, state.source);
     if (state.pausedFor !== '' && this.#unsettled === '') return;
     if (!isPrimary) {
       // A former primary would keep WAL for its slots forever. A server that is down has its turn later.
       const sql = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
         WHERE pg_is_in_recovery() AND slot_type = 'logical' AND slot_name ~ '^${OWN}_'`;
-      await this.#briefly(state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)).catch(() => undefined);
+      await this.#briefly(state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)).catch(
+        () => undefined,
+      );
       return;
     }
-    await saveAuthority(this.#options, state.source);
     const found =
       (!state.isSettled && this.#unsettled) ||
       (await this.#briefly(state, 'watch', signal, (servers) => troubleOf(servers, state)).catch(
@@ -94,23 +98,42 @@ export class LocalImport {
     const side = TARGETS[action];
     const wasPaused = (await this.#store.read(signal))?.pausedFor === id;
     if (side !== undefined && (wasPaused || isCancelled))
-      return this.#afterError(operation, isCancelled ? 'an administrator has cancelled it' : 'pgcm was interrupted', signal);
+      return this.#afterError(
+        operation,
+        isCancelled ? 'an administrator has cancelled it' : 'pgcm was interrupted',
+        signal,
+      );
     await this.settle(signal).catch(async (error: unknown) => {
       // A new password may be the cure, and a source may be gone for good. But closed databases must be opened first.
       const { pausedFor, side: active } = (await this.#store.read(signal)) ?? {};
-      if (side !== undefined || (pausedFor !== '' && !(active === 'source' && flags.includes('force')))) throw error;
+      if (side !== undefined || (pausedFor !== '' && !(active === 'source' && flags.includes('force'))))
+        throw error;
     });
     const state = await this.#store.read(signal);
-    const run = async (access: string, work: (task: ImportTask) => Promise<ImportEnding>): Promise<ImportEnding> => {
+    const run = async (
+      access: string,
+      work: (task: ImportTask) => Promise<ImportEnding>,
+    ): Promise<ImportEnding> => {
       const found = await this.#store.access(access, signal);
       return this.#connected(found, 'work', signal, (servers) =>
-        work({ ...servers, ...this.#voiceOf(id, signal), operation, addresses, signal, access: found, store: this.#store, options: this.#options, pauser: this.#pauser }),
+        work({
+          ...servers,
+          ...this.#voiceOf(id, signal),
+          operation,
+          addresses,
+          signal,
+          access: found,
+          store: this.#store,
+          options: this.#options,
+          pauser: this.#pauser,
+        }),
       );
     };
     if (action === 'check' || action === 'copy') {
       if (!isCancelled) return run(target, (task) => copy(task, state));
       if (state?.access !== target || !isImporting(state)) return ['cancelled', 'nothing is being copied'];
-    } else if (isCancelled) return ['stopped', `"${operation.summary}" may have done a part of its work. Repeat it`];
+    } else if (isCancelled)
+      return ['stopped', `"${operation.summary}" may have done a part of its work. Repeat it`];
     if (state === undefined || state.stage === 'ended')
       return [state && side === undefined ? 'done' : 'refused', 'no import is running'];
     const { text, advice } = describeImport(state);
@@ -118,10 +141,13 @@ export class LocalImport {
     if (action === 'detach') return state.stage === 'cancelled' ? this.#detach(operation, signal) : refusal;
     if (side !== undefined) {
       if (state.stage !== 'ready') return refusal;
-      return state.side === side ? ['done', switched(side)] : run(state.access, (task) => switchTo(task, state, side));
+      return state.side === side
+        ? ['done', switched(side)]
+        : run(state.access, (task) => switchTo(task, state, side));
     }
     if (state.stage === 'cancelled') return [action === 'finish' ? 'done' : 'cancelled', refusal[1]];
-    if (action !== 'finish' && state.side === 'cluster') return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
+    if (action !== 'finish' && state.side === 'cluster')
+      return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
     return run(state.access, (task) => finish(task, state));
   }
 
@@ -132,18 +158,28 @@ export class LocalImport {
   }
 
   /** The result follows from what etcd has afterwards, because a failed write may have been applied. */
-  async #afterError({ flags, target, isCancelled }: Operation, error: string, signal: AbortSignal): Promise<ImportEnding> {
+  async #afterError(
+    { flags, target, isCancelled }: Operation,
+    error: string,
+    signal: AbortSignal,
+  ): Promise<ImportEnding> {
     signal.throwIfAborted();
     const [action = ''] = flags;
     const hadBegun = (await this.#store.read(signal))?.isSettled === false;
     const end = monotonic() + SETTLE_PATIENCE;
-    await retry((on) => this.settle(on), { min: 100, max: 1_000 }, signal, () => monotonic() < end).catch(() => undefined);
+    await retry(
+      (on) => this.settle(on),
+      { min: 100, max: 1_000 },
+      signal,
+      () => monotonic() < end,
+    ).catch(() => undefined);
     const [state, side] = [await this.#store.read(signal), TARGETS[action]];
     const why = state?.isSettled === false ? `${error}. ${this.#unsettled}` : error;
     if (state === undefined || (target !== undefined && state.access !== target)) return ['refused', error];
     if (action === 'copy') return ['stopped', `${why}. Repeat the command, or run: pgcm cancel import`];
     if (side === undefined) return ['stopped', `${why}. Repeat the command`];
-    if (state.side === side) return ['stopped', `the clients use the ${side} now, with all rows. But ${why}. See: pgcm status`];
+    if (state.side === side)
+      return ['stopped', `the clients use the ${side} now, with all rows. But ${why}. See: pgcm status`];
     const result = !state.isSettled ? 'stopped' : isCancelled ? 'cancelled' : hadBegun ? 'undone' : 'refused';
     return [result, `${why}. The clients stay on the ${state.side}`];
   }
@@ -152,9 +188,14 @@ export class LocalImport {
     let shown = { what: '', waitsFor: '', at: 0 };
     return {
       say: (...lines) =>
-        this.#store.tell(id, ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MOST_STEPS), waitsFor: '' }), signal),
+        this.#store.tell(
+          id,
+          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MOST_STEPS), waitsFor: '' }),
+          signal,
+        ),
       progress: async (what, share) => {
-        const waitsFor = share === undefined ? what : `${what} (about ${Math.min(99, Math.floor(share * 100))} %)`;
+        const waitsFor =
+          share === undefined ? what : `${what} (about ${Math.min(99, Math.floor(share * 100))} %)`;
         // The command prints only a text that has lasted for some seconds.
         if (waitsFor === shown.waitsFor || (what === shown.what && monotonic() - shown.at < 5_000)) return;
         shown = { what, waitsFor, at: monotonic() };

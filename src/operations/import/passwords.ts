@@ -5,7 +5,11 @@ import { PgcmError } from '../../domain/errors.js';
 import type { ImportSource } from '../../domain/operations/import.js';
 import { describeLogin, LOGIN_LIMIT, sourceLogin } from './servers.js';
 
-export function scramHash(password: string, salt = randomBytes(16).toString('base64'), rounds = 4_096): string {
+export function scramHash(
+  password: string,
+  salt = randomBytes(16).toString('base64'),
+  rounds = 4_096,
+): string {
   const salted = pbkdf2Sync(password.normalize('NFKC'), Buffer.from(salt, 'base64'), rounds, 32, 'sha256');
   const key = (name: string): Buffer => createHmac('sha256', salted).update(name).digest();
   const stored = createHash('sha256').update(key('Client Key')).digest('base64');
@@ -20,7 +24,12 @@ const NO_ENTRY: readonly (string | undefined)[] = ['42501', '3D000'];
  * superusers. But a login names the salt and the number of rounds.
  * @throws PgcmError `refused`
  */
-export async function hashOnSource(source: ImportSource, database: string, user: string, password: string): Promise<string> {
+export async function hashOnSource(
+  source: ImportSource,
+  database: string,
+  user: string,
+  password: string,
+): Promise<string> {
   const login = { ...sourceLogin(source, password), user, database };
   const session = newClient(login, { connectionTimeoutMillis: LOGIN_LIMIT });
   const asked = { challenge: '', isScram: true };

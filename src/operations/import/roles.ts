@@ -12,7 +12,8 @@ export interface ImportedRole {
   readonly hasOtherHash: boolean;
 }
 
-const flag = (column: string, word: string): string => `CASE WHEN ${column} THEN '${word}' ELSE 'NO${word}' END`;
+const flag = (column: string, word: string): string =>
+  `CASE WHEN ${column} THEN '${word}' ELSE 'NO${word}' END`;
 
 const ROLES = `
   SELECT rolname AS name, rolcanlogin AND rolname <> current_user AS "canLogin", rolsuper AS "isSuperuser",
@@ -35,18 +36,33 @@ interface Existing {
 }
 
 /** The roles of the source, without those whose names the cluster needs for itself. */
-export async function rolesOf({ source, cluster, access }: ImportTask, databases: readonly string[]): Promise<readonly ImportedRole[]> {
+export async function rolesOf(
+  { source, cluster, access }: ImportTask,
+  databases: readonly string[],
+): Promise<readonly ImportedRole[]> {
   const [first = ''] = databases;
   const shown = (await source.value<boolean>(first, `SELECT has_table_privilege('pg_authid', 'SELECT')`))
-    ? await source.list<[string, string]>(first, `SELECT ARRAY[rolname::text, rolpassword] FROM pg_authid WHERE rolpassword LIKE 'SCRAM%'`)
+    ? await source.list<[string, string]>(
+        first,
+        `SELECT ARRAY[rolname::text, rolpassword] FROM pg_authid WHERE rolpassword LIKE 'SCRAM%'`,
+      )
     : [];
   const hashes = new Map([...access.hashes, ...shown]);
-  const existing = new Map((await cluster.rows<Existing>('postgres', EXISTING, databases)).map((one) => [one.name, one]));
+  const existing = new Map(
+    (await cluster.rows<Existing>('postgres', EXISTING, databases)).map((one) => [one.name, one]),
+  );
   return (await source.rows<ImportedRole>(first, ROLES)).flatMap((role): readonly ImportedRole[] => {
     const [found, hash] = [existing.get(role.name), role.canLogin ? hashes.get(role.name) : undefined];
     if (found?.isReserved === true || role.name === OWN) return [];
     const inCluster = found === undefined ? 'no' : found.isUsed ? 'used' : 'unused';
-    return [{ ...role, hash, inCluster, hasOtherHash: found !== undefined && hash !== undefined && hash !== found.hash }];
+    return [
+      {
+        ...role,
+        hash,
+        inCluster,
+        hasOtherHash: found !== undefined && hash !== undefined && hash !== found.hash,
+      },
+    ];
   });
 }
 
@@ -56,7 +72,10 @@ export async function copyRoles(task: ImportTask, databases: readonly string[]):
   const all = await rolesOf(task, databases);
   const roles = all.filter(({ inCluster }) => inCluster !== 'used');
   const names = roles.map(({ name }) => name);
-  const predefined = await cluster.list('postgres', `SELECT rolname FROM pg_roles WHERE rolname ~ '^pg_' AND rolname !~ '_server_'`);
+  const predefined = await cluster.list(
+    'postgres',
+    `SELECT rolname FROM pg_roles WHERE rolname ~ '^pg_' AND rolname !~ '_server_'`,
+  );
   const options =
     (await source.version(first)) >= 16
       ? `'WITH ADMIN ' || bool_or(admin_option) || ', INHERIT ' || bool_or(inherit_option) || ', SET ' || bool_or(set_option)`
@@ -100,9 +119,14 @@ export async function copySettings(
   for (const { role, setting } of found) {
     const [, name = '', value = ''] = /^([^=]*)=(.*)$/s.exec(setting) ?? [];
     const items = LISTS.test(name)
-      ? [...value.matchAll(/"((?:[^"]|"")*)"|[^,\s]+/g)].map(([plain, quoted]) => quoted?.replaceAll('""', '"') ?? plain)
+      ? [...value.matchAll(/"((?:[^"]|"")*)"|[^,\s]+/g)].map(
+          ([plain, quoted]) => quoted?.replaceAll('""', '"') ?? plain,
+        )
       : [value];
-    const scope = [role !== null && `ROLE ${ident(role)}`, of === 'database' && `DATABASE ${ident(database)}`];
+    const scope = [
+      role !== null && `ROLE ${ident(role)}`,
+      of === 'database' && `DATABASE ${ident(database)}`,
+    ];
     await cluster.rows(
       'postgres',
       `ALTER ${scope.filter(Boolean).join(' IN ')} SET ${ident(name)} = ${items.map(literal).join() || "''"}`,

@@ -94,10 +94,14 @@ export async function requireSameSchema(flow: Flow): Promise<void> {
   const anew = from === source ? ', or run pgcm cancel import, and copy again' : '';
   if (unpublished.length > 0)
     refuse(`these are new on ${from.title}, and not replicated: ${some(unpublished)}. Drop them${anew}`);
-  const [ofSource, ofCluster] = await Promise.all([objectsOf(source, database), objectsOf(cluster, database)]);
+  const [ofSource, ofCluster] = await Promise.all([
+    objectsOf(source, database),
+    objectsOf(cluster, database),
+  ]);
   const found = differences(ofSource, ofCluster);
   const accepted = await cluster.list(database, `SELECT line FROM ${OWN}.differences`);
-  const names = (lines: readonly string[]): readonly string[] => lines.map((line) => line.slice(1 + HASH_LENGTH));
+  const names = (lines: readonly string[]): readonly string[] =>
+    lines.map((line) => line.slice(1 + HASH_LENGTH));
   // If only one half of an accepted difference is left, the object was dropped on the other side.
   const left = new Set(names(found));
   const halved = names(without(accepted, found)).filter((name) => left.has(name));
@@ -106,7 +110,8 @@ export async function requireSameSchema(flow: Flow): Promise<void> {
     refuse(`the two schemas differ in ${some(changed)}. Make the same change on both sides${anew}`);
 }
 
-const CATALOGS = `class attribute attrdef inherits sequence rewrite constraint trigger policy proc type enum namespace
+const CATALOGS =
+  `class attribute attrdef inherits sequence rewrite constraint trigger policy proc type enum namespace
   default_acl extension publication_rel largeobject_metadata`.split(/\s+/);
 
 const STAMP = `SELECT ROW(${CATALOGS.map((name) => `(SELECT ROW(count(*), sum(xmin::text::int8)) FROM pg_${name})`).join()},

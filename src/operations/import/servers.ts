@@ -23,7 +23,10 @@ const AS_SUPERUSER = `SET log_statement = none; SET log_min_duration_statement =
 
 type ServerLogin = Omit<Login, 'database'>;
 
-export function sourceLogin({ host, port, user, tls, authority }: ImportSource, password: string): ServerLogin {
+export function sourceLogin(
+  { host, port, user, tls, authority }: ImportSource,
+  password: string,
+): ServerLogin {
   const ca = authority === '' ? undefined : Buffer.from(authority);
   return { host, port, user, password, tls: tls === 'disable' ? undefined : { mode: tls, ca } };
 }
@@ -32,7 +35,9 @@ export const clusterLogin = ({ local }: ServerOptions): ServerLogin => ({ ...loc
 
 /** The advice of a failed login names the options for the cluster's own servers. */
 export const describeLogin = (error: unknown): string =>
-  describeError(error).replace('postgres-tls-ca', 'sslrootcert in the URI').replace('postgres-tls', 'sslmode');
+  describeError(error)
+    .replace('postgres-tls-ca', 'sslrootcert in the URI')
+    .replace('postgres-tls', 'sslmode');
 
 /** One side of an import. It keeps one session in each database, so that nobody logs in while clients wait. */
 export class ImportServer {
@@ -59,11 +64,19 @@ export class ImportServer {
   }
 
   /** @returns the first column */
-  async list<T = string>(database: string, sql: string, ...values: readonly unknown[]): Promise<readonly T[]> {
+  async list<T = string>(
+    database: string,
+    sql: string,
+    ...values: readonly unknown[]
+  ): Promise<readonly T[]> {
     return (await this.rows<object>(database, sql, ...values)).map((row) => Object.values(row)[0] as T);
   }
 
-  async value<T = string>(database: string, sql: string, ...values: readonly unknown[]): Promise<T | undefined> {
+  async value<T = string>(
+    database: string,
+    sql: string,
+    ...values: readonly unknown[]
+  ): Promise<T | undefined> {
     return (await this.list<T | null>(database, sql, ...values))[0] ?? undefined;
   }
 
@@ -91,7 +104,12 @@ export class ImportServer {
     this.disconnect();
   }
 
-  async #ask<R>(database: string, isReplication: boolean, sql: string, values: readonly unknown[]): Promise<readonly R[]> {
+  async #ask<R>(
+    database: string,
+    isReplication: boolean,
+    sql: string,
+    values: readonly unknown[],
+  ): Promise<readonly R[]> {
     if (this.#isClosed) throw new PgcmError('aborted', 'the import was interrupted');
     const key = `${isReplication} ${database}`;
     const session = this.#sessions.get(key) ?? this.#open(database, isReplication);
@@ -139,4 +157,5 @@ export const onBoth = <T>({ from, to }: Flow, ask: (server: ImportServer) => Pro
 const MOST_NAMED = 8;
 
 export const some = (names: readonly string[]): string =>
-  names.slice(0, MOST_NAMED).join(', ') + (names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : '');
+  names.slice(0, MOST_NAMED).join(', ') +
+  (names.length > MOST_NAMED ? ` and ${names.length - MOST_NAMED} more` : '');

@@ -40,9 +40,14 @@ export const isSubscribed = ({ database, to }: Flow): Promise<boolean> =>
   to.has(to.side === 'cluster' ? 'postgres' : database, SUBSCRIPTION, database);
 
 /** With synchronous_commit, the slot gives up no change that a failover of the subscriber could lose. */
-export async function subscribe({ database, slot, to }: Flow, address: string, isEnabled: boolean): Promise<void> {
+export async function subscribe(
+  { database, slot, to }: Flow,
+  address: string,
+  isEnabled: boolean,
+): Promise<void> {
   // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy stops.
-  const isForced = (await to.version(database)) >= 16 && (await to.has(database, 'pg_class WHERE relforcerowsecurity'));
+  const isForced =
+    (await to.version(database)) >= 16 && (await to.has(database, 'pg_class WHERE relforcerowsecurity'));
   const statement = `CREATE SUBSCRIPTION ${OWN} CONNECTION ${literal(address)} PUBLICATION ${OWN}
     WITH (slot_name = ${slot}, create_slot = false, copy_data = false, enabled = ${isEnabled}, streaming = off,
           synchronous_commit = 'on' ${isForced ? ', run_as_owner = true' : ''})`;
@@ -64,7 +69,11 @@ export async function unsubscribe(flow: Flow): Promise<void> {
 }
 
 export const hasSlot = ({ database, slot, from }: Flow): Promise<boolean> =>
-  from.has(database, `pg_replication_slots WHERE slot_name = $1 AND wal_status IS DISTINCT FROM 'lost'`, slot);
+  from.has(
+    database,
+    `pg_replication_slots WHERE slot_name = $1 AND wal_status IS DISTINCT FROM 'lost'`,
+    slot,
+  );
 
 /** Returns when all earlier commits have arrived. */
 export async function drain({ database, from, to }: Flow, signal: AbortSignal): Promise<void> {
@@ -79,7 +88,9 @@ export async function drain({ database, from, to }: Flow, signal: AbortSignal): 
     return found?.token === token;
   };
   try {
-    await whileAdvancing({ what, gauge: () => heard }, signal, (on) => until(hasArrived, { what, every: 3 }, on));
+    await whileAdvancing({ what, gauge: () => heard }, signal, (on) =>
+      until(hasArrived, { what, every: 3 }, on),
+    );
   } catch (error) {
     if (!(error instanceof Stalled)) throw error;
     throw new PgcmError('timed-out', `${describeError(error)}. PostgreSQL's log on ${to.title} says why`);
@@ -100,7 +111,7 @@ const SMALL_LAG: Milliseconds = 200;
 
 /** Returns when the lag is small, or no longer shrinks. @returns that lag */
 export async function catchUp(flow: Flow, signal: AbortSignal): Promise<Milliseconds> {
-  for (let last = Infinity; ; ) {
+  for (let last = Infinity; ;) {
     const began = monotonic();
     await drain(flow, signal);
     const lag = monotonic() - began;

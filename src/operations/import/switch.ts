@@ -13,8 +13,24 @@ import { scramHash } from './passwords.js';
 import { renumberedTypes, requireSameSchema, schemaStamp, typesWarning } from './schema.js';
 import { literal, OWN, reversed, type Flow, type ImportServer } from './servers.js';
 import { settle } from './settle.js';
-import { catchUp, copySequences, drain, hasSlot, isSubscribed, publish, refreshViews, subscribe } from './stream.js';
-import { beginPause, flowsOf, pauseLimit, proxyObstacles, type ImportEnding, type ImportTask } from './task.js';
+import {
+  catchUp,
+  copySequences,
+  drain,
+  hasSlot,
+  isSubscribed,
+  publish,
+  refreshViews,
+  subscribe,
+} from './stream.js';
+import {
+  beginPause,
+  flowsOf,
+  pauseLimit,
+  proxyObstacles,
+  type ImportEnding,
+  type ImportTask,
+} from './task.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
@@ -25,7 +41,11 @@ interface Prepared {
   readonly unproven: readonly Unproven[];
 }
 
-export async function switchTo(task: ImportTask, state: ImportState, side: ImportSide): Promise<ImportEnding> {
+export async function switchTo(
+  task: ImportTask,
+  state: ImportState,
+  side: ImportSide,
+): Promise<ImportEnding> {
   const { operation, store, say, signal } = task;
   const flows = flowsOf(task, state);
   const isOneWay = side === 'cluster' && operation.flags.includes('one-way');
@@ -35,9 +55,13 @@ export async function switchTo(task: ImportTask, state: ImportState, side: Impor
   for (const flow of flows) {
     await task.progress(`the changes of ${flow.database} have arrived`);
     await catchUp(flow, signal);
-    unproven.set(flow, await compareContents(flow, (share) => task.progress(`${flow.database} is compared`, share), signal));
+    unproven.set(
+      flow,
+      await compareContents(flow, (share) => task.progress(`${flow.database} is compared`, share), signal),
+    );
   }
-  if (isDryRun(operation)) return ['done', `pgcm has found no difference, and would send the clients to ${task[side].title}`];
+  if (isDryRun(operation))
+    return ['done', `pgcm has found no difference, and would send the clients to ${task[side].title}`];
 
   const databases = await Promise.all(flows.map(({ from, database }) => admittedTo(from, database)));
   await say(...changesOnSource(side, isOneWay, databases));
@@ -74,21 +98,34 @@ async function requireReady(task: ImportTask, flows: readonly Flow[]): Promise<v
   for (const flow of flows) {
     const { database, from, to } = flow;
     if (!(await isSubscribed(flow)) || !(await hasSlot(flow))) {
-      const next = to.side === 'cluster' ? 'Repeat: pgcm import copy' : 'So there is no way back. Run: pgcm import finish';
-      throw new PgcmError('refused', `database ${database}: ${to.title} no longer follows ${from.title}. ${next}`);
+      const next =
+        to.side === 'cluster'
+          ? 'Repeat: pgcm import copy'
+          : 'So there is no way back. Run: pgcm import finish';
+      throw new PgcmError(
+        'refused',
+        `database ${database}: ${to.title} no longer follows ${from.title}. ${next}`,
+      );
     }
     await requireSameSchema(flow);
     const types = await renumberedTypes(from, database);
-    if (types.length > 0 && !task.operation.flags.includes('accept-new-types')) problems.push(typesWarning(database, types));
+    if (types.length > 0 && !task.operation.flags.includes('accept-new-types'))
+      problems.push(typesWarning(database, types));
   }
   // The comparison can take hours, so what would prevent the pause must show before it.
   if (problems.length === 0) problems.push(...(await beginPause(task, true)('ended')).problems);
   if (problems.length > 0) throw new PgcmError('refused', problems.join('; '));
 }
 
-function changesOnSource(side: ImportSide, isOneWay: boolean, databases: readonly ImportedDatabase[]): readonly string[] {
+function changesOnSource(
+  side: ImportSide,
+  isOneWay: boolean,
+  databases: readonly ImportedDatabase[],
+): readonly string[] {
   if (side === 'source')
-    return [`On the source, pgcm now refreshes the materialized views, sets the sequences, grants CONNECT again, and replaces the subscription ${OWN} with a publication and a slot`];
+    return [
+      `On the source, pgcm now refreshes the materialized views, sets the sequences, grants CONNECT again, and replaces the subscription ${OWN} with a publication and a slot`,
+    ];
   const adds = isOneWay ? '' : `adds the subscription ${OWN}, `;
   return [
     `On the source, pgcm now ${adds}ends all sessions in these databases, admits only its own role, and drops its slots`,
@@ -99,15 +136,25 @@ function changesOnSource(side: ImportSide, isOneWay: boolean, databases: readonl
 /** Creating a slot waits for open transactions, so it must not happen in the pause. */
 async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: ImportSide): Promise<void> {
   try {
-    const addressOf = side === 'cluster' ? await clusterAddress(task) : (name: string) => subscriptionAddress(task.access, name);
+    const addressOf =
+      side === 'cluster'
+        ? await clusterAddress(task)
+        : (name: string) => subscriptionAddress(task.access, name);
     for (const flow of flows) {
       await publish(flow);
-      await flow.from.rows(flow.database, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, flow.slot);
+      await flow.from.rows(
+        flow.database,
+        `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`,
+        flow.slot,
+      );
       await subscribe(flow, addressOf(flow.database), false);
     }
   } catch (error) {
     if (side === 'source') throw error;
-    throw new PgcmError('refused', `pgcm cannot prepare the way back: ${describeError(error)}. To do without it, add --one-way`);
+    throw new PgcmError(
+      'refused',
+      `pgcm cannot prepare the way back: ${describeError(error)}. To do without it, add --one-way`,
+    );
   }
 }
 
@@ -115,8 +162,16 @@ async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: Imp
 async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbname: string) => string> {
   const password = randomBytes(24).toString('hex');
   await cluster.rows('postgres', `ALTER ROLE ${OWN} LOGIN PASSWORD ${literal(scramHash(password))}`);
-  const tls = (await cluster.value('postgres', 'SHOW ssl')) === 'on' && { sslmode: 'require', channel_binding: 'require' };
-  const primary = { host: addresses.join(), port: cluster.login.port, target_session_attrs: 'primary', connect_timeout: 5 };
+  const tls = (await cluster.value('postgres', 'SHOW ssl')) === 'on' && {
+    sslmode: 'require',
+    channel_binding: 'require',
+  };
+  const primary = {
+    host: addresses.join(),
+    port: cluster.login.port,
+    target_session_attrs: 'primary',
+    connect_timeout: 5,
+  };
   return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password });
 }
 
@@ -127,12 +182,19 @@ async function warmUp({ operation, signal }: ImportTask, flow: Flow): Promise<st
   await copySequences(flow);
   const lag = await catchUp(flow, signal);
   if (lag > pauseLimit(operation))
-    throw new PgcmError('refused', `database ${flow.database}: the replication lags by ${formatSeconds(lag)}. Wait for a quieter time, or raise --max-pause`);
+    throw new PgcmError(
+      'refused',
+      `database ${flow.database}: the replication lags by ${formatSeconds(lag)}. Wait for a quieter time, or raise --max-pause`,
+    );
   return stamp;
 }
 
 /** @returns what has gone wrong with resuming the clients */
-async function whilePaused(task: ImportTask, prepared: readonly Prepared[], side: ImportSide): Promise<readonly string[]> {
+async function whilePaused(
+  task: ImportTask,
+  prepared: readonly Prepared[],
+  side: ImportSide,
+): Promise<readonly string[]> {
   const { operation, store, say, signal } = task;
   await say('pausing the clients');
   await store.change({ pausedFor: operation.id }, signal);

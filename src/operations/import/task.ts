@@ -23,7 +23,10 @@ export interface ImportTask extends ImportServers {
 
 export type ImportEnding = readonly [result: Result, message: string];
 
-export function flowsOf({ source, cluster }: ImportServers, { id, databases, side }: ImportState): readonly Flow[] {
+export function flowsOf(
+  { source, cluster }: ImportServers,
+  { id, databases, side }: ImportState,
+): readonly Flow[] {
   const [from, to] = side === 'source' ? [source, cluster] : [cluster, source];
   return databases.map(({ name }, at) => ({ database: name, slot: `${OWN}_${id}_${at}`, from, to }));
 }
@@ -42,7 +45,9 @@ export function beginPause(
 ): <K extends 'paused' | 'ended'>(kind: K) => Promise<Reached<K>> {
   const [child, changed] = [pauser(), new WakeUp()];
   const upgrade = { version: 0, predicted: 0, limit: pauseLimit(operation) };
-  child.start({ ...operation, upgrade }, isTrial, () => changed.now());
+  // No server stops, so a checkpoint would save no time.
+  const flags = [...operation.flags, 'failover:no-checkpoint:true'];
+  child.start({ ...operation, upgrade, flags }, isTrial, () => changed.now());
   return async <K>(kind: K) => {
     for (; ; await changed.wait(undefined, signal)) {
       signal.throwIfAborted();

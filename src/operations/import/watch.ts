@@ -22,16 +22,23 @@ const SLOTS = `SELECT slot_name AS name, active AS "isActive", wal_status = 'los
 export async function troubleOf(servers: ImportServers, state: ImportState): Promise<string> {
   const [server, [first = '']] = [servers[state.side], namesIn(state)];
   // A switch with --one-way publishes nothing.
-  if (state.side === 'cluster' && !(await server.has(first, `pg_publication WHERE pubname = '${OWN}'`))) return '';
+  if (state.side === 'cluster' && !(await server.has(first, `pg_publication WHERE pubname = '${OWN}'`)))
+    return '';
   const slots = await server.rows<ImportSlot>(first, SLOTS);
   const problems = flowsOf(servers, state).flatMap(({ database, slot }) => {
-    const text = slotTrouble(slots.find(({ name }) => name === slot), state);
+    const text = slotTrouble(
+      slots.find(({ name }) => name === slot),
+      state,
+    );
     return text === '' ? [] : `the import of ${database} ${text}`;
   });
   return problems.join('; ');
 }
 
-export function slotTrouble(slot: ImportSlot | undefined, { stage, side }: Pick<ImportState, 'stage' | 'side'>): string {
+export function slotTrouble(
+  slot: ImportSlot | undefined,
+  { stage, side }: Pick<ImportState, 'stage' | 'side'>,
+): string {
   if (slot === undefined && stage === 'copying') return '';
   if (slot === undefined || slot.isLost)
     return `has lost its slot on the ${side}, so ${side === 'source' ? 'it needs another pgcm import copy' : 'there is no way back'}`;

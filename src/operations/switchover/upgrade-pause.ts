@@ -1,6 +1,8 @@
 import { valueOf } from '../../checks/observe.js';
 import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
+import { isImporting } from '../../domain/operations/import.js';
+import { revisionOf } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { holdsClients, type PauseState } from '../../domain/operations/upgrade.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -17,7 +19,7 @@ import { pause } from './steps/pause.js';
 import { writableNode } from './steps/release.js';
 import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
-/** The pause of a major upgrade: a switchover's steps, but the operation works in place of the move. */
+/** The pause of a major upgrade or an import: a switchover's steps, but the operation works in place of the move. */
 
 const INTERVAL: Milliseconds = 20;
 
@@ -50,7 +52,9 @@ export async function holdPause(
   const [stop, ended] = [new AbortController(), new AbortController()];
   const known = new Latest<Coordination | undefined>(undefined);
   const isOver = (): boolean =>
-    known.value !== undefined && !holdsClients(known.value.operations?.find((one) => one.id === id));
+    known.value !== undefined &&
+    known.value.imported?.pausedFor !== id &&
+    !holdsClients(known.value.operations?.find((one) => one.id === id));
   context.stop = (reason) => stop.abort(reason);
   const following = coordination.follow((found) => {
     known.set(found);
@@ -72,6 +76,14 @@ export async function holdPause(
         return primary !== undefined;
       };
       await until(hasPrimary, { what: 'waiting for the upgrade', every: INTERVAL, limit }, never);
+      // An import has written the route again. Clients must not continue before their proxy has applied that.
+      const isFresh = async (): Promise<boolean> => {
+        const stored = await context.routes.read(never).catch(() => undefined);
+        const seen = context.watched?.route.newest;
+        return stored !== undefined && seen !== undefined && revisionOf(seen) >= revisionOf(stored);
+      };
+      if (isImporting(known.value?.imported))
+        await until(isFresh, { what: 'waiting for the route', every: INTERVAL, limit }, never);
       const hasStandby = async (): Promise<boolean> => {
         const topology = await context.topology.read(never).catch(() => undefined);
         return (

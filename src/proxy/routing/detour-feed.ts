@@ -1,5 +1,10 @@
 import { describeError, hasCode } from '../../domain/errors.js';
-import { detourOf, type Detour, type ImportSource, type ImportState } from '../../domain/operations/import.js';
+import {
+  detourOf,
+  type Detour,
+  type ImportSource,
+  type ImportState,
+} from '../../domain/operations/import.js';
 import type { RouteReading, RouteStore } from '../../domain/stores.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
@@ -39,7 +44,11 @@ export class DetourFeed {
     };
   }
 
-  async #follow(routes: RouteStore, pass: (reading: RouteReading) => void, signal: AbortSignal): Promise<void> {
+  async #follow(
+    routes: RouteStore,
+    pass: (reading: RouteReading) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
     const [due, ended] = [new WakeUp(), new AbortController()];
     let held: readonly RouteReading[] = [];
     let address: string | undefined;
@@ -61,7 +70,7 @@ export class DetourFeed {
       timer = setTimeout(() => due.now(), LATER);
     };
     const reading = async (on: AbortSignal): Promise<void> => {
-      for (let isRead = true; (await due.wait(isRead ? undefined : RETRY_INTERVAL, on)) !== 'aborted'; ) {
+      for (let isRead = true; (await due.wait(isRead ? undefined : RETRY_INTERVAL, on)) !== 'aborted';) {
         const covered = held;
         isRead = await this.#read(on);
         if (isRead) release(covered);

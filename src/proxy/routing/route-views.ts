@@ -15,6 +15,7 @@ export interface ReplicaRules {
   readonly fallback: ReplicaFallback;
   /** Whether clients may be sent to this address (route-allow). The default allows every address. */
   readonly allows?: (address: Address) => boolean;
+  readonly detour?: () => RouteView['detour'];
 }
 
 /**
@@ -46,7 +47,8 @@ export class RouteViews {
       if (this.#problems.isNew('members', error))
         this.#log.warn(events.badValue, { error }, 'pgcm leaves this member out of all config files');
     }
-    return view;
+    const detour = this.#rules.detour?.();
+    return detour === undefined ? view : { ...view, detour };
   }
 
   #reachable(topology: PublishedTopology | undefined): PublishedTopology | undefined {

@@ -87,5 +87,11 @@ export const twinsKey = `${keys.coordination}twins/`;
 /** How far each host has got in `pgcm move-in` or `pgcm move-back`. */
 export const moveInKey = `${keys.coordination}move-in`;
 
+export const importKeys = {
+  state: `${keys.coordination}import`,
+  /** Begins the ids of records among the repositories, so that passwords get the same rights and encryption. */
+  access: 'import-',
+} as const;
+
 /** Held by the host that is adding itself to the members of etcd. */
 export const joinLockKey = '/pgcm/joining';

@@ -82,7 +82,7 @@ export class EndpointIni implements EndpointConfig {
     this.#text = undefined;
     const outcome = await this.#writer.write(ini, signal);
     this.#text = ini;
-    return { outcome, leads: leadsTo(ini, address) };
+    return { outcome, leads: leadsTo(ini, address, view.detour?.to?.host) };
   }
 
   #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {

@@ -22,7 +22,7 @@ import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
 import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
 import { readMarker } from '../change-marker.js';
 import { RecordReader } from '../json-record.js';
-import { backupKeys, careKeys, keys, memberKeys, operationKeys, moveInKey } from '../keys.js';
+import { backupKeys, careKeys, importKeys, keys, memberKeys, operationKeys, moveInKey } from '../keys.js';
 import { lockPrefix, ownerOf, parseHolder } from '../switchover/lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from '../operations/operation-records.js';
@@ -32,6 +32,7 @@ import { turnRecord } from '../hosts/turn-store.js';
 import { caChange } from '../hosts/certificate-store.js';
 import { moveInRecord } from '../hosts/move-in-store.js';
 import { notifyIn } from '../operations/notify-store.js';
+import { importRecord } from '../operations/import-records.js';
 
 export { listedMember, memberReport, moveRequest, serialiseReport };
 
@@ -258,6 +259,7 @@ class Reader {
   readonly #turn = new RecordReader(turnRecord, careKeys.turn);
   readonly #caChange = new RecordReader(caChange, careKeys.authority);
   readonly #moveIn = new RecordReader(moveInRecord, moveInKey);
+  readonly #import = new RecordReader(importRecord, importKeys.state);
   readonly #backups = new RecordReader(backupState, backupKeys.state);
   readonly #verified = new RecordReader(verifyState, backupKeys.verified);
   readonly #requests = new RecordReader(backupRequest, backupKeys.requests, ({ kind }) => kind);
@@ -275,11 +277,13 @@ class Reader {
     const [turn] = this.#values(this.#turn, careKeys.turn, kvs);
     const [change] = this.#values(this.#caChange, careKeys.authority, kvs);
     const [moveIn] = this.#values(this.#moveIn, moveInKey, kvs);
+    const [imported] = this.#values(this.#import, importKeys.state, kvs);
     const notify = notifyIn(kvs);
     const found = {
       ...(notify && { notify }),
       ...(change && { caChange: change }),
       ...(moveIn && { moveIn }),
+      ...(imported && { imported }),
       ...(turn && { turn }),
       ...(sortOrder && { sortOrder }),
       ...(spec && { spec }),

@@ -103,6 +103,10 @@ export const proxyState = new StoredRecord(
         'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
       ).optional(),
       knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
+      import_error: text(
+        500,
+        'Why this proxy cannot follow `pgcm import`, or empty. Omitted by earlier builds.',
+      ).optional(),
       certificate_expires: date(
         'The end of the certificate with which the proxy logs in to etcd. Absent without one.',
       ).optional(),
@@ -192,6 +196,7 @@ export const proxyState = new StoredRecord(
     }),
     'repeatsPauses',
     'knowsOutage',
+    'importError',
     'certificateExpires',
     'waits',
     'endpoints',

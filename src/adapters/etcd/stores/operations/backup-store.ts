@@ -9,7 +9,7 @@ import { PgcmError } from '../../../../domain/errors.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
 import { backupRequest, backupState, MOST_BACKUPS, repositoryRecord, verifyState } from './backup-records.js';
-import { backupKeys, keys, operationKeys, memberKeys, notifyKeys } from '../keys.js';
+import { backupKeys, importKeys, keys, operationKeys, memberKeys, notifyKeys } from '../keys.js';
 import { clusterSpec } from './operation-records.js';
 import type { StoredRecord } from '../stored-record.js';
 import { hostname } from 'node:os';
@@ -77,6 +77,7 @@ export class EtcdBackupStore implements BackupStore {
     const { kvs } = await this.#etcd.read({ prefix: keys.repositories, keysOnly: true }, signal);
     const then = kvs
       .filter(({ key }) => ![...ids, notifyKeys.receivers].includes(key.slice(keys.repositories.length)))
+      .filter(({ key }) => !key.startsWith(keys.repositories + importKeys.access))
       .map(({ key }) => ({ delete: key }));
     if (then.length > 0) await this.#etcd.repeatableTxn({ compare: [], then }, signal);
   }

@@ -28,14 +28,24 @@ const storedAccess = z.object({
 
 type Secrets = Pick<BackupStore, 'repository' | 'putRepository'>;
 
-export function putAccess(secrets: Secrets, id: string, access: ImportAccess, signal: AbortSignal): Promise<void> {
-  return secrets.putRepository({ id, options: { access: JSON.stringify(access) }, authority: '' }, signal);
+export function putAccess(
+  secrets: Secrets,
+  id: string,
+  access: ImportAccess,
+  signal: AbortSignal,
+): Promise<void> {
+  // The options of a repository are short.
+  const parts = JSON.stringify(access).match(/.{1,1000}/gs) ?? [];
+  return secrets.putRepository({ id, options: Object.fromEntries(parts.entries()), authority: '' }, signal);
 }
 
 /** See `ImportStore.forgetAccess`. */
 export async function forgetAccess(etcd: Etcd, signal: AbortSignal): Promise<void> {
   const { kvs } = await etcd.read({ prefix: keys.repositories + importKeys.access, keysOnly: true }, signal);
-  const { imported, operations } = coordinationIn((await etcd.getPrefix(keys.coordination, signal)).kvs, silentLog);
+  const { imported, operations } = coordinationIn(
+    (await etcd.getPrefix(keys.coordination, signal)).kvs,
+    silentLog,
+  );
   const needed = [
     isImporting(imported) && imported?.access,
     ...unfinished(operations).map(({ phase, target }) => ['', 'begin', 'work'].includes(phase) && target),
@@ -101,7 +111,7 @@ export class EtcdImportStore implements ImportStore {
 
   async access(id: string, signal: AbortSignal): Promise<ImportAccess> {
     const { options } = await this.#parts.secrets.repository(id, signal);
-    return storedAccess.parse(JSON.parse(options['access'] ?? '{}'));
+    return storedAccess.parse(JSON.parse(Object.values(options).join('')));
   }
 
   forgetAccess(signal: AbortSignal): Promise<void> {

@@ -2,12 +2,12 @@ import { silentLog } from '../../../../domain/log.js';
 import { BusyError, jobInWay, jobsIn, type WantedJob } from '../../../../domain/operations/jobs.js';
 import type { Etcd } from '../../client/client.js';
 import { coordinationIn } from '../cluster/coordination-store.js';
-import { careKeys, keys, moveInKey, operationKeys } from '../keys.js';
+import { careKeys, importKeys, keys, moveInKey, operationKeys } from '../keys.js';
 import type { WriteGate } from '../put-record.js';
 import { lockPrefix } from '../switchover/lock-key.js';
 import { lockIn } from '../switchover/lock-view.js';
 
-const RECORDS = [operationKeys.operations, careKeys.turn, careKeys.authority, moveInKey];
+const RECORDS = [operationKeys.operations, careKeys.turn, careKeys.authority, moveInKey, importKeys.state];
 
 /**
  * A job takes its place by writing its record through this gate. The write fails if the record of any job was written

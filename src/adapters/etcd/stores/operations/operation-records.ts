@@ -123,7 +123,10 @@ export const operationRecord = new StoredRecord<Operation>(
         description:
           'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
       }),
-      target: text(200, 'Where a restore ends. Otherwise omitted.').optional(),
+      target: text(
+        200,
+        'Where a restore ends, or the record with the source of an import. Otherwise omitted.',
+      ).optional(),
       upgrade: upgradePlan.optional().meta({ description: 'Only for a major upgrade.' }),
       phase: text(64, 'Empty until the operation begins.'),
       orders: list(

@@ -4,6 +4,7 @@
  */
 import { readOptions } from './arguments.js';
 import { help } from './help.js';
+import { benchImport } from './import.js';
 import { benchOnPlayground } from './on-playground.js';
 import { benchOutage } from './outage.js';
 import { etcdRoles } from './records.js';
@@ -30,6 +31,7 @@ const benchNames = [
   'backup',
   'archive',
   'upgrade',
+  'import',
   'size',
 ] as const;
 
@@ -62,6 +64,10 @@ const status = await runProgram('bench', async (signal) => {
     console.log(
       JSON.stringify(await benchPooler({ runs, seconds, clients, release: values.release, print, signal })),
     );
+    return 0;
+  }
+  if (bench === 'import') {
+    console.log(JSON.stringify(await benchImport({ runs, release: values.release, print, signal })));
     return 0;
   }
   if (bench === 'upgrade') {

@@ -89,7 +89,7 @@ export async function benchUpgrade(
 }
 
 /** Each table has an index, a sequence and TOAST. The first has all data, with one row in each page. */
-function statements({ tables, megabytes }: (typeof upgradeCases)[UpgradeCase]): string {
+export function statements({ tables, megabytes }: (typeof upgradeCases)[UpgradeCase]): string {
   const create = (number: number): string =>
     `create table if not exists t${number} (id serial primary key, pad text) with (fillfactor = 10)`;
   return [

@@ -53,7 +53,7 @@ const layers = {
   ],
 };
 
-const importedNames = /\b(?:from|import) ?\(?'([^']+)'/g;
+const importedNames = /\b(?:from|import)[ (]'([^']+)'/g;
 
 const exportedTypes = /^export (?:interface|type|(?:abstract )?class) (\w+)/gm;
 const MOST_FILES = 23;

@@ -69,7 +69,10 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   at: '03:00',
   pending: 'true',
   ...{
-    'backup-every': '6h',
+    'passwords-file': '/root/passwords',
+  'one-way': 'true',
+  'accept-new-types': 'true',
+  'backup-every': '6h',
     'backup-time': '03:00',
     'full-every': '3d',
     'keep-backups': '3',

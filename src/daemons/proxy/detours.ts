@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { isDenied } from '../../adapters/etcd/client/failure.js';
 import { importKeys } from '../../adapters/etcd/stores/keys.js';
 import { importRecord } from '../../adapters/etcd/stores/operations/import-records.js';
 import { readRecord } from '../../adapters/etcd/stores/put-record.js';
@@ -18,7 +19,9 @@ export function detourFeed(config: ConfigOf<'proxy'>, etcd: Etcd, ini: PgBouncer
   const allowed = config['route-allow'];
   const limit = setBy(config['pgbouncer-timeout'], 'pgbouncer-timeout');
   return new DetourFeed({
-    read: (signal) => readRecord(etcd, importKeys.state, importRecord, signal),
+    read: (signal) => readRecord(etcd, importKeys.state, importRecord, signal).catch((error: unknown) => {
+      throw isDenied(error) ? new PgcmError('forbidden', `its etcd role must be able to read ${importKeys.state}`) : error;
+    }),
     async admit({ host, authority }, signal) {
       if (allowed.length > 0 && !(isIP(host) !== 0 && allowedBy(allowed)(parseAddress(host))))
         throw new PgcmError('refused', `route-allow does not allow the source ${host}`);

@@ -1,4 +1,4 @@
-import type { ImportState, ImportStore } from '../../domain/operations/import.js';
+import type { ImportStore } from '../../domain/operations/import-store.js';
 import { admit, endEarlierSessions } from './admission.js';
 import { OWN, reversed, type ImportServers } from './servers.js';
 import { isSubscribed, unpublish, unsubscribe } from './stream.js';

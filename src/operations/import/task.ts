@@ -1,5 +1,6 @@
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import type { ImportAccess, ImportState, ImportStore } from '../../domain/operations/import.js';
+import type { ImportAccess, ImportState } from '../../domain/operations/import.js';
+import type { ImportStore } from '../../domain/operations/import-store.js';
 import type { Operation, Result } from '../../domain/operations/operation.js';
 import type { Pauser, PauseState } from '../../domain/operations/upgrade.js';
 import type { Milliseconds } from '../../domain/time.js';

@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { measureImport } from '../../bench/import.js';
+import { upgradeCases } from '../../bench/upgrade.js';
+import { untilWell } from './installed-cluster.js';
+import { bootReadmeCluster } from './readme-disks.js';
+
+it('imports into installed hosts, goes back, and switches again, while a client writes', async (t) => {
+  const hosts = await bootReadmeCluster('t-import');
+  t.after(() => hosts.end());
+  const print = (line: string): void => t.diagnostic(line);
+  const { errors, lost } = await measureImport(hosts, upgradeCases.small, { runs: 3, print, signal: t.signal });
+  assert.deepEqual({ errors, lost }, { errors: 0, lost: 0 });
+  await untilWell(hosts, 'app1');
+});

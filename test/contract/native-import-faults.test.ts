@@ -1,0 +1,129 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { programFile } from '../../src/util/files/package-root.js';
+import { eventually } from '../support/eventually.js';
+import { ImportSite, Writer } from './import-site.js';
+import { clientOf } from './postgres-client.js';
+import { becomeServerUser, ServerProcess } from './server-process.js';
+
+becomeServerUser();
+
+type Side = 'source' | 'cluster';
+
+/** An open transaction with one of these makes pgcm wait at a known step. */
+const STOPS = {
+  copy: ['source', 'app', 'LOCK still'],
+  commit: ['cluster', 'app', 'LOCK still IN SHARE MODE'],
+  opening: ['cluster', 'postgres', 'GRANT TEMP ON DATABASE app TO pgcm_proxy'],
+} as const;
+
+describe('pgcm import, when something dies', () => {
+  let site: ImportSite;
+  let writer: Writer | undefined;
+  before(async () => {
+    site = await ImportSite.start();
+    await site.createDatabase('app', 'CREATE TABLE still (id serial PRIMARY KEY)');
+    await site.allowWayBack();
+  });
+  after(async () => {
+    await writer?.stop();
+    await site.remove();
+  });
+
+  const patiently = (check: () => boolean | Promise<boolean>): Promise<unknown> => eventually(check, { limit: 90_000, every: 50 });
+
+  async function stopAt(step: keyof typeof STOPS): Promise<{ reached(): Promise<unknown>; end(): Promise<void> }> {
+    const [side, database, statement] = STOPS[step];
+    const client = clientOf({ ...(await site.socketOf(side)), database });
+    await client.connect();
+    await client.query(`BEGIN; ${statement}`);
+    const blocks = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+    return { reached: () => patiently(async () => (await client.query(blocks)).rows.length > 0), end: () => client.end() };
+  }
+
+  /** Causes a fault while the source is closed, and the cluster is not open yet. */
+  async function switchWith(step: 'commit' | 'opening', status: number, fault: () => Promise<void>): Promise<string> {
+    const client = site.client('pooled', 'app');
+    await client.connect();
+    await client.query('BEGIN');
+    const { length } = site.process('pgbouncer').output;
+    const disturb = async (): Promise<void> => {
+      await patiently(() => site.process('pgbouncer').output.includes('PAUSE', length));
+      const stop = await stopAt(step);
+      await client.query('INSERT INTO still DEFAULT VALUES; COMMIT');
+      await client.end();
+      await stop.reached();
+      await patiently(async () => (await site.openSides('app')).length === 0);
+      await fault().finally(() => stop.end());
+    };
+    return (await Promise.all([site.pgcm(status, 'import', 'switch', '--max-pause=2m'), disturb()]))[0];
+  }
+
+  async function clientsUse(side: Side): Promise<void> {
+    await writer?.goesOn();
+    assert.deepEqual(await writer?.lostOn(side), []);
+    assert.deepEqual([await site.sideOf('pooled', 'app'), await site.openSides('app')], [side, [side]]);
+  }
+
+  async function killPgcm(): Promise<void> {
+    const primary = await site.cluster.primary();
+    await primary.stop('SIGKILL');
+    primary.start();
+  }
+
+  async function failOver(): Promise<void> {
+    const primary = await site.cluster.primary();
+    await primary.crash();
+    await site.cluster.primary(primary);
+    primary.start();
+  }
+
+  it('completes a copy whose command and whose daemon were killed', async () => {
+    const stop = await stopAt('copy');
+    const { configFile } = site.cluster.member('pg02');
+    const command = new ServerProcess(process.execPath, [programFile(), 'import', 'copy', ...site.from(), '--config-file', configFile]);
+    await stop.reached();
+    await command.end('SIGKILL');
+    await killPgcm();
+    const [id = ''] = /\b[0-9a-f]{8}\b/.exec(await site.pgcm(0, 'operations')) ?? [];
+    await stop.end();
+    await site.pgcm(0, 'operations', id);
+    writer = new Writer(site, 'app');
+    await clientsUse('source');
+  });
+
+  it('undoes a switch whose daemon is killed before the commit', async () => {
+    assert.match(await switchWith('commit', 4, killPgcm), /The clients stay on the source/);
+    await clientsUse('source');
+    assert.deepEqual(writer?.errors, []);
+  });
+
+  it('undoes a switch during which the source crashes', async () => {
+    const said = await switchWith('commit', 4, async () => {
+      await site.process('source').end('SIGQUIT');
+      await site.startSource();
+    });
+    assert.match(said, /The clients stay on the source/);
+    await clientsUse('source');
+  });
+
+  it('undoes a switch during which the cluster fails over', async () => {
+    assert.match(await switchWith('commit', 4, failOver), /The clients stay on the source/);
+    await clientsUse('source');
+    await site.cluster.isComplete();
+  });
+
+  it('completes a switch after whose commit the cluster fails over, and says that the way back is lost', async () => {
+    assert.match(await switchWith('opening', 5, failOver), /the clients use the cluster now/);
+    await clientsUse('cluster');
+    assert.match(await site.pgcm(3, 'import', 'back'), /there is no way back/);
+  });
+
+  it('finishes without the source only with --force', async () => {
+    await site.process('source').end('SIGINT');
+    assert.match(await site.pgcm(5, 'import', 'finish'), /--force/);
+    await site.pgcm(0, 'import', 'finish', '--force');
+    assert.deepEqual(await site.traces('cluster', 'app'), []);
+    await clientsUse('cluster');
+  });
+});

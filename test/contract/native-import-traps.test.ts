@@ -1,0 +1,135 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { eventually } from '../support/eventually.js';
+import { ImportSite, Writer } from './import-site.js';
+import { askOnce, clientOf } from './postgres-client.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+
+const HIDDEN = `CREATE TABLE hidden (id int PRIMARY KEY); INSERT INTO hidden SELECT generate_series(1, 100);
+  CREATE POLICY few ON hidden USING (id <= 10); ALTER TABLE hidden ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`;
+
+const BAD = `${HIDDEN}; CREATE TABLE keyless (n int); CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY);
+  CREATE TABLE documents (j json); ALTER TABLE documents REPLICA IDENTITY FULL; SELECT lo_create(0)`;
+
+const APP = `${HIDDEN}; CREATE TYPE mood AS ENUM ('fine'); CREATE TABLE big (id int PRIMARY KEY, m mood);
+  INSERT INTO big SELECT generate_series(1, 50000), 'fine'`;
+
+const SWITCH = ['import', 'switch', '--accept-new-types', '--one-way'];
+
+describe('pgcm import, with what logical replication cannot carry', () => {
+  let site: ImportSite;
+  let writer: Writer | undefined;
+  before(async () => {
+    site = await ImportSite.start();
+    await site.createDatabase('bad', BAD);
+    await site.createDatabase('app', APP);
+  });
+  after(async () => {
+    await writer?.stop();
+    await site.remove();
+  });
+
+  async function staysOnSource(): Promise<void> {
+    await writer?.goesOn();
+    assert.deepEqual(writer?.errors, []);
+    assert.deepEqual([await site.sideOf('pooled', 'app'), await site.openSides('app')], ['source', ['source']]);
+  }
+
+  /** The statement commits after all checks, while the pause waits for its transaction. */
+  async function switchDuring(statement: string, ...flags: readonly string[]): Promise<string> {
+    const client = site.client('pooled', 'app');
+    await client.connect();
+    await client.query('BEGIN');
+    const { length } = site.process('pgbouncer').output;
+    const commit = async (): Promise<void> => {
+      await eventually(() => site.process('pgbouncer').output.includes('PAUSE', length), { limit: 90_000 });
+      await client.query(`${statement}; COMMIT`);
+      await client.end();
+    };
+    return (await Promise.all([site.pgcm(4, ...SWITCH, ...flags), commit()]))[0];
+  }
+
+  it('names all obstacles, and publishes nothing', async () => {
+    await site.sql('source', 'postgres', `SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'legacy'`);
+    site.setPasswords('app:wrong', 'legacy:legacy');
+    const said = await site.pgcm(3, 'import', 'copy', ...site.from());
+    for (const obstacle of [
+      /the role app cannot log in/,
+      /does not use SCRAM for the role legacy/,
+      /row-level security hides rows .*public\.hidden.* BYPASSRLS/,
+      /no replica identity: public\.keyless/,
+      /unlogged .*public\.scratch/,
+      /type json.*public\.documents\. Add a primary key/,
+      /large objects are not replicated/,
+    ])
+      assert.match(said, obstacle);
+    await askOnce(site.client('source', 'bad'), 'DELETE FROM keyless');
+    assert.deepEqual(await site.traces('source', 'bad'), []);
+  });
+
+  it('brings the rows that a policy hides', async () => {
+    site.setPasswords('app:app');
+    await site.sql('source', 'postgres', 'ALTER ROLE mover BYPASSRLS');
+    await site.pgcm(0, 'import', 'copy', ...site.from('app'));
+    await site.sql('source', 'app', 'INSERT INTO hidden VALUES (101)');
+    await site.becomesEqual('app');
+    writer = new Writer(site, 'app');
+  });
+
+  it('needs consent for new OIDs, and for a switch without a way back', async () => {
+    assert.match(await site.pgcm(3, 'import', 'switch'), /public\.mood.*--accept-new-types/);
+    assert.match(await site.pgcm(4, 'import', 'switch', '--accept-new-types'), /way back.*--one-way/);
+    await staysOnSource();
+  });
+
+  it('finds a missing, a changed and a surplus row', async () => {
+    await site.sql('cluster', 'app', 'UPDATE big SET id = 99999 WHERE id = 40001; UPDATE big SET m = NULL WHERE id = 50000');
+    assert.match(await site.pgcm(3, ...SWITCH), /public\.big differs .* at least 3 of its rows/);
+    await site.sql('cluster', 'app', `UPDATE big SET id = 40001 WHERE id = 99999; UPDATE big SET m = 'fine' WHERE m IS NULL`);
+  });
+
+  it('finds a missing row that changes all the time', async () => {
+    await site.sql('cluster', 'app', 'DELETE FROM hot');
+    const writers = [1, 2, 3].map(() => new Writer(site, 'app'));
+    const said = await site.pgcm([3, 4], ...SWITCH).finally(() => Promise.all(writers.map((one) => one.stop())));
+    assert.match(said, /public\.hot differs/);
+    await site.sql('cluster', 'app', 'INSERT INTO hot VALUES (1, 0)');
+    await staysOnSource();
+  });
+
+  it('finds a table that is created at the last moment', async () => {
+    assert.match(await switchDuring('CREATE TABLE late AS SELECT 1 AS n'), /not replicated: public\.late/);
+    await staysOnSource();
+    await site.sql('source', 'app', 'DROP TABLE late');
+  });
+
+  it('finds a new column, and warns while that stops the replication', async () => {
+    assert.match(await switchDuring('ALTER TABLE hot ADD note text'), /schemas differ in public\.hot/);
+    await staysOnSource();
+    const warns = async (): Promise<boolean> => /import of app does not replicate/.test((await site.cluster.member('pg02').pgcm('status', '--json')).stdout);
+    await eventually(warns, { limit: 90_000, every: 5_000 });
+    await site.sql('cluster', 'app', 'ALTER TABLE hot ADD note text');
+  });
+
+  it('resumes on the source if the last changes do not arrive in time', async () => {
+    const blocker = clientOf({ ...(await site.socketOf('cluster')), database: 'app' });
+    await blocker.connect();
+    await blocker.query('BEGIN; LOCK big IN SHARE MODE');
+    const said = await switchDuring('DELETE FROM big WHERE id = 1', '--max-pause=3s').finally(() => blocker.end());
+    assert.match(said, /handing over the last changes/);
+    await staysOnSource();
+  });
+
+  it('removes everything when it is cancelled, and keeps the clients working', async () => {
+    assert.match(await site.pgcm(3, 'upgrade', '--to', '19'), /the import from 127\.0\.0\.1/);
+    await site.pgcm(0, 'cancel', 'import');
+    assert.deepEqual([await site.traces('source', 'app'), await site.traces('cluster', 'postgres')], [[], []]);
+    await staysOnSource();
+    await writer?.stop();
+    await site.pgcm(0, 'import', 'detach');
+    await site.sql('cluster', 'postgres', 'CREATE DATABASE app');
+    await eventually(async () => (await site.sideOf('pooled', 'app')) === 'cluster');
+  });
+});

@@ -1,0 +1,107 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { withDetour } from '../../src/adapters/pgbouncer/detour.js';
+import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
+import { leadsTo } from '../../src/adapters/pgbouncer/ini.js';
+import { sampleView } from '../../src/adapters/templates/template-names.js';
+import { PgcmError } from '../../src/domain/errors.js';
+import { detourOf, type ImportState } from '../../src/domain/operations/import.js';
+import { parsePasswords, parseSource } from '../../src/operations/import/access.js';
+import { slotTrouble } from '../../src/operations/import/watch.js';
+import { DetourFeed, type DetourSources } from '../../src/proxy/routing/detour-feed.js';
+import { sleep } from '../../src/util/time/deadline.js';
+import { FakeRoutes } from '../fakes/routes.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+const STATE: ImportState = {
+  ...{ id: '0123abcd', access: 'import-1', stage: 'ready', side: 'source', listed: ['app'] },
+  ...{ isRouted: true, isSettled: true, pausedFor: '', trouble: '' },
+  source: { host: 'old', port: 5433, user: 'mover', tls: 'verify-full', authority: 'CA' },
+  databases: [{ name: 'app', admitted: [] }],
+};
+
+describe('the source of an import', () => {
+  it('is read from a URI', () => {
+    assert.deepEqual(parseSource('postgres://a%40b@[::1]/shop?sslrootcert=/ca'), {
+      ...{ host: '::1', port: 5432, user: 'a@b', tls: 'verify-full', database: 'shop', caFile: '/ca' },
+    });
+  });
+
+  it('is refused without quoting a password', () => {
+    const isSilent = (error: PgcmError): boolean => error.code === 'usage' && !error.message.includes('4711');
+    for (const rest of ['a:4711@h?sslmode=require', 'a@h?sslmode=require&password=4711', 'a@h', "a@h'x?sslmode=require"])
+      assert.throws(() => parseSource(`postgres://${rest}`), isSilent);
+    assert.throws(() => parsePasswords('a:b\n4711'), isSilent);
+  });
+
+  it('gets a warning before its slot is lost, or has filled a disk', () => {
+    const slot = { name: '', isActive: true, isLost: false, kept: 300 * 2 ** 20, room: null };
+    assert.equal(slotTrouble(slot, STATE), '');
+    assert.match(slotTrouble({ ...slot, room: 2 ** 20 }, STATE), /keeps over/);
+    assert.match(slotTrouble({ ...slot, kept: 2 ** 30 }, { ...STATE, stage: 'copying' }), /keeps over/);
+    assert.match(slotTrouble(undefined, STATE), /lost its slot/);
+  });
+});
+
+describe('pgbouncer.ini during an import', () => {
+  const view = sampleView();
+  const template = `[databases]\n* = host=${view.host} port=5432\napp_ro = host=${view.standbys[0]?.address ?? ''} dbname=app
+foreign = host=elsewhere dbname=app\n[pgbouncer]\nserver_tls_sslmode = verify-full\nserver_tls_ca_file = /ca\n`;
+  const ini = (change: Partial<ImportState>): string => withDetour(template, { ...view, detour: detourOf({ ...STATE, ...change }) }, '/etc/pgbouncer.ini');
+
+  it("sends each name of the cluster's database to the source", () => {
+    assert.deepEqual([...leadsTo(ini({}), 'old').databases.keys()], ['app', 'app_ro']);
+    assert.deepEqual(settingsOf(ini({})), { server_tls_sslmode: 'verify-full', server_tls_ca_file: '/etc/import-ca.crt' });
+  });
+
+  it('relaxes TLS only while the source has the clients, and keeps the line afterwards', () => {
+    const source = { ...STATE.source, tls: 'disable', authority: '' } as const;
+    assert.equal(settingsOf(ini({ source }))['server_tls_sslmode'], 'prefer');
+    const after = ini({ source, side: 'cluster' });
+    assert.deepEqual(settingsOf(after), settingsOf(template));
+    assert.deepEqual([...leadsTo(after, view.host).databases.keys()], ['app']);
+  });
+});
+
+describe('a proxy that follows an import', () => {
+  useVirtualTime();
+
+  /** @returns each route that is passed on, with the source at that moment */
+  async function passed(sources: DetourSources, ...addresses: readonly string[]): Promise<readonly string[]> {
+    const [routes, feed, stop, seen] = [new FakeRoutes(), new DetourFeed(sources), new AbortController(), [] as string[]];
+    routes.put('10.0.0.1');
+    const following = feed.around(routes).follow((reading) => {
+      if (reading.kind === 'route') seen.push(`${reading.route.address} ${feed.detour?.to?.host ?? feed.error}`);
+    }, stop.signal);
+    for (const address of [...addresses, '']) {
+      await sleep(5_000, stop.signal);
+      if (address !== '') routes.put(address);
+    }
+    stop.abort();
+    await following;
+    return seen;
+  }
+
+  const answering = (...answers: (ImportState | PgcmError)[]): DetourSources => ({
+    admit: () => Promise.resolve(),
+    read() {
+      const answer = answers.shift() ?? new PgcmError('unavailable', 'silent');
+      return answer instanceof Error ? Promise.reject(answer) : Promise.resolve(answer);
+    },
+  });
+
+  it('knows a change before the route that announces it', async () => {
+    const sources = answering(STATE, new PgcmError('timed-out', 'slow'), { ...STATE, side: 'cluster' });
+    assert.deepEqual(await passed(sources, '10.0.0.1'), ['10.0.0.1 old', '10.0.0.1 ']);
+  });
+
+  it('never delays a new primary', async () => {
+    assert.deepEqual(await passed(answering(STATE), '10.0.0.2'), ['10.0.0.1 old', '10.0.0.2 old']);
+  });
+
+  it('follows the route without the right to read the import, or to use its source', async () => {
+    const denied = new PgcmError('refused', 'denied');
+    for (const sources of [answering(denied), { ...answering(STATE), admit: () => Promise.reject(denied) }])
+      assert.deepEqual(await passed(sources), ['10.0.0.1 denied']);
+  });
+});

@@ -37,9 +37,17 @@ const CREATE_SOURCE = `cd /var/lib/postgresql; PATH=$(echo /usr/lib/postgresql/*
 const WRITE = `(echo '\\timing on'; until [ -e /run/stop-writing ]; do
   echo "insert into t2 (pad) values ('') returning id;"; sleep 0.05; done) | psql -XAtq ${APP} 2>&1 || true`;
 
-export async function benchImport(options: ImportOptions & { readonly release?: string | undefined }): Promise<ImportReport> {
+export async function benchImport(
+  options: ImportOptions & { readonly release?: string | undefined },
+): Promise<ImportReport> {
   const { release, print, signal } = options;
-  const hosts = await bootReadmeHosts({ name: 'bench-import', isInstalled: true, release, log: print, signal });
+  const hosts = await bootReadmeHosts({
+    name: 'bench-import',
+    isInstalled: true,
+    release,
+    log: print,
+    signal,
+  });
   try {
     await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
     return await measureImport(hosts, upgradeCases.many, options);
@@ -61,23 +69,36 @@ export async function measureImport(
     return Math.round(performance.now() - began);
   };
   const asPostgres = 'runuser -u postgres -- bash -euo pipefail';
-  await run('pg01', 'cat >/root/source.crt; echo mover:mover >/root/passwords', await run('app1', asPostgres, CREATE_SOURCE));
+  await run(
+    'pg01',
+    'cat >/root/source.crt; echo mover:mover >/root/passwords',
+    await run('app1', asPostgres, CREATE_SOURCE),
+  );
   await run('app1', `${PSQL} postgresql://app:app@${SOURCE}/app`, statements(size));
-  const plain = await timed(asPostgres, `createdb plain; pg_dump postgresql://mover:mover@${SOURCE}/app | ${PSQL} -o /dev/null plain`);
+  const plain = await timed(
+    asPostgres,
+    `createdb plain; pg_dump postgresql://mover:mover@${SOURCE}/app | ${PSQL} -o /dev/null plain`,
+  );
   await run('pg01', asPostgres, 'dropdb --force plain');
   await timed('pgcm config set wal_level=logical --restart');
-  const copy = await timed(`pgcm import copy 'postgresql://mover@${SOURCE}?sslrootcert=/root/source.crt' --passwords-file /root/passwords`);
+  const copy = await timed(
+    `pgcm import copy 'postgresql://mover@${SOURCE}?sslrootcert=/root/source.crt' --passwords-file /root/passwords`,
+  );
   const written: string[] = [];
   for (const number of runNumbers(runs)) {
     await run('app1', 'rm -f /run/stop-writing');
     const move = timed(`pgcm import ${number % 2 === 1 ? 'switch' : 'back'}`);
-    const [output] = await Promise.all([run('app1', WRITE), move.finally(() => run('app1', 'touch /run/stop-writing'))]);
+    const [output] = await Promise.all([
+      run('app1', WRITE),
+      move.finally(() => run('app1', 'touch /run/stop-writing')),
+    ]);
     written.push(output);
   }
   await timed('pgcm import finish');
   const found = new Set((await run('app1', `${PSQL} ${APP} -c 'select id from t2'`)).split('\n'));
   const lines = written.flatMap((output) => output.split('\n'));
-  const longest = (output: string): number => Math.max(...[...output.matchAll(/^Time: ([\d.]+)/gm)].map(([, ms]) => Number(ms)));
+  const longest = (output: string): number =>
+    Math.max(...[...output.matchAll(/^Time: ([\d.]+)/gm)].map(([, ms]) => Number(ms)));
   return {
     bench: 'import',
     errors: lines.filter((line) => /error|fatal|was lost/i.test(line)).length,

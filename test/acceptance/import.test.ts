@@ -9,7 +9,11 @@ it('imports into installed hosts, goes back, and switches again, while a client 
   const hosts = await bootReadmeCluster('t-import');
   t.after(() => hosts.end());
   const print = (line: string): void => t.diagnostic(line);
-  const { errors, lost } = await measureImport(hosts, upgradeCases.small, { runs: 3, print, signal: t.signal });
+  const { errors, lost } = await measureImport(hosts, upgradeCases.small, {
+    runs: 3,
+    print,
+    signal: t.signal,
+  });
   assert.deepEqual({ errors, lost }, { errors: 0, lost: 0 });
   await untilWell(hosts, 'app1');
 });

@@ -15,7 +15,8 @@ import { askOnce, clientOf, untilItAnswers } from './postgres-client.js';
 import { freePort, serverFolder, ServerProcess } from './server-process.js';
 
 /** With PGCM_POSTGRESQL=18,14, the cluster runs 18 and the source 14. */
-const SOURCE_BINARIES = addedVersions[1] === undefined ? BINARIES : `/usr/lib/postgresql/${addedVersions[1]}/bin`;
+const SOURCE_BINARIES =
+  addedVersions[1] === undefined ? BINARIES : `/usr/lib/postgresql/${addedVersions[1]}/bin`;
 
 export const SOURCE_VERSION = Number(/\d+/.exec(SOURCE_BINARIES));
 
@@ -52,7 +53,8 @@ export class ImportSite {
     const authorities = { source: await makeCertificates(), cluster: await makeCertificates() };
     const site = new ImportSite(await NativeCluster.prepare(), authorities);
     try {
-      for (const name of ['pooled', 'session', 'read-only', 'source'] as const) site.#ports[name] = await freePort();
+      for (const name of ['pooled', 'session', 'read-only', 'source'] as const)
+        site.#ports[name] = await freePort();
       await site.#startCluster(members);
       await site.#createSource();
       await site.#startAppHost();
@@ -70,7 +72,10 @@ export class ImportSite {
   async #startCluster(count: number): Promise<void> {
     const { cluster } = this;
     const addresses = [...Array(count).keys()].map((number) => cluster.addressOf(number));
-    const { cert, key } = await this.authorities.cluster.sign('members', `subjectAltName=${addresses.map((one) => `IP:${one}`).join()}`);
+    const { cert, key } = await this.authorities.cluster.sign(
+      'members',
+      `subjectAltName=${addresses.map((one) => `IP:${one}`).join()}`,
+    );
     const settings = {
       'failover-api-endpoints': addresses.map((one) => `${one}:8080`),
       'health-check-timeout': '20s',
@@ -80,11 +85,15 @@ export class ImportSite {
       ...{ 'pgbouncer-socket-dir': [this.#folder.path], 'pgbouncer-port': this.#ports.pooled },
       ...{ 'pgbouncer-password': 'secret', 'proxy-socket': this.file('proxy.sock') },
     };
-    for (const at of addresses.keys()) cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${at + 1}`);
+    for (const at of addresses.keys())
+      cluster.addAs((place) => new NativeMember({ ...place, settings }), `pg0${at + 1}`);
     const first = cluster.member('pg01');
     const created = await first.pgcm('create');
     assert.equal(created.status, 0, created.stderr);
-    appendFileSync(join(first.data, 'postgresql.conf'), `${serverSettings(cert, key)}\nwal_keep_size = 32MB\n`);
+    appendFileSync(
+      join(first.data, 'postgresql.conf'),
+      `${serverSettings(cert, key)}\nwal_keep_size = 32MB\n`,
+    );
     for (const member of cluster.members) member.start();
     await cluster.isComplete();
     await first.ask(PROXY_ROLE);
@@ -93,14 +102,31 @@ export class ImportSite {
 
   async #createSource(): Promise<void> {
     const [data, { serverCert, serverKey }] = [this.file('source'), this.authorities.source];
-    const options = ['-U', 'postgres', '-E', 'UTF8', '--locale=C', '--no-sync', '--auth-local=trust', '--auth-host=md5'];
+    const options = [
+      '-U',
+      'postgres',
+      '-E',
+      'UTF8',
+      '--locale=C',
+      '--no-sync',
+      '--auth-local=trust',
+      '--auth-host=md5',
+    ];
     execFileSync(join(SOURCE_BINARIES, 'initdb'), ['-D', data, ...options], { cwd: '/', stdio: 'ignore' });
     const place = `port = ${this.#ports.source}\nunix_socket_directories = '${this.#folder.path}'`;
     const own = `password_encryption = 'scram-sha-256'\nwal_retrieve_retry_interval = 500ms`;
-    appendFileSync(join(data, 'postgresql.conf'), `${serverSettings(serverCert, serverKey)}\n${place}\n${own}\n`);
+    appendFileSync(
+      join(data, 'postgresql.conf'),
+      `${serverSettings(serverCert, serverKey)}\n${place}\n${own}\n`,
+    );
     await this.startSource();
-    await this.sql('source', 'postgres', `SET log_statement = none`, `CREATE ROLE app LOGIN PASSWORD 'app';
-      CREATE ROLE mover LOGIN REPLICATION PASSWORD $p$${MOVER_PASSWORD}$p$ IN ROLE app, pg_signal_backend`);
+    await this.sql(
+      'source',
+      'postgres',
+      `SET log_statement = none`,
+      `CREATE ROLE app LOGIN PASSWORD 'app';
+      CREATE ROLE mover LOGIN REPLICATION PASSWORD $p$${MOVER_PASSWORD}$p$ IN ROLE app, pg_signal_backend`,
+    );
     this.setPasswords('app:app');
   }
 
@@ -133,13 +159,26 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
       ...{ 'probe-user': 'pgcm_proxy', 'probe-password-file': this.file('probe'), 'destroy-sockets': false },
       ...{ 'proxy-id': 'app01', 'proxy-socket': this.file('proxy.sock'), 'http-address': 'off' },
       ...{ 'etcd-endpoints': this.cluster.etcd.endpoints.join(), 'replica-fallback': 'primary' },
-      ...{ 'pgbouncer-socket-dir': this.#folder.path, 'pgbouncer-port': ports.pooled, 'pgbouncer-timeout': '10s' },
+      ...{
+        'pgbouncer-socket-dir': this.#folder.path,
+        'pgbouncer-port': ports.pooled,
+        'pgbouncer-timeout': '10s',
+      },
       ...{ 'pgbouncer-session-port': ports.session, 'pgbouncer-read-only-port': ports['read-only'] },
       ...{ 'pgbouncer-password': 'secret', 'pgbouncer-users-file': this.file('users') },
-      ...{ 'pgbouncer-config-file': this.file('pgbouncer.ini'), 'pgbouncer-config-template-file': this.file('template') },
+      ...{
+        'pgbouncer-config-file': this.file('pgbouncer.ini'),
+        'pgbouncer-config-template-file': this.file('template'),
+      },
     };
     const flags = Object.entries(options).map(([name, value]) => `--${name}=${String(value)}`);
-    this.#run('proxy', 'env', [`RUNTIME_DIRECTORY=${this.#folder.path}`, process.execPath, programFile(), 'proxy', ...flags]);
+    this.#run('proxy', 'env', [
+      `RUNTIME_DIRECTORY=${this.#folder.path}`,
+      process.execPath,
+      programFile(),
+      'proxy',
+      ...flags,
+    ]);
   }
 
   #run(name: string, program: string, args: readonly string[]): ServerProcess {
@@ -158,18 +197,28 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
 
   /** Before PostgreSQL 16, only a superuser can subscribe. */
   async allowWayBack(): Promise<void> {
-    await this.sql('source', 'postgres', SOURCE_VERSION < 16 ? 'ALTER ROLE mover SUPERUSER' : 'GRANT pg_create_subscription TO mover');
+    await this.sql(
+      'source',
+      'postgres',
+      SOURCE_VERSION < 16 ? 'ALTER ROLE mover SUPERUSER' : 'GRANT pg_create_subscription TO mover',
+    );
   }
 
   /** It has the table `written`, for a `Writer`. */
   async createDatabase(name: string, schema = ''): Promise<void> {
     await this.sql('source', 'postgres', `CREATE DATABASE "${name}" OWNER app`);
-    await this.sql('source', name, `SET ROLE app; CREATE TABLE written (id bigserial PRIMARY KEY, port int DEFAULT inet_server_port());
-      CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0); ${schema}`);
+    await this.sql(
+      'source',
+      name,
+      `SET ROLE app; CREATE TABLE written (id bigserial PRIMARY KEY, port int DEFAULT inet_server_port());
+      CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0); ${schema}`,
+    );
   }
 
   async socketOf(side: Side): Promise<{ readonly host: string; readonly port: number }> {
-    return side === 'source' ? { host: this.#folder.path, port: this.#ports.source } : { host: (await this.cluster.primary()).folder, port: 5432 };
+    return side === 'source'
+      ? { host: this.#folder.path, port: this.#ports.source }
+      : { host: (await this.cluster.primary()).folder, port: 5432 };
   }
 
   /** As the superuser. @returns the first value of the last result */
@@ -182,7 +231,10 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
   }
 
   async shell(script: string): Promise<void> {
-    await promisify(execFile)('bash', ['-eo', 'pipefail', '-c', script], { cwd: '/', env: { PATH: `${BINARIES}:/usr/bin` } });
+    await promisify(execFile)('bash', ['-eo', 'pipefail', '-c', script], {
+      cwd: '/',
+      env: { PATH: `${BINARIES}:/usr/bin` },
+    });
   }
 
   /** An application, which is not connected yet. */
@@ -191,14 +243,24 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
   }
 
   async sideOf(way: EndpointKind, database: string): Promise<Side> {
-    return (await askOnce(this.client(way, database), 'SELECT inet_server_port()')) === 5432 ? 'cluster' : 'source';
+    return (await askOnce(this.client(way, database), 'SELECT inet_server_port()')) === 5432
+      ? 'cluster'
+      : 'source';
   }
 
   /** The sides that let the application in. */
   async openSides(database: string): Promise<readonly Side[]> {
     const { address: host } = await this.cluster.primary();
-    const clients = { source: this.client('source', database), cluster: clientOf({ host, user: 'app', password: 'app', database }) };
-    const sides = (['source', 'cluster'] as const).map((side) => askOnce(clients[side], 'SELECT 1').then(() => [side], () => []));
+    const clients = {
+      source: this.client('source', database),
+      cluster: clientOf({ host, user: 'app', password: 'app', database }),
+    };
+    const sides = (['source', 'cluster'] as const).map((side) =>
+      askOnce(clients[side], 'SELECT 1').then(
+        () => [side],
+        () => [],
+      ),
+    );
     return (await Promise.all(sides)).flat();
   }
 
@@ -213,27 +275,40 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
   async pgcm(status: number | readonly number[], ...args: readonly string[]): Promise<string> {
     const { status: found, stdout, stderr } = await this.cluster.member('pg02').pgcm(...args);
     const ends = (['source', 'pgbouncer'] as const).map((name) => this.process(name).output.slice(-1_000));
-    assert.ok([status].flat().includes(found), [`exit status ${found}`, stdout, stderr, this.cluster.story().slice(-1_500), ...ends].join('\n'));
+    assert.ok(
+      [status].flat().includes(found),
+      [`exit status ${found}`, stdout, stderr, this.cluster.story().slice(-1_500), ...ends].join('\n'),
+    );
     return stdout + stderr;
   }
 
   /** @param kinds `S` includes the sequences, which are equal only right after a switch */
   async becomesEqual(database: string, kinds = '{r}'): Promise<void> {
     const both = (): Promise<unknown[]> =>
-      Promise.all((['source', 'cluster'] as const).map((side) => this.sql(side, database, CONTENTS.replace('KINDS', kinds))));
-    const check = async (): Promise<void> => assert.deepEqual(...((await both()) as [unknown, unknown]));
+      Promise.all(
+        (['source', 'cluster'] as const).map((side) =>
+          this.sql(side, database, CONTENTS.replace('KINDS', kinds)),
+        ),
+      );
+    const check = async (): Promise<void> => { const [source, cluster] = await both(); assert.deepEqual(cluster, source); };
     await eventually(() => check().then(() => true, () => false), { limit: 30_000, every: 200 }).catch(check); // oxfmt-ignore
   }
 
   /** What an import has put on this side. */
   traces(side: Side, database: string): Promise<unknown> {
-    return this.sql(side, database, `SELECT ARRAY(SELECT name::text FROM (SELECT slot_name FROM pg_replication_slots
+    return this.sql(
+      side,
+      database,
+      `SELECT ARRAY(SELECT name::text FROM (SELECT slot_name FROM pg_replication_slots
       UNION ALL SELECT pubname FROM pg_publication UNION ALL SELECT subname FROM pg_subscription
-      UNION ALL SELECT nspname FROM pg_namespace UNION ALL SELECT rolname FROM pg_roles) n (name) WHERE name ~ 'pgcm_import')`);
+      UNION ALL SELECT nspname FROM pg_namespace UNION ALL SELECT rolname FROM pg_roles) n (name) WHERE name ~ 'pgcm_import')`,
+    );
   }
 
   async remove(): Promise<void> {
-    await Promise.all([...this.#processes].map(([name, one]) => one.end(name === 'source' ? 'SIGQUIT' : 'SIGKILL')));
+    await Promise.all(
+      [...this.#processes].map(([name, one]) => one.end(name === 'source' ? 'SIGQUIT' : 'SIGKILL')),
+    );
     await this.cluster.remove();
     await Promise.all(Object.values(this.authorities).map((one) => one.remove()));
     this.#folder.remove();
@@ -262,7 +337,10 @@ export class Writer {
   }
 
   async #write(way: EndpointKind | 'source'): Promise<void> {
-    const statement = { name: 'work', text: way === 'read-only' ? 'SELECT max(id) AS id FROM written' : WRITE };
+    const statement = {
+      name: 'work',
+      text: way === 'read-only' ? 'SELECT max(id) AS id FROM written' : WRITE,
+    };
     const isOver = (): boolean => this.#stop.signal.aborted;
     while (!isOver()) {
       const client = this.site.client(way, this.database);
@@ -290,7 +368,9 @@ export class Writer {
 
   async lostOn(side: Side): Promise<readonly string[]> {
     const sent = [...this.acknowledged];
-    const found = new Set((await this.site.sql(side, this.database, 'SELECT ARRAY(SELECT id FROM written)')) as string[]);
+    const found = new Set(
+      (await this.site.sql(side, this.database, 'SELECT ARRAY(SELECT id FROM written)')) as string[],
+    );
     return sent.filter((id) => !found.has(id));
   }
 

@@ -30,19 +30,30 @@ describe('pgcm import, when something dies', () => {
     await site.remove();
   });
 
-  const patiently = (check: () => boolean | Promise<boolean>): Promise<unknown> => eventually(check, { limit: 90_000, every: 50 });
+  const patiently = (check: () => boolean | Promise<boolean>): Promise<unknown> =>
+    eventually(check, { limit: 90_000, every: 50 });
 
-  async function stopAt(step: keyof typeof STOPS): Promise<{ reached(): Promise<unknown>; end(): Promise<void> }> {
+  async function stopAt(
+    step: keyof typeof STOPS,
+  ): Promise<{ reached(): Promise<unknown>; end(): Promise<void> }> {
     const [side, database, statement] = STOPS[step];
     const client = clientOf({ ...(await site.socketOf(side)), database });
     await client.connect();
     await client.query(`BEGIN; ${statement}`);
-    const blocks = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
-    return { reached: () => patiently(async () => (await client.query(blocks)).rows.length > 0), end: () => client.end() };
+    const blocks =
+      'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+    return {
+      reached: () => patiently(async () => (await client.query(blocks)).rows.length > 0),
+      end: () => client.end(),
+    };
   }
 
   /** Causes a fault while the source is closed, and the cluster is not open yet. */
-  async function switchWith(step: 'commit' | 'opening', status: number, fault: () => Promise<void>): Promise<string> {
+  async function switchWith(
+    step: 'commit' | 'opening',
+    status: number,
+    fault: () => Promise<void>,
+  ): Promise<string> {
     const client = site.client('pooled', 'app');
     await client.connect();
     await client.query('BEGIN');
@@ -81,7 +92,14 @@ describe('pgcm import, when something dies', () => {
   it('completes a copy whose command and whose daemon were killed', async () => {
     const stop = await stopAt('copy');
     const { configFile } = site.cluster.member('pg02');
-    const command = new ServerProcess(process.execPath, [programFile(), 'import', 'copy', ...site.from(), '--config-file', configFile]);
+    const command = new ServerProcess(process.execPath, [
+      programFile(),
+      'import',
+      'copy',
+      ...site.from(),
+      '--config-file',
+      configFile,
+    ]);
     await stop.reached();
     await command.end('SIGKILL');
     await killPgcm();

@@ -34,7 +34,10 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   async function staysOnSource(): Promise<void> {
     await writer?.goesOn();
     assert.deepEqual(writer?.errors, []);
-    assert.deepEqual([await site.sideOf('pooled', 'app'), await site.openSides('app')], ['source', ['source']]);
+    assert.deepEqual(
+      [await site.sideOf('pooled', 'app'), await site.openSides('app')],
+      ['source', ['source']],
+    );
   }
 
   /** The statement commits after all checks, while the pause waits for its transaction. */
@@ -52,7 +55,11 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   }
 
   it('names all obstacles, and publishes nothing', async () => {
-    await site.sql('source', 'postgres', `SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'legacy'`);
+    await site.sql(
+      'source',
+      'postgres',
+      `SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'legacy'`,
+    );
     site.setPasswords('app:wrong', 'legacy:legacy');
     const said = await site.pgcm(3, 'import', 'copy', ...site.from());
     for (const obstacle of [
@@ -85,15 +92,25 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   });
 
   it('finds a missing, a changed and a surplus row', async () => {
-    await site.sql('cluster', 'app', 'UPDATE big SET id = 99999 WHERE id = 40001; UPDATE big SET m = NULL WHERE id = 50000');
+    await site.sql(
+      'cluster',
+      'app',
+      'UPDATE big SET id = 99999 WHERE id = 40001; UPDATE big SET m = NULL WHERE id = 50000',
+    );
     assert.match(await site.pgcm(3, ...SWITCH), /public\.big differs .* at least 3 of its rows/);
-    await site.sql('cluster', 'app', `UPDATE big SET id = 40001 WHERE id = 99999; UPDATE big SET m = 'fine' WHERE m IS NULL`);
+    await site.sql(
+      'cluster',
+      'app',
+      `UPDATE big SET id = 40001 WHERE id = 99999; UPDATE big SET m = 'fine' WHERE m IS NULL`,
+    );
   });
 
   it('finds a missing row that changes all the time', async () => {
     await site.sql('cluster', 'app', 'DELETE FROM hot');
     const writers = [1, 2, 3].map(() => new Writer(site, 'app'));
-    const said = await site.pgcm([3, 4], ...SWITCH).finally(() => Promise.all(writers.map((one) => one.stop())));
+    const said = await site
+      .pgcm([3, 4], ...SWITCH)
+      .finally(() => Promise.all(writers.map((one) => one.stop())));
     assert.match(said, /public\.hot differs/);
     await site.sql('cluster', 'app', 'INSERT INTO hot VALUES (1, 0)');
     await staysOnSource();
@@ -108,7 +125,10 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   it('finds a new column, and warns while that stops the replication', async () => {
     assert.match(await switchDuring('ALTER TABLE hot ADD note text'), /schemas differ in public\.hot/);
     await staysOnSource();
-    const warns = async (): Promise<boolean> => /import of app does not replicate/.test((await site.cluster.member('pg02').pgcm('status', '--json')).stdout);
+    const warns = async (): Promise<boolean> =>
+      /import of app does not replicate/.test(
+        (await site.cluster.member('pg02').pgcm('status', '--json')).stdout,
+      );
     await eventually(warns, { limit: 90_000, every: 5_000 });
     await site.sql('cluster', 'app', 'ALTER TABLE hot ADD note text');
   });
@@ -117,7 +137,9 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     const blocker = clientOf({ ...(await site.socketOf('cluster')), database: 'app' });
     await blocker.connect();
     await blocker.query('BEGIN; LOCK big IN SHARE MODE');
-    const said = await switchDuring('DELETE FROM big WHERE id = 1', '--max-pause=3s').finally(() => blocker.end());
+    const said = await switchDuring('DELETE FROM big WHERE id = 1', '--max-pause=3s').finally(() =>
+      blocker.end(),
+    );
     assert.match(said, /handing over the last changes/);
     await staysOnSource();
   });
@@ -125,7 +147,10 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   it('removes everything when it is cancelled, and keeps the clients working', async () => {
     assert.match(await site.pgcm(3, 'upgrade', '--to', '19'), /the import from 127\.0\.0\.1/);
     await site.pgcm(0, 'cancel', 'import');
-    assert.deepEqual([await site.traces('source', 'app'), await site.traces('cluster', 'postgres')], [[], []]);
+    assert.deepEqual(
+      [await site.traces('source', 'app'), await site.traces('cluster', 'postgres')],
+      [[], []],
+    );
     await staysOnSource();
     await writer?.stop();
     await site.pgcm(0, 'import', 'detach');

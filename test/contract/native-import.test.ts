@@ -43,7 +43,8 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
 
   async function clientsUse(side: 'source' | 'cluster'): Promise<void> {
     for (const database of DATABASES) {
-      for (const way of ['pooled', 'session', 'read-only'] as const) assert.equal(await site.sideOf(way, database), side, way);
+      for (const way of ['pooled', 'session', 'read-only'] as const)
+        assert.equal(await site.sideOf(way, database), side, way);
       assert.deepEqual(await site.openSides(database), [side]);
     }
     for (const writer of pooled) {
@@ -89,7 +90,13 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
     await clientsUse('cluster');
     const sql = `SELECT json_build_array(nextval('restarted'), (SELECT count > 0 FROM total), current_setting('work_mem'),
       current_setting('search_path'), (SELECT datcollate FROM pg_database WHERE datname = current_database()))`;
-    assert.deepEqual(await askOnce(site.client('pooled', 'shop-1'), sql), [500, true, '5MB', `public, "Odd 'one"`, 'C']);
+    assert.deepEqual(await askOnce(site.client('pooled', 'shop-1'), sql), [
+      500,
+      true,
+      '5MB',
+      `public, "Odd 'one"`,
+      'C',
+    ]);
   });
 
   it('goes back with the writes made since', async () => {
@@ -105,7 +112,10 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
   });
 
   it('shows the passwords in no log, and in no record for application hosts', async () => {
-    const logs = site.cluster.members.flatMap(({ log, folder }) => [JSON.stringify(log), readFileSync(join(folder, 'postgresql.log'), 'utf8')]);
+    const logs = site.cluster.members.flatMap(({ log, folder }) => [
+      JSON.stringify(log),
+      readFileSync(join(folder, 'postgresql.log'), 'utf8'),
+    ]);
     const records = [await stored(keys.coordination), await stored(keys.journal)];
     for (const text of [...logs, ...records, site.process('source').output, site.process('proxy').output])
       assert.doesNotMatch(text, /ecret:4711|password=/);

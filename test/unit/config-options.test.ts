@@ -70,9 +70,9 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   pending: 'true',
   ...{
     'passwords-file': '/root/passwords',
-  'one-way': 'true',
-  'accept-new-types': 'true',
-  'backup-every': '6h',
+    'one-way': 'true',
+    'accept-new-types': 'true',
+    'backup-every': '6h',
     'backup-time': '03:00',
     'full-every': '3d',
     'keep-backups': '3',

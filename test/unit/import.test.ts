@@ -29,7 +29,12 @@ describe('the source of an import', () => {
 
   it('is refused without quoting a password', () => {
     const isSilent = (error: PgcmError): boolean => error.code === 'usage' && !error.message.includes('4711');
-    for (const rest of ['a:4711@h?sslmode=require', 'a@h?sslmode=require&password=4711', 'a@h', "a@h'x?sslmode=require"])
+    for (const rest of [
+      'a:4711@h?sslmode=require',
+      'a@h?sslmode=require&password=4711',
+      'a@h',
+      "a@h'x?sslmode=require",
+    ])
       assert.throws(() => parseSource(`postgres://${rest}`), isSilent);
     assert.throws(() => parsePasswords('a:b\n4711'), isSilent);
   });
@@ -47,11 +52,15 @@ describe('pgbouncer.ini during an import', () => {
   const view = sampleView();
   const template = `[databases]\n* = host=${view.host} port=5432\napp_ro = host=${view.standbys[0]?.address ?? ''} dbname=app
 foreign = host=elsewhere dbname=app\n[pgbouncer]\nserver_tls_sslmode = verify-full\nserver_tls_ca_file = /ca\n`;
-  const ini = (change: Partial<ImportState>): string => withDetour(template, { ...view, detour: detourOf({ ...STATE, ...change }) }, '/etc/pgbouncer.ini');
+  const ini = (change: Partial<ImportState>): string =>
+    withDetour(template, { ...view, detour: detourOf({ ...STATE, ...change }) }, '/etc/pgbouncer.ini');
 
   it("sends each name of the cluster's database to the source", () => {
     assert.deepEqual([...leadsTo(ini({}), 'old').databases.keys()], ['app', 'app_ro']);
-    assert.deepEqual(settingsOf(ini({})), { server_tls_sslmode: 'verify-full', server_tls_ca_file: '/etc/import-ca.crt' });
+    assert.deepEqual(settingsOf(ini({})), {
+      server_tls_sslmode: 'verify-full',
+      server_tls_ca_file: '/etc/import-ca.crt',
+    });
   });
 
   it('relaxes TLS only while the source has the clients, and keeps the line afterwards', () => {
@@ -68,10 +77,16 @@ describe('a proxy that follows an import', () => {
 
   /** @returns each route that is passed on, with the source at that moment */
   async function passed(sources: DetourSources, ...addresses: readonly string[]): Promise<readonly string[]> {
-    const [routes, feed, stop, seen] = [new FakeRoutes(), new DetourFeed(sources), new AbortController(), [] as string[]];
+    const [routes, feed, stop, seen] = [
+      new FakeRoutes(),
+      new DetourFeed(sources),
+      new AbortController(),
+      [] as string[],
+    ];
     routes.put('10.0.0.1');
     const following = feed.around(routes).follow((reading) => {
-      if (reading.kind === 'route') seen.push(`${reading.route.address} ${feed.detour?.to?.host ?? feed.error}`);
+      if (reading.kind === 'route')
+        seen.push(`${reading.route.address} ${feed.detour?.to?.host ?? feed.error}`);
     }, stop.signal);
     for (const address of [...addresses, '']) {
       await sleep(5_000, stop.signal);

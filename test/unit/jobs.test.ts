@@ -42,7 +42,7 @@ describe('which job waits for which', () => {
       ['switchover', 'turn', 'replace-ca', 'move'].map((other) => `${one} ${other}`),
     );
     const withCa = ['restart', 'rebuild', 'restore', 'switchover', 'turn'].map((one) => `${one} replace-ca`);
-    // There is only one replacement and one move. A second command continues it.
+    // There is only one replacement, one move and one import. A second command continues it.
     const pairs = [
       ...light,
       ...withCa,
@@ -50,6 +50,7 @@ describe('which job waits for which', () => {
       'turn move',
       'replace-ca replace-ca',
       'move move',
+      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map((one) => `${one} import`),
     ];
     for (const one of jobKinds)
       for (const kind of jobKinds)

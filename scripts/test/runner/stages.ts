@@ -79,7 +79,9 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
       },
     ]),
     repeated('upgrade from 15', 'contract', /^native-upgrade/, upgrade('15')),
-    repeated('import from 14', 'contract', oneOf('native-import'), { PGCM_POSTGRESQL: `${newestPostgresql},14` }),
+    repeated('import from 14', 'contract', oneOf('native-import'), {
+      PGCM_POSTGRESQL: `${newestPostgresql},14`,
+    }),
     repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),
     repeated(
       `PostgreSQL ${newestPostgresql}`,

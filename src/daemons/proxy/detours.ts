@@ -19,9 +19,12 @@ export function detourFeed(config: ConfigOf<'proxy'>, etcd: Etcd, ini: PgBouncer
   const allowed = config['route-allow'];
   const limit = setBy(config['pgbouncer-timeout'], 'pgbouncer-timeout');
   return new DetourFeed({
-    read: (signal) => readRecord(etcd, importKeys.state, importRecord, signal).catch((error: unknown) => {
-      throw isDenied(error) ? new PgcmError('forbidden', `its etcd role must be able to read ${importKeys.state}`) : error;
-    }),
+    read: (signal) =>
+      readRecord(etcd, importKeys.state, importRecord, signal).catch((error: unknown) => {
+        throw isDenied(error)
+          ? new PgcmError('forbidden', `its etcd role must be able to read ${importKeys.state}`)
+          : error;
+      }),
     async admit({ host, authority }, signal) {
       if (allowed.length > 0 && !(isIP(host) !== 0 && allowedBy(allowed)(parseAddress(host))))
         throw new PgcmError('refused', `route-allow does not allow the source ${host}`);

@@ -20,4 +20,3 @@ export interface ImportStore {
   forgetAccess(signal: AbortSignal): Promise<void>;
   proxies(signal: AbortSignal): Promise<readonly ProxyState[]>;
 }
-

@@ -320,7 +320,7 @@ async function checkDatabase(
       );
 
   const present = await databaseIn(cluster, name);
-  if (present === 'used' || (present === 'copy' && !hasBegun))
+  if (present === 'used' || present === 'opened' || (present === 'copy' && !hasBegun))
     tell(obstacles, 'the cluster has a database of this name, with contents. Rename or drop it');
   if (present === 'empty') tell(notes, "the cluster's empty database of this name is replaced");
   if (!hasBegun && (await source.has(name, `pg_namespace WHERE nspname = '${OWN}'`)))

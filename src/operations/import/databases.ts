@@ -2,14 +2,18 @@ import { DATABASE_RIGHTS } from './admission.js';
 import { FUNCTIONS, RELATIONS } from './schema.js';
 import { ident, literal, OWN, type ImportServer, type ImportServers } from './servers.js';
 
-/** `copy`: this import has created it. */
+/** `copy`: this import has created it. Once it is `opened`, it may have commits of its own, whatever etcd says. */
 export async function databaseIn(
   cluster: ImportServer,
   name: string,
-): Promise<'missing' | 'copy' | 'empty' | 'used'> {
+): Promise<'missing' | 'copy' | 'opened' | 'empty' | 'used'> {
   if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
-  const marked = `pg_database, aclexplode(datacl) WHERE datname = $1 AND grantee = to_regrole('${OWN}')`;
-  if (await cluster.has('postgres', marked, name)) return 'copy';
+  const admitted = await cluster.list(
+    'postgres',
+    `SELECT grantee::regrole::text FROM pg_database, aclexplode(datacl) WHERE datname = $1 AND privilege_type = 'CONNECT'`,
+    name,
+  );
+  if (admitted.includes(OWN)) return admitted.length === 1 ? 'copy' : 'opened';
   return (await isEmpty(cluster, name)) ? 'empty' : 'used';
 }
 

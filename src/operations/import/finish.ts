@@ -28,7 +28,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
-    ...(dropsCopies ? ['In the cluster, pgcm drops the copied databases, and keeps the roles'] : []),
+    ...(dropsCopies ? ['In the cluster, pgcm drops the copies that admit no client, and keeps the roles'] : []),
   );
   if (isDryRun(operation)) return ['done', `the clients would stay on ${task[state.side].title}`];
 
@@ -38,9 +38,10 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       await unsubscribe(reversed(flow));
       await clear(flow, signal);
     }
-    if ((await databaseIn(cluster, flow.database)) !== 'copy') continue;
+    const found = await databaseIn(cluster, flow.database);
+    if (found !== 'copy' && found !== 'opened') continue;
     await clear(reversed(flow), signal);
-    if (dropsCopies) await dropDatabase(cluster, flow.database);
+    if (dropsCopies && found === 'copy') await dropDatabase(cluster, flow.database);
     else await cluster.rows(flow.database, `REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`);
   }
   await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);

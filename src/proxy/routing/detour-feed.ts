@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { describeError, hasCode } from '../../domain/errors.js';
 import {
   detourOf,
@@ -18,7 +19,9 @@ export interface DetourSources {
 /** The clients that have waited for a new primary get etcd and the processors first. */
 const LATER: Milliseconds = 2_000;
 
-const RETRY_INTERVAL: Milliseconds = 500;
+const RETRY_AFTER = { done: undefined, silent: 500, unprepared: 5_000 } as const;
+
+type ReadOutcome = keyof typeof RETRY_AFTER;
 
 /**
  * Follows `pgcm import` without a watch of its own. An import announces each change by writing the same route again.
@@ -63,35 +66,37 @@ export class DetourFeed {
     const onReading = (reading: RouteReading): void => {
       held = [...held, reading];
       if (address === undefined || (reading.kind === 'route' && reading.route.address === address))
-        return due.now();
+{ due.now(); return; }
       release(held);
       // The watch may have skipped an announcement.
       clearTimeout(timer);
       timer = setTimeout(() => due.now(), LATER);
     };
     const reading = async (on: AbortSignal): Promise<void> => {
-      for (let isRead = true; (await due.wait(isRead ? undefined : RETRY_INTERVAL, on)) !== 'aborted';) {
+      let outcome: ReadOutcome = 'done';
+      while ((await due.wait(RETRY_AFTER[outcome], on)) !== 'aborted') {
         const covered = held;
-        isRead = await this.#read(on);
-        if (isRead) release(covered);
+        outcome = await this.#read(on);
+        if (outcome !== 'silent') release(covered);
       }
       clearTimeout(timer);
     };
     await Promise.all([routes.follow(onReading, signal).finally(() => ended.abort()), reading(ended.signal)]);
   }
 
-  /** @returns false if etcd has not answered. No other error may keep the route from PgBouncer. */
-  async #read(signal: AbortSignal): Promise<boolean> {
+  /** Only a silent etcd may keep the route from PgBouncer. */
+  async #read(signal: AbortSignal): Promise<ReadOutcome> {
     let state: ImportState | undefined;
     try {
       state = await this.#sources.read(signal);
     } catch (error) {
       this.error = describeError(error);
-      return !hasCode(error, 'unavailable', 'timed-out', 'aborted');
+      return hasCode(error, 'unavailable', 'timed-out', 'aborted') ? 'silent' : 'done';
     }
     const detour = state && detourOf(state);
-    this.error = detour?.to ? await this.#sources.admit(detour.to, signal).then(() => '', describeError) : '';
+    const added = isDeepStrictEqual(detour?.to, this.detour?.to) ? undefined : detour?.to;
+    this.error = added ? await this.#sources.admit(added, signal).then(() => '', describeError) : '';
     this.detour = this.error === '' ? detour : { listed: detour?.listed ?? [] };
-    return true;
+    return this.error === '' ? 'done' : 'unprepared';
   }
 }

@@ -290,7 +290,10 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
           this.sql(side, database, CONTENTS.replace('KINDS', kinds)),
         ),
       );
-    const check = async (): Promise<void> => { const [source, cluster] = await both(); assert.deepEqual(cluster, source); };
+    const check = async (): Promise<void> => {
+      const [source, cluster] = await both();
+      assert.deepEqual(cluster, source);
+    };
     await eventually(() => check().then(() => true, () => false), { limit: 30_000, every: 200 }).catch(check); // oxfmt-ignore
   }
 

@@ -50,7 +50,9 @@ describe('which job waits for which', () => {
       'turn move',
       'replace-ca replace-ca',
       'move move',
-      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map((one) => `${one} import`),
+      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map(
+        (one) => `${one} import`,
+      ),
     ];
     for (const one of jobKinds)
       for (const kind of jobKinds)

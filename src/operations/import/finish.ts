@@ -28,7 +28,9 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
-    ...(dropsCopies ? ['In the cluster, pgcm drops the copies that admit no client, and keeps the roles'] : []),
+    ...(dropsCopies
+      ? ['In the cluster, pgcm drops the copies that admit no client, and keeps the roles']
+      : []),
   );
   if (isDryRun(operation)) return ['done', `the clients would stay on ${task[state.side].title}`];
 

@@ -65,8 +65,10 @@ export class DetourFeed {
     };
     const onReading = (reading: RouteReading): void => {
       held = [...held, reading];
-      if (address === undefined || (reading.kind === 'route' && reading.route.address === address))
-{ due.now(); return; }
+      if (address === undefined || (reading.kind === 'route' && reading.route.address === address)) {
+        due.now();
+        return;
+      }
       release(held);
       // The watch may have skipped an announcement.
       clearTimeout(timer);

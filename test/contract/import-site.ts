@@ -348,7 +348,9 @@ export class Writer {
     while (!isOver()) {
       const client = this.site.client(way, this.database);
       try {
-        for (await client.connect(); !isOver(); await delay(20)) {
+        await client.connect();
+        while (!isOver()) {
+          await delay(20);
           const sent = performance.now();
           const { rows } = await client.query<{ id: string | null }>(statement);
           this.longestWait = Math.max(this.longestWait, performance.now() - sent);

@@ -27,6 +27,7 @@ export const etcdRights = {
   maintenance: { readwrite: ['coordination'] },
   config: { readwrite: ['coordination'], read: ['journal'] },
   backup: { readwrite: ['coordination', 'repositories'], read: ['entitlement'] },
+  import: { readwrite: ['coordination', 'repositories'] },
   notify: { readwrite: ['coordination', 'repositories'], read: ['journal'] },
   adopt: { readwrite: ['entitlement', 'topology'], read: ['coordination'] },
   recover: {

@@ -17,12 +17,18 @@ const STOPS = {
   opening: ['cluster', 'postgres', 'GRANT TEMP ON DATABASE app TO pgcm_proxy'],
 } as const;
 
+/** The restore of `still` waits while the cluster has the role `waiting`. */
+const SCHEMA = `CREATE FUNCTION passes() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+    WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'waiting') LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN true; END $$;
+  CREATE TABLE still (id serial PRIMARY KEY CHECK (passes())); INSERT INTO still DEFAULT VALUES;
+  CREATE TABLE wide (id int PRIMARY KEY, pad text); INSERT INTO wide SELECT generate_series(1, 400), repeat('x', 100000)`;
+
 describe('pgcm import, when something dies', () => {
   let site: ImportSite;
   let writer: Writer | undefined;
   before(async () => {
     site = await ImportSite.start();
-    await site.createDatabase('app', 'CREATE TABLE still (id serial PRIMARY KEY)');
+    await site.createDatabase('app', SCHEMA);
     await site.allowWayBack();
   });
   after(async () => {
@@ -52,7 +58,7 @@ describe('pgcm import, when something dies', () => {
   async function switchWith(
     step: 'commit' | 'opening',
     status: number,
-    fault: () => Promise<void>,
+    fault: () => Promise<unknown>,
   ): Promise<string> {
     const client = site.client('pooled', 'app');
     await client.connect();
@@ -89,6 +95,39 @@ describe('pgcm import, when something dies', () => {
     primary.start();
   }
 
+  /** Causes a fault while pg_dump runs. */
+  async function copyWith(status: number, fault: () => Promise<unknown>): Promise<string> {
+    await site.sql('cluster', 'postgres', 'CREATE ROLE waiting');
+    const disturb = async (): Promise<void> => {
+      const sleeps = `SELECT true FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND datname = 'app'`;
+      await patiently(async () => (await site.sql('cluster', 'postgres', sleeps)) === true);
+      await fault().finally(() => site.sql('cluster', 'postgres', 'DROP ROLE waiting'));
+    };
+    return (await Promise.all([site.pgcm(status, 'import', 'copy', ...site.from()), disturb()]))[0];
+  }
+
+  async function crashSource(): Promise<void> {
+    await site.process('source').end('SIGQUIT');
+    await site.startSource();
+  }
+
+  it('removes a copy that is cancelled', async () => {
+    await copyWith(5, () => site.pgcm(0, 'cancel', 'import'));
+    assert.deepEqual([await site.traces('source', 'app'), await site.traces('cluster', 'postgres')], [[], []]);
+  });
+
+  it('stops a copy during which the source crashes, and leaves no slot there', async () => {
+    assert.match(await copyWith(5, crashSource), /pg_dump: error.*Repeat the command/);
+    assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '0');
+  });
+
+  it('completes a copy during which the cluster fails over', async () => {
+    await copyWith(0, failOver);
+    await site.becomesEqual('app');
+    await site.pgcm(0, 'cancel', 'import');
+    await site.cluster.isComplete();
+  });
+
   it('completes a copy whose command and whose daemon were killed', async () => {
     const stop = await stopAt('copy');
     const { configFile } = site.cluster.member('pg02');
@@ -116,11 +155,14 @@ describe('pgcm import, when something dies', () => {
     assert.deepEqual(writer?.errors, []);
   });
 
+  it('undoes a switch that is cancelled in the pause', async () => {
+    await switchWith('commit', 5, () => site.pgcm(0, 'cancel', 'import'));
+    await clientsUse('source');
+    assert.deepEqual(writer?.errors, []);
+  });
+
   it('undoes a switch during which the source crashes', async () => {
-    const said = await switchWith('commit', 4, async () => {
-      await site.process('source').end('SIGQUIT');
-      await site.startSource();
-    });
+    const said = await switchWith('commit', 4, crashSource);
     assert.match(said, /The clients stay on the source/);
     await clientsUse('source');
   });

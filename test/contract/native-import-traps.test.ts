@@ -41,13 +41,14 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   }
 
   /** The statement commits after all checks, while the pause waits for its transaction. */
-  async function switchDuring(statement: string, ...flags: readonly string[]): Promise<string> {
+  async function switchDuring(statement: string, flags: readonly string[] = [], first?: () => Promise<unknown>): Promise<string> {
     const client = site.client('pooled', 'app');
     await client.connect();
     await client.query('BEGIN');
     const { length } = site.process('pgbouncer').output;
     const commit = async (): Promise<void> => {
       await eventually(() => site.process('pgbouncer').output.includes('PAUSE', length), { limit: 90_000 });
+      await first?.();
       await client.query(`${statement}; COMMIT`);
       await client.end();
     };
@@ -107,11 +108,12 @@ describe('pgcm import, with what logical replication cannot carry', () => {
 
   it('finds a missing row that changes all the time', async () => {
     await site.sql('cluster', 'app', 'DELETE FROM hot');
-    const writers = [1, 2, 3].map(() => new Writer(site, 'app'));
-    const said = await site
-      .pgcm([3, 4], ...SWITCH)
-      .finally(() => Promise.all(writers.map((one) => one.stop())));
-    assert.match(said, /public\.hot differs/);
+    // pgcm writes its marker between any two looks at a row.
+    await site.sql('source', 'app', `CREATE FUNCTION pgcm_import.heat() RETURNS trigger LANGUAGE plpgsql
+      AS 'BEGIN UPDATE public.hot SET n = n + 1; RETURN NULL; END';
+      CREATE TRIGGER heat AFTER UPDATE ON pgcm_import.marker EXECUTE FUNCTION pgcm_import.heat()`);
+    assert.match(await site.pgcm(4, ...SWITCH), /Pausing.*public\.hot differs/s);
+    await site.sql('source', 'app', 'DROP FUNCTION pgcm_import.heat CASCADE');
     await site.sql('cluster', 'app', 'INSERT INTO hot VALUES (1, 0)');
     await staysOnSource();
   });
@@ -136,8 +138,8 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   it('resumes on the source if the last changes do not arrive in time', async () => {
     const blocker = clientOf({ ...(await site.socketOf('cluster')), database: 'app' });
     await blocker.connect();
-    await blocker.query('BEGIN; LOCK big IN SHARE MODE');
-    const said = await switchDuring('DELETE FROM big WHERE id = 1', '--max-pause=3s').finally(() =>
+    const block = (): Promise<unknown> => blocker.query('BEGIN; LOCK big IN SHARE MODE');
+    const said = await switchDuring('DELETE FROM big WHERE id = 1', ['--max-pause=3s'], block).finally(() =>
       blocker.end(),
     );
     assert.match(said, /handing over the last changes/);

@@ -113,7 +113,10 @@ describe('pgcm import, when something dies', () => {
 
   it('removes a copy that is cancelled', async () => {
     await copyWith(5, () => site.pgcm(0, 'cancel', 'import'));
-    assert.deepEqual([await site.traces('source', 'app'), await site.traces('cluster', 'postgres')], [[], []]);
+    assert.deepEqual(
+      [await site.traces('source', 'app'), await site.traces('cluster', 'postgres')],
+      [[], []],
+    );
   });
 
   it('stops a copy during which the source crashes, and leaves no slot there', async () => {

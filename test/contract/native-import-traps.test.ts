@@ -41,7 +41,11 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   }
 
   /** The statement commits after all checks, while the pause waits for its transaction. */
-  async function switchDuring(statement: string, flags: readonly string[] = [], first?: () => Promise<unknown>): Promise<string> {
+  async function switchDuring(
+    statement: string,
+    flags: readonly string[] = [],
+    first?: () => Promise<unknown>,
+  ): Promise<string> {
     const client = site.client('pooled', 'app');
     await client.connect();
     await client.query('BEGIN');
@@ -109,9 +113,13 @@ describe('pgcm import, with what logical replication cannot carry', () => {
   it('finds a missing row that changes all the time', async () => {
     await site.sql('cluster', 'app', 'DELETE FROM hot');
     // pgcm writes its marker between any two looks at a row.
-    await site.sql('source', 'app', `CREATE FUNCTION pgcm_import.heat() RETURNS trigger LANGUAGE plpgsql
+    await site.sql(
+      'source',
+      'app',
+      `CREATE FUNCTION pgcm_import.heat() RETURNS trigger LANGUAGE plpgsql
       AS 'BEGIN UPDATE public.hot SET n = n + 1; RETURN NULL; END';
-      CREATE TRIGGER heat AFTER UPDATE ON pgcm_import.marker EXECUTE FUNCTION pgcm_import.heat()`);
+      CREATE TRIGGER heat AFTER UPDATE ON pgcm_import.marker EXECUTE FUNCTION pgcm_import.heat()`,
+    );
     assert.match(await site.pgcm(4, ...SWITCH), /Pausing.*public\.hot differs/s);
     await site.sql('source', 'app', 'DROP FUNCTION pgcm_import.heat CASCADE');
     await site.sql('cluster', 'app', 'INSERT INTO hot VALUES (1, 0)');

@@ -42,6 +42,7 @@ const UNNAMED: Readonly<Record<string, string>> = {
   'adapters/postgres/client/login-probes.ts': 'the error is dropped',
   'adapters/postgres/client/route-probe.ts': 'no option changes the limit',
   'adapters/postgres/client/wal-disk.ts': 'the error is dropped',
+  'operations/import/local.ts': 'there is no limit',
   'util/time/advancing.ts': 'there is no limit',
   'operations/switchover/pausing/sessions.ts': 'no option changes the limit',
   'proxy/endpoints/read-only-endpoint.ts': 'the switchover adds pause-timeout to the error',

@@ -5,6 +5,7 @@ import { isDryRun } from '../../domain/operations/operation.js';
 import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
+import type { Limit } from '../../util/time/limits.js';
 import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './addresses.js';
 import { admit, admittedTo, grantOf, shutOut } from './admission.js';
@@ -201,8 +202,11 @@ async function whilePaused(
   const reached = beginPause(task, false);
   const pause = await reached('paused');
   if (pause.kind === 'ended') throw new PgcmError('refused', pause.problems.join('; '));
-  const left = Math.max(1, Math.round(pauseLimit(operation) - pause.elapsed));
-  await runWithDeadline('handing over the last changes (--max-pause)', left, signal, (on) =>
+  const left: Limit = {
+    span: Math.max(1, pauseLimit(operation) - pause.elapsed),
+    source: 'depends on max-pause',
+  };
+  await runWithDeadline('handing over the last changes', left, signal, (on) =>
     Promise.all(prepared.map((one) => handOver(one, manyListeners(on)))),
   );
   await store.change({ side }, signal);

@@ -8,6 +8,7 @@ import { statements, upgradeCases } from './upgrade.js';
 export interface ImportOptions {
   /** The moves go to the cluster and back in turn. */
   readonly runs: number;
+  readonly beforeMove?: () => Promise<unknown>;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -25,17 +26,19 @@ const PSQL = 'psql -XAtq -v ON_ERROR_STOP=1';
 const SOURCE = `${readmeHosts.app1}:5499`;
 const APP = 'postgresql://app:app@localhost:6432/app';
 
-/** Before PostgreSQL 16, the way back needs a superuser. */
 const CREATE_SOURCE = `cd /var/lib/postgresql; PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
   initdb --pgdata source --no-sync --encoding UTF8 --locale C.UTF-8 >&2; cd source
   openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=source -addext subjectAltName=IP:${readmeHosts.app1} -keyout server.key -out server.crt
   echo 'hostssl all all all scram-sha-256' >>pg_hba.conf
-  pg_ctl start --pgdata . --log log -o '-p 5499 -l -h ${readmeHosts.app1} -c wal_level=logical' >&2
-  ${PSQL} -p 5499 -c "CREATE USER app PASSWORD 'app'; CREATE USER mover SUPERUSER PASSWORD 'mover'" -c 'CREATE DATABASE app OWNER app'
+  printf '%s\\n' port=5499 ssl=on "listen_addresses='*'" wal_level=logical >>postgresql.conf
   cat server.crt`;
 
-const WRITE = `(echo '\\timing on'; until [ -e /run/stop-writing ]; do
-  echo "insert into t2 (pad) values ('') returning id;"; sleep 0.05; done) | psql -XAtq ${APP} 2>&1 || true`;
+/** A unit of its own outlives the command. Before PostgreSQL 16, the way back needs a superuser. */
+const START_SOURCE = `systemd-run --unit source --uid postgres --service-type notify /usr/lib/postgresql/*/bin/postgres -D /var/lib/postgresql/source &&
+  runuser -u postgres -- ${PSQL} -p 5499 -c "CREATE USER app PASSWORD 'app'; CREATE USER mover SUPERUSER PASSWORD 'mover'" -c 'CREATE DATABASE app OWNER app'`;
+
+const WRITE = `until [ -e /run/stop-writing ]; do echo "insert into t2 (pad) values ('') returning id;"; sleep 0.05; done |
+  psql -XAtq ${APP} -c '\\timing on' -f - 2>&1 || true`;
 
 export async function benchImport(
   options: ImportOptions & { readonly release?: string | undefined },
@@ -59,7 +62,7 @@ export async function benchImport(
 export async function measureImport(
   hosts: Hosts,
   size: Parameters<typeof statements>[0],
-  { runs, print, signal }: ImportOptions,
+  { runs, beforeMove, print, signal }: ImportOptions,
 ): Promise<ImportReport> {
   const run = (host: string, command: string, input = ''): Promise<string> =>
     hosts.check(host, `cd /; ${command}`, { input, timeoutMs: 900_000, signal });
@@ -74,6 +77,7 @@ export async function measureImport(
     'cat >/root/source.crt; echo mover:mover >/root/passwords',
     await run('app1', asPostgres, CREATE_SOURCE),
   );
+  await run('app1', START_SOURCE);
   await run('app1', `${PSQL} postgresql://app:app@${SOURCE}/app`, statements(size));
   const plain = await timed(
     asPostgres,
@@ -86,12 +90,14 @@ export async function measureImport(
   );
   const written: string[] = [];
   for (const number of runNumbers(runs)) {
+    await beforeMove?.();
     await run('app1', 'rm -f /run/stop-writing');
     const move = timed(`pgcm import ${number % 2 === 1 ? 'switch' : 'back'}`);
     const [output] = await Promise.all([
       run('app1', WRITE),
       move.finally(() => run('app1', 'touch /run/stop-writing')),
     ]);
+    if (!/^\d+$/m.test(output)) throw new Error(`the client has written nothing: ${output}`);
     written.push(output);
   }
   await timed('pgcm import finish');

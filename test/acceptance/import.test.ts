@@ -9,11 +9,13 @@ it('imports into installed hosts, goes back, and switches again, while a client 
   const hosts = await bootReadmeCluster('t-import');
   t.after(() => hosts.end());
   const print = (line: string): void => t.diagnostic(line);
+  const complaints: string[] = [];
   const { errors, lost } = await measureImport(hosts, upgradeCases.small, {
     runs: 3,
+    beforeMove: () => untilWell(hosts, 'app1').catch((error: unknown) => complaints.push(String(error))),
     print,
     signal: t.signal,
   });
-  assert.deepEqual({ errors, lost }, { errors: 0, lost: 0 });
+  assert.deepEqual({ errors, lost, complaints }, { errors: 0, lost: 0, complaints: [] });
   await untilWell(hosts, 'app1');
 });

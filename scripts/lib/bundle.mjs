@@ -13,18 +13,50 @@ import { inRepository, repository } from './checkout.mjs';
 const [checkout = repository] = process.argv.slice(2);
 const target = join(checkout, 'dist', 'pgcm');
 const library = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/;
-const fileOf = (module) => `libraries/${library.exec(module)[1].replace('/', '-')}`;
+const fileOf = (module) =>
+  `libraries/${library
+    .exec(module)[1]
+    .replace(/^@(protobufjs)\/.*/, '$1')
+    .replace('/', '-')}`;
+
+/** Left to itself, the bundler spreads these modules over a hundred files. */
+let shared;
+
+/** What every command loads, what those load that talk to a cluster, and the part of it that needs no library. */
+function findShared() {
+  const importedBy = (module, found = new Set()) => {
+    for (const next of this.getModuleInfo(module)?.importedIds ?? [])
+      if (!found.has(next)) importedBy(next, found.add(next));
+    return found;
+  };
+  const loadedBy = (file) =>
+    importedBy([...this.getModuleIds()].find((id) => id.endsWith(`/dist/src/${file}`)) ?? '');
+  const daemon = loadedBy('daemons/supervise/supervise.js');
+  const cluster = [...loadedBy('cli/status/status.js')].filter((module) => daemon.has(module));
+  const plain = cluster.filter((module) => ![...importedBy(module)].some((one) => library.test(one)));
+  shared = { start: loadedBy('main.js'), plain: new Set(plain), cluster: new Set(cluster) };
+}
 
 const { output } = await build({
   cwd: checkout,
   input: ['dist/src/main.js', 'dist/src/daemons/supervise/web-collector.js'],
   platform: 'node',
+  // gRPC needs it only for two services that pgcm does not offer: channelz and ORCA.
+  external: ['@grpc/proto-loader'],
+  plugins: [{ name: 'shared modules', buildEnd: findShared }],
   logLevel: 'warn',
   output: {
     dir: target,
     cleanDir: true,
     chunkFileNames: '[name].js',
-    codeSplitting: { groups: [{ test: library, name: fileOf, debugName: 'libraries' }] },
+    codeSplitting: {
+      groups: [
+        { test: library, name: fileOf, debugName: 'libraries', priority: 4 },
+        { test: (module) => shared.start.has(module), name: 'start', priority: 3 },
+        { test: (module) => shared.plain.has(module), name: 'common', priority: 2 },
+        { test: (module) => shared.cluster.has(module), name: 'cluster', priority: 1 },
+      ],
+    },
   },
 });
 cpSync(inRepository('node_modules/etcd3/proto'), join(target, 'etcd'), { recursive: true });

@@ -1,6 +1,5 @@
 import { options, type Config } from '../config/options.js';
 import { allowedBy } from '../config/network-kinds.js';
-import { pgbouncerSockets } from '../config/relations.js';
 import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
@@ -16,8 +15,6 @@ import { EtcdProxyRegistry } from '../adapters/etcd/stores/cluster/proxy-registr
 import { EtcdRouteStore } from '../adapters/etcd/stores/cluster/route-store.js';
 import { EtcdTopologyStore } from '../adapters/etcd/stores/cluster/topology-store.js';
 import type { ClientIdentity } from '../adapters/grpc/client.js';
-import type { ConsoleOptions } from '../adapters/pgbouncer/console-connection.js';
-import { PgBouncer } from '../adapters/pgbouncer/console.js';
 import type { PostgresTls } from '../adapters/postgres/client/login.js';
 import { places, ports } from '../setup/places.js';
 import { Certificates, type Pem } from '../util/crypto/certificates.js';
@@ -133,36 +130,6 @@ export function coordinationStore(
 }
 
 export const backupStoreOf = (etcd: Etcd): EtcdBackupStore => new EtcdBackupStore(etcd, repositoryKeys);
-
-export function bouncersOf(
-  config: Pick<
-    Config,
-    | 'pgbouncer-socket-dir'
-    | 'pgbouncer-port'
-    | 'pgbouncer-user'
-    | 'pgbouncer-password'
-    | 'pgbouncer-database'
-    | 'pgbouncer-timeout'
-  >,
-  gate: Pick<ConsoleOptions, 'delaysPackets' | 'log'> = { delaysPackets: false },
-): readonly PgBouncer[] {
-  // `pgbouncerSockets` returns undefined if the lists pgbouncer-socket-dir and pgbouncer-port have incompatible
-  // lengths. That cannot happen here, because the config loader rejects such lists.
-  const sockets = pgbouncerSockets(config) ?? [];
-  return sockets.map(
-    ({ dir, port }) =>
-      new PgBouncer({
-        socketDir: dir,
-        port,
-        user: config['pgbouncer-user'],
-        password: config['pgbouncer-password'],
-        database: config['pgbouncer-database'],
-        timeout: config['pgbouncer-timeout'],
-        staysOpen: true,
-        ...gate,
-      }),
-  );
-}
 
 /**
  * Loads the TLS files given in the options `api-tls-*` or `etcd-tls-*`. Returns undefined if none of these options is

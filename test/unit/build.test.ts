@@ -21,6 +21,29 @@ for (const folder of ['pgcm', 'src']) {
   });
 }
 
+/** The files of the program that Node.js loads together with this one. */
+function loadedWith(file: string, found = new Set([file])): ReadonlySet<string> {
+  const text = readFileSync(packageFile('dist', 'pgcm', file), 'utf8');
+  for (const [, name = ''] of text.matchAll(/^import .*"(\..*)";$/gm)) {
+    const next = join(dirname(file), name);
+    if (!found.has(next)) loadedWith(next, found.add(next));
+  }
+  return found;
+}
+
+it('a command loads few files, and no library that it does not need', () => {
+  const forCluster = ['@grpc-grpc-js', 'etcd3', 'long', 'protobufjs', 'zod'];
+  for (const [file, most, libraries] of [
+    ['main.js', 4, []],
+    ['status.js', 30, forCluster],
+    ['failover.js', 30, forCluster],
+  ] as const) {
+    const files = [...loadedWith(file)];
+    assert.deepEqual(files.flatMap((name) => /^libraries\/(.*)\.js/.exec(name)?.[1] ?? []).sort(), libraries);
+    assert.ok(files.length <= most, files.join(' '));
+  }
+});
+
 /** Bundles a tiny program in a new folder that is no git checkout. @returns the id of the build */
 async function idOf(changes: Readonly<Record<string, string>> = {}): Promise<string> {
   const checkout = mkdtempSync(join(scratch, 'checkout-'));

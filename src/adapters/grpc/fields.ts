@@ -28,7 +28,7 @@ export function many<T extends z.ZodType>(item: T): z.ZodType<readonly z.output<
   return z.array(item).max(10_000);
 }
 
-/** An optional field that contains a nested message. The library proto-loader gives null if the message is missing. */
+/** An optional field that contains a nested message. The library protobufjs gives null if the message is missing. */
 export function optional<T extends z.ZodType>(
   message: T,
 ): z.ZodType<z.output<T> | undefined, z.input<T> | null> {

@@ -5,7 +5,7 @@ import { MOST_PARTS, preparationTasks } from '../../domain/cluster/preparation.j
 
 /**
  * Schemas for the messages in proto/failover.proto. Every received message is validated here, because the library
- * proto-loader silently coerces invalid values, such as numbers that are too large.
+ * protobufjs silently coerces invalid values, such as numbers that are too large.
  */
 const status = z.enum(['UNKNOWN', 'HEALTHY', 'UNHEALTHY']);
 
@@ -25,7 +25,7 @@ export const name = z.string().max(256);
  */
 const switchover = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9-]{0,63}$/);
 
-/** A mandate identifies the switchover that sent the request. If a request has none, proto-loader gives null. */
+/** A mandate identifies the switchover that sent the request. If a request has none, protobufjs gives null. */
 const mandate = z
   .object({
     switchover,
@@ -183,7 +183,7 @@ export function parseMessage<T extends z.ZodType>(schema: T, message: unknown, w
 }
 
 /**
- * Converts milliseconds since 1970 to a google.protobuf.Timestamp. Do not use a Date instead: proto-loader would send
+ * Converts milliseconds since 1970 to a google.protobuf.Timestamp. Do not use a Date instead: protobufjs would send
  * every Date as 1970-01-01.
  */
 export function timestamp(ms: number): { seconds: number; nanos: number } {

@@ -10,7 +10,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { callerOf, type ApiAccess, type ApiTls } from './access.js';
 import { handlers } from './handlers.js';
 import { listen, socketPath } from './listen.js';
-import { failoverService } from './proto.js';
+import { compileMessages, failoverService } from './proto.js';
 import { serverCredentials } from './access.js';
 
 export interface ApiServerOptions {
@@ -56,6 +56,7 @@ export function apiServer(node: Partial<NodeService>, options: ApiServerOptions)
       grpc.setLogVerbosity(grpc.logVerbosity.NONE);
       const server = new grpc.Server(LIMITS);
       const connections = new Connections();
+      compileMessages();
       server.addService(
         failoverService(),
         handlers(node, {

@@ -25,6 +25,7 @@ import { apiEndpoints, apiIdentity, coordinationStore, openEtcd } from '../../da
 import { wireSwitchover, withFastPolls } from './wiring.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 import { idInAttempt } from '../../domain/operations/operation.js';
+import { compileMessages } from '../../adapters/grpc/proto.js';
 
 export const run: Command<'failover'> = async (context) => {
   const { at, 'dry-run': isDryRun } = context.config;
@@ -45,6 +46,7 @@ export async function runFailover(
     log.info(events.clientConnecting, { endpoint });
     return nodeApi(endpoint, identity);
   });
+  compileMessages();
   const [job, attempt] = env[ATTEMPT_VARIABLE]?.split(' ') ?? [];
   const id = attempt === undefined ? randomUUID() : idInAttempt(attempt, randomUUID().slice(0, 8));
   const ofCaller = await callerFindings(config, apis, signal);

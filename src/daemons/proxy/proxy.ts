@@ -19,7 +19,7 @@ import { sdNotify } from '../../util/sd-notify.js';
 import { Vitals } from '../../util/tasks/vitals.js';
 import { SocketCutter } from '../../util/net/socket-cutter.js';
 import type { Command } from '../../cli/context.js';
-import { bouncersOf, certificates, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
+import { certificates, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import { consoleUsersOf } from './console-users.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
@@ -33,6 +33,7 @@ import { version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
+import { bouncersOf } from '../bouncers.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });

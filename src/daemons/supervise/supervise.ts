@@ -11,15 +11,7 @@ import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import type { Command, CommandContext } from '../../cli/context.js';
 import type { ConfigOf } from '../../config/options.js';
 import { evidenceReader, postgresOptions, replicationOptions } from '../local-postgres.js';
-import {
-  bouncersOf,
-  certificates,
-  coordinationStore,
-  isOwnEtcd,
-  openEtcd,
-  postgresTls,
-  runDaemon,
-} from '../parts.js';
+import { certificates, coordinationStore, isOwnEtcd, openEtcd, postgresTls, runDaemon } from '../parts.js';
 import type { Deciders } from './daemon.js';
 import { localDoctor, remoteDoctor } from './doctor.js';
 import { remoteHttp, superviseHttp, type SuperviseHttp } from './http.js';
@@ -47,6 +39,7 @@ import { buildId, version } from '../../util/version.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { commonParts, wireSupervise } from './wiring.js';
 import { healthWatch, type HealthWatch } from './health-watch.js';
+import { bouncersOf } from '../bouncers.js';
 
 /** The entry point of `pgcm supervise`. Loads the certificates, connects to etcd, and runs the daemon. */
 export const run: Command<'supervise'> = async (given) => {

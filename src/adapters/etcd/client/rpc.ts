@@ -1,38 +1,31 @@
 import * as grpc from '@grpc/grpc-js';
-import { loadSync } from '@grpc/proto-loader';
 import type { Services } from 'etcd3/lib/rpc.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { packageFile } from '../../../util/files/package-root.js';
+import { ProtoFile } from '../../../util/net/proto-file.js';
 
 export type ServiceName = keyof typeof Services;
 
-type ServiceClient = new (
-  target: string,
-  credentials: grpc.ChannelCredentials,
-  options: grpc.ClientOptions,
-) => grpc.Client;
-
 /**
- * The client classes for etcd's gRPC services, built from the .proto files in the npm package etcd3. From that package,
- * import only etcd3/lib/rpc.js. Importing the whole package would waste 5 MB of memory in each process.
+ * The build copies this file from the npm package etcd3. From that package, import only etcd3/lib/rpc.js. Importing the
+ * whole package would waste 5 MB of memory in each process.
  */
-const serviceClients = loadServices();
+const proto = new ProtoFile(packageFile('dist', 'pgcm', 'etcd', 'rpc.proto'), { oneofs: true });
 
-function loadServices(): Readonly<Record<string, ServiceClient>> {
-  // The build copies these files, so that the program needs no node_modules.
-  const file = packageFile('dist', 'pgcm', 'etcd', 'rpc.proto');
-  const loaded = grpc.loadPackageDefinition(
-    // Match the TypeScript types of etcd3: int64 values are strings, and fields keep their names from the .proto file.
-    loadSync(file, { keepCase: true, longs: String, enums: String, defaults: true, oneofs: true }),
-  );
-  return loaded['etcdserverpb'] as unknown as Readonly<Record<string, ServiceClient>>;
-}
+const clientClasses: Partial<Record<ServiceName, grpc.ServiceClientConstructor>> = {};
 
 /** A client for one gRPC service of an etcd member. All clients for that member share one connection. */
 export function serviceClient(name: ServiceName, channel: grpc.Channel): grpc.Client {
-  const Client = serviceClients[name];
-  if (Client === undefined) throw new Error(`etcd3's rpc.proto has no service ${name}`);
+  const Client = (clientClasses[name] ??= clientClass(name));
   return new Client(channel.getTarget(), grpc.credentials.createInsecure(), { channelOverride: channel });
+}
+
+/** etcd3 begins the names of methods with a small letter. */
+function clientClass(name: ServiceName): grpc.ServiceClientConstructor {
+  const methods = Object.entries(proto.service(`etcdserverpb.${name}`)).map(
+    ([method, definition]) => [method.replace(/^./, (first) => first.toLowerCase()), definition] as const,
+  );
+  return grpc.makeClientConstructor(Object.fromEntries(methods), name);
 }
 
 export interface KeepAlive {

@@ -15,6 +15,7 @@ import { leadsTo, withoutHost } from './ini.js';
 import { dialectOf, type Speaker } from './ini-check.js';
 import { LoadCheck } from './load-check.js';
 import { directWriter, type IniWriter } from './loading/ini-writer.js';
+import { untilChanged } from '../../util/tasks/remembered.js';
 
 export interface PgBouncerIniOptions {
   /** The path from the option `pgbouncer-config-file`. */
@@ -40,6 +41,12 @@ export class PgBouncerIni implements BouncerConfig {
   #leads: PrimaryDatabases | undefined;
   /** Serializes the calls to `write`. */
   #queue: Promise<unknown> = Promise.resolve();
+  readonly #render = untilChanged((template: Template, view: RouteView): string =>
+    outlastingSilence(
+      withDetour(withVerifiableHosts(template.render(view)), view, this.name),
+      view.silenceTimeout,
+    ),
+  );
 
   private constructor(options: PgBouncerIniOptions, file: TemplateFile, check: LoadCheck | undefined) {
     this.name = options.configFile;
@@ -66,8 +73,7 @@ export class PgBouncerIni implements BouncerConfig {
 
   render(view: RouteView): string {
     const preparedStatements = this.#options.abilities?.preparedStatements === 'on';
-    const text = withVerifiableHosts(this.#file.template.render({ ...view, preparedStatements }));
-    return outlastingSilence(withDetour(text, view, this.name), view.silenceTimeout);
+    return this.#render(this.#file.template, { ...view, preparedStatements });
   }
 
   isCurrent(view: RouteView): boolean {

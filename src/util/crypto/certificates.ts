@@ -6,9 +6,11 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { periodically } from '../tasks/periodically.js';
 import { Latest } from '../tasks/latest.js';
-import { chainFor, readPemFile, type PemFile, type PemKind } from './pem.js';
+import { chainFor, pemIn, type PemFile, type PemKind } from './pem.js';
 import type { Service } from '../tasks/service-group.js';
 import { authorityEnd } from './chains.js';
+import { LARGE_FILE, readUserBytes } from '../files/user-file.js';
+import { untilChanged } from '../tasks/remembered.js';
 
 /** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
 export interface Pem {
@@ -54,7 +56,7 @@ export class Certificates implements Pem, Service {
     interval: Milliseconds = RELOAD_INTERVAL,
   ): Promise<Certificates> {
     try {
-      const pem = await readPem(paths, new AbortController().signal);
+      const pem = pemOf(paths, await readFiles(paths, new AbortController().signal));
       return new Certificates(options, paths, pem, log, interval);
     } catch (cause) {
       throw new PgcmError('usage', `${options}: ${describeError(cause)}`, { cause });
@@ -75,7 +77,7 @@ export class Certificates implements Pem, Service {
 
   /** The expiry date of pgcm's own certificate, or undefined if only a CA is configured. */
   get expires(): Date | undefined {
-    return this.cert && new Date(new X509Certificate(this.cert).validTo);
+    return this.cert && endOf(this.cert);
   }
 
   /** When the first CA above that certificate expires. */
@@ -88,7 +90,7 @@ export class Certificates implements Pem, Service {
     const onError = (error: string): void =>
       this.#log.warn(events.certificatesError, { option: this.name, error }, text);
     await periodically({ interval: this.#interval, onError }, signal, async () => {
-      const pem = await readPem(this.#paths, signal);
+      const pem = pemOf(this.#paths, await readFiles(this.#paths, signal));
       if (isSame(pem, this.current.value)) return;
       this.current.set(pem);
       this.#log.info(events.certificatesLoaded, { option: this.name });
@@ -96,14 +98,26 @@ export class Certificates implements Pem, Service {
   }
 }
 
-async function readPem(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
-  const read = async (path: string, kind: PemKind): Promise<PemFile | undefined> =>
-    path === '' ? undefined : readPemFile(path, kind, signal);
-  const [ca, chain, key] = await Promise.all([
-    read(paths.ca, 'certificate'),
-    read(paths.cert, 'certificate'),
-    read(paths.key, 'private key'),
-  ]);
+const endOf = untilChanged((cert: Buffer): Date => new Date(new X509Certificate(cert).validTo));
+
+/** Parsing takes milliseconds. The API and etcd usually have the same files, and these rarely change. */
+const pemOf = untilChanged(parsePem);
+
+async function readFiles(paths: PemPaths, signal: AbortSignal): Promise<Pem> {
+  const read = async (path: string): Promise<Buffer | undefined> =>
+    path === '' ? undefined : readUserBytes(path, { limit: LARGE_FILE, signal });
+  const [ca, cert, key] = await Promise.all([paths.ca, paths.cert, paths.key].map(read));
+  return { ca, cert, key };
+}
+
+function parsePem(paths: PemPaths, files: Pem): Pem {
+  const parse = (name: keyof Pem, kind: PemKind): PemFile | undefined =>
+    files[name] && pemIn(files[name], paths[name], kind);
+  const [ca, chain, key] = [
+    parse('ca', 'certificate'),
+    parse('cert', 'certificate'),
+    parse('key', 'private key'),
+  ];
   // A list of CAs is of use without a damaged entry. A chain is not.
   if (chain?.damage !== undefined) throw new PgcmError('usage', chain.damage);
   const cert = chain && key ? chainFor(key.pem, chain.pem) : chain?.pem;

@@ -14,6 +14,7 @@ import { leadsTo } from '../ini.js';
 import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
+import { untilChanged } from '../../../util/tasks/remembered.js';
 
 export interface Derivation {
   /** The text of pgbouncer.ini. */
@@ -86,17 +87,22 @@ export class EndpointIni implements EndpointConfig {
   }
 
   #derive(view: RouteView): Pick<Derived, 'ini' | 'address'> {
-    const { endpoint, port, derive, pooled, abilities } = this.#options;
-    const { ini, defaults, fixed, address } = derive({
+    const { pooled, abilities } = this.#options;
+    return this.#deriveFrom({
       ini: pooled.render(view),
       view,
       isRecent: (abilities.preparedStatements ?? 'unsupported') !== 'unsupported',
       local: this.#local,
     });
-    const settings = { ...defaults, ...this.#local, ...fixed, ...ownPlaces(ini, endpoint, port) };
+  }
+
+  readonly #deriveFrom = untilChanged((from: Parameters<EndpointIniOptions['derive']>[0]) => {
+    const { endpoint, port, derive } = this.#options;
+    const { ini, defaults, fixed, address } = derive(from);
+    const settings = { ...defaults, ...from.local, ...fixed, ...ownPlaces(ini, endpoint, port) };
     const header = `; Written by pgcm proxy. Put settings for this endpoint alone into ${this.#localFile}.\n`;
     return { ini: header + withSettings(ini, settings), address };
-  }
+  });
 
   /** @throws PgcmError if NAME.local.ini is unusable. Its last usable settings stay in force. */
   async #look(signal: AbortSignal): Promise<void> {

@@ -16,6 +16,7 @@ import { conninfoTo, ownSlot } from './conninfo.js';
 import { replaceDurably, SECTOR_BYTES } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { copySettings, isCopying } from '../slots/slot-settings.js';
+import { untilChanged } from '../../../util/tasks/remembered.js';
 
 export type Settings = Readonly<Record<string, string>>;
 
@@ -72,8 +73,10 @@ export async function makeStandby(
  * kept: see decodeExactly().
  */
 export async function readSettings(data: string): Promise<Settings> {
-  return settingsIn((await readAutoConf(data)).text);
+  return parsedSettings((await readAutoConf(data)).text);
 }
+
+const parsedSettings = untilChanged(settingsIn);
 
 export function settingsIn(text: string): Settings {
   return Object.fromEntries(

@@ -52,7 +52,7 @@ export interface ProxyParts {
   readonly outputs: readonly Output[];
   /** If set, the proxy writes the list of users for PgBouncer (auth_file). */
   readonly clients?:
-    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'consoleUsers'>
+    | Pick<ClientListOptions, 'file' | 'admin' | 'ask' | 'copyRules' | 'logOut' | 'consoleUsers'>
     | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];

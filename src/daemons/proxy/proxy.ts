@@ -9,7 +9,6 @@ import { TemplatedOutput } from '../../proxy/outputs/templated-output.js';
 import { BouncerAbilities } from '../../adapters/pgbouncer/abilities.js';
 import { PgBouncerIni, type PgBouncerIniOptions } from '../../adapters/pgbouncer/pgbouncer-ini.js';
 import { askClients } from '../../adapters/postgres/client/clients.js';
-import { withConnection } from '../../adapters/postgres/client/connection.js';
 import { HandshakeProbe } from '../../adapters/postgres/client/handshake-probe.js';
 import type { PostgresTls } from '../../adapters/postgres/client/login.js';
 import { PostgresRouteProbe } from '../../adapters/postgres/client/route-probe.js';
@@ -34,6 +33,7 @@ import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
 import { bouncersOf } from '../bouncers.js';
+import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
@@ -150,16 +150,21 @@ function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): Pr
   const [database, password] = [config['probe-database'], config['probe-password']];
   const timeout = config['pgbouncer-timeout'];
   const login = { port, user, database, password, tls, timeout, mayBePooled: true };
+  let round: RoundLogin | undefined;
+  const loginTo = (primary: Address): RoundLogin =>
+    (round ??= new RoundLogin({ ...login, socketDir: primary }));
   return {
     file,
     admin: { name: config['pgbouncer-user'], secret: config['pgbouncer-password'] },
-    ask: (primary, signal) => withConnection({ ...login, socketDir: primary }, timeout, signal, askClients),
+    ask: (primary, signal) => loginTo(primary).step(signal, askClients),
+    logOut() {
+      round?.close();
+      round = undefined;
+    },
     consoleUsers: (signal) => consoleUsersOf(config, signal),
     copyRules: hasRules
       ? (primary, signal) =>
-          withConnection({ ...login, socketDir: primary }, timeout, signal, (connection) =>
-            copyRules(config, connection, signal),
-          )
+          loginTo(primary).step(signal, (connection) => copyRules(config, connection, signal))
       : undefined,
   };
 }

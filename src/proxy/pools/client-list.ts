@@ -28,6 +28,8 @@ export interface ClientListOptions {
   readonly copyRules?:
     | ((primary: Address, signal: AbortSignal) => Promise<'written' | 'unchanged'>)
     | undefined;
+  /** Called after each round, so that `ask` and `copyRules` can share a login. */
+  readonly logOut?: () => void;
   /** Reapplies the settings that pgcm made with SET on PgBouncer's admin console. Each RELOAD resets those settings. */
   readonly afterReload: (bouncer: Bouncer, signal: AbortSignal) => Promise<void>;
   /** Whether the proxy makes clients wait on purpose. Without this function, no waiting client is disconnected. */
@@ -75,7 +77,9 @@ export class ClientList implements Service {
     };
     // A few failures are normal during a switchover, so do not warn at the first one.
     const schedule = { interval, onError, reportFrom: FAILURES_BEFORE_WARNING };
-    await periodically({ ...schedule, first: 'at once' }, signal, () => this.#update(signal));
+    await periodically({ ...schedule, first: 'at once' }, signal, () =>
+      this.#update(signal).finally(this.#options.logOut),
+    );
   }
 
   async #update(signal: AbortSignal): Promise<void> {

@@ -1,9 +1,10 @@
 import { readFile, statfs } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { WITHOUT_LOG } from '../../../domain/routing/session-settings.js';
-import { textOf, withConnection, type Connection, type Row } from '../client/connection.js';
+import { textOf, type Connection, type Row } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
 import { setWhileRunning } from '../settings/settings.js';
+import type { RoundLogin } from '../client/round-login.js';
 
 const SETTING = 'max_slot_wal_keep_size';
 const MEGABYTE = 1024 ** 2;
@@ -36,9 +37,12 @@ export function limitFor({ size, room }: WalDiskSize): number {
  * Sets max_slot_wal_keep_size to suit the disk, so that the slot of a member that is down cannot fill it. Withdraws
  * this limit as soon as a configuration file contains a value from the administrator.
  */
-export async function limitSlots(options: ServerOptions, signal: AbortSignal): Promise<void> {
-  const { local, dataDirectory } = options;
-  await withConnection(local, local.timeout, signal, async (connection) => {
+export async function limitSlots(
+  { dataDirectory }: ServerOptions,
+  login: RoundLogin,
+  signal: AbortSignal,
+): Promise<void> {
+  await login.step(signal, async (connection) => {
     const lines = await connection.query(
       `${WITHOUT_LOG} SELECT name, setting, sourcefile, sourceline, applied FROM pg_file_settings
        WHERE lower(name) = '${SETTING}' OR name IS NULL`,

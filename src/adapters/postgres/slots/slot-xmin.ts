@@ -1,6 +1,7 @@
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { textOf, withConnection, type PostgresOptions } from '../client/connection.js';
+import type { RoundLogin } from '../client/round-login.js';
 
 /**
  * How long a primary keeps old rows for a standby that is not connected. After a shorter interruption, the standby's
@@ -26,9 +27,8 @@ export class XminRelease {
     this.#grace = grace;
   }
 
-  async update(slots: readonly string[], signal: AbortSignal): Promise<void> {
-    const local = this.#local;
-    const idle = await withConnection(local, local.timeout, signal, (connection) =>
+  async update(login: RoundLogin, slots: readonly string[], signal: AbortSignal): Promise<void> {
+    const idle = await login.step(signal, (connection) =>
       connection.query(
         `SELECT slot_name::text AS name, concat_ws(' ', slot_name, xmin, catalog_xmin) AS key,
                 pg_is_in_recovery() AS on_standby

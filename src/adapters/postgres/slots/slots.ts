@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { Upstream } from '../../../domain/server.js';
-import { withConnection, type Connection } from '../client/connection.js';
+import { type Connection } from '../client/connection.js';
 import { makeFolder, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
@@ -10,6 +10,7 @@ import { keepCopies } from './slot-copies.js';
 import { limitSlots } from './slot-limit.js';
 import { XminRelease } from './slot-xmin.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { RoundLogin } from '../client/round-login.js';
 
 /**
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
@@ -26,11 +27,12 @@ export async function keepSlots(
   xmins: XminRelease = new XminRelease(options.local),
 ): Promise<void> {
   const slots = members.filter((name) => name !== options.member).map(slotOf);
+  const login = new RoundLogin(options.local);
   const steps = [
-    () => createAndDrop(options, slots, signal),
-    () => limitSlots(options, signal),
-    () => xmins.update(slots, signal),
-    () => primary && followPrimary(options, slots, primary, signal),
+    () => createAndDrop(options, login, slots, signal),
+    () => limitSlots(options, login, signal),
+    () => xmins.update(login, slots, signal),
+    () => primary && followPrimary(options, login, slots, primary, signal),
     () => primary && keepCopies(options, primary, signal),
   ];
   // Each step protects the disk or the tables by itself, so a step that fails must not prevent the others.
@@ -38,18 +40,19 @@ export async function keepSlots(
   for (const step of steps) {
     if (errors.length === 0 || !signal.aborted) await step()?.catch((error: unknown) => errors.push(error));
   }
+  login.close();
   if (errors.length > 0) throw errors[0];
 }
 
 async function createAndDrop(
   options: ServerOptions,
+  login: RoundLogin,
   slots: readonly string[],
   signal: AbortSignal,
 ): Promise<void> {
-  const { local } = options;
   const former = (await ownSlots(options)).filter((name) => !slots.includes(name));
   await rememberSlots(options, [...slots, ...former]);
-  const left = await withConnection(local, local.timeout, signal, async (connection) => {
+  const left = await login.step(signal, async (connection) => {
     await createMissing(connection, slots);
     return drop(connection, former);
   });
@@ -58,15 +61,13 @@ async function createAndDrop(
 
 async function followPrimary(
   options: ServerOptions,
+  login: RoundLogin,
   slots: readonly string[],
   primary: Upstream,
   signal: AbortSignal,
 ): Promise<void> {
-  const { local } = options;
   const positions = await slotsOf(options, primary, signal);
-  await withConnection(local, local.timeout, signal, (connection) =>
-    advance(connection, slots, slotOf(primary.name), positions),
-  );
+  await login.step(signal, (connection) => advance(connection, slots, slotOf(primary.name), positions));
 }
 
 async function createMissing(connection: Connection, slots: readonly string[]): Promise<void> {

@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises';
 import { open, type FileHandle } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
@@ -33,7 +34,14 @@ import { follow } from './promotion/follow.js';
 import { capWalTimeouts, keepSettings } from './settings/keep-settings.js';
 import { LocalOldPrimary } from './promotion/old-primary.js';
 import type { ServerOptions } from './options.js';
-import { findPostmaster, findProcesses, KILL_LIMIT, killProcesses } from './process/processes.js';
+import {
+  findPostmaster,
+  findProcesses,
+  KILL_LIMIT,
+  killProcesses,
+  isAlive,
+  type DataProcess,
+} from './process/processes.js';
 import { promote } from './promotion/promote.js';
 import { hasWal, RecoveryWatch } from './promotion/recovery.js';
 import { checkFolder, start } from './process/start.js';
@@ -74,6 +82,8 @@ export class PostgresServer implements Server {
   #systemIdentifier: string | undefined;
   /** The postmaster that pgcm is known to have started. This saves most file reads of an idle member. */
   #guarded = '';
+  /** The last look, if it has found that postmaster. The checks of the settings share it with the control loop. */
+  #running: { readonly postmaster: DataProcess; readonly state: ServerState } | undefined;
   #looking: Promise<ServerState> = Promise.resolve({ kind: 'empty' });
   /** After a promotion, `#finish()` runs the first checkpoint in the background. This controller aborts that call. */
   #finishing = new AbortController();
@@ -114,13 +124,17 @@ export class PostgresServer implements Server {
 
   async #look(): Promise<ServerState> {
     const { dataDirectory } = this.#options;
-    const postmaster = await findPostmaster(dataDirectory);
+    // Not from the cache: a file system that has failed may still answer `stat`.
+    const postmaster = await findPostmaster(dataDirectory, readFile);
+    this.#running = undefined;
     if (postmaster !== undefined) {
       if (this.#systemIdentifier === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
       const identity = `${postmaster.pid} ${postmaster.started}`;
       if (identity !== this.#guarded && (await isRemembered(this.#options, postmaster)))
         this.#guarded = identity;
-      return { kind: 'running', isGuarded: identity === this.#guarded };
+      const state = { kind: 'running', isGuarded: identity === this.#guarded } as const;
+      if (state.isGuarded) this.#running = { postmaster, state };
+      return state;
     }
     const unfinished = await unfinishedWork(this.#options);
     if (unfinished !== undefined) return { kind: 'unfinished', isIntact: unfinished === 'refused rewind' };
@@ -211,7 +225,8 @@ export class PostgresServer implements Server {
     signal: AbortSignal,
     work: (connection: Session, isGuarded: boolean) => Promise<T>,
   ): Promise<T> {
-    const state = await this.look(signal);
+    const last = this.#running;
+    const state = last !== undefined && isAlive(last.postmaster) ? last.state : await this.look(signal);
     if (state.kind !== 'running')
       throw new PgcmError('unavailable', `PostgreSQL of ${this.#options.member} is not running`);
     return work({ query: (sql) => this.#checking.query(sql, signal) }, state.isGuarded);

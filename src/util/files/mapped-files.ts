@@ -1,4 +1,7 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../time/clock.js';
 
 export interface MappedFile {
   readonly path: string;
@@ -19,4 +22,28 @@ export async function mappedFiles(pid: number): Promise<readonly MappedFile[]> {
 
 export async function runsReplacedCode(pid: number): Promise<boolean> {
   return (await mappedFiles(pid)).some(({ isReplaced }) => isReplaced);
+}
+
+/** A process can load a library from another folder later. */
+const TRUSTED_FOR: Milliseconds = 30_000;
+
+/** `runsReplacedCode` for regular use. The kernel's list takes a dozen reads, but a replaced file changes its folder. */
+export class CodeWatch {
+  #last = { files: [] as readonly MappedFile[], stamp: '', until: 0 };
+
+  async isReplaced(pid: number): Promise<boolean> {
+    const folders = new Set(this.#last.files.map(({ path }) => dirname(path)));
+    const times = [...folders].map((folder) =>
+      stat(folder).then(
+        ({ ctimeMs }) => ctimeMs,
+        () => 0,
+      ),
+    );
+    const stamp = [pid, ...(await Promise.all(times))].join(' ');
+    const isSame = stamp === this.#last.stamp;
+    // Two changes can have the same time, so only the second reading after a change lasts.
+    if (!isSame || monotonic() >= this.#last.until)
+      this.#last = { files: await mappedFiles(pid), stamp, until: isSame ? monotonic() + TRUSTED_FOR : 0 };
+    return this.#last.files.some(({ isReplaced }) => isReplaced);
+  }
 }

@@ -6,6 +6,7 @@ import { runWithDeadline } from '../time/deadline.js';
 import { editable, FOREIGN_BYTE } from './editable-text.js';
 import { MissingFile } from './if-exists.js';
 import { formatSize } from '../text/sizes.js';
+import { fileCache } from './file-cache.js';
 
 /** The size limit of pgcm's configuration file, and of password files and token files. */
 export const SMALL_FILE = 1_024 ** 2;
@@ -95,6 +96,10 @@ async function readUpTo(path: string, limit: number, signal: AbortSignal): Promi
   if (!found.isFile() && !fromShell && path !== '/dev/null')
     throw new Error(found.isDirectory() ? 'this is a folder' : 'this is not a regular file');
   if (found.size > limit) return undefined;
+  return fileCache.readWith(path, found, () => readChunks(path, limit, signal));
+}
+
+async function readChunks(path: string, limit: number, signal: AbortSignal): Promise<Buffer | undefined> {
   const file = await open(path, 'r');
   try {
     // The size of a pipe is unknown, and a file may grow.

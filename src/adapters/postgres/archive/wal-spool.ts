@@ -6,6 +6,7 @@ import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably, syncFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { fileCache } from '../../../util/files/file-cache.js';
 
 type Place = Pick<ServerOptions, 'stateDirectory'>;
 
@@ -32,7 +33,7 @@ export class WalSpool {
   /** The spool for the cluster whose data is in the data directory. Undefined if there is no data. */
   static async of(options: Place & Pick<ServerOptions, 'dataDirectory'>): Promise<WalSpool | undefined> {
     // The control file begins with the system identifier.
-    const control = await ifExists(readFile(join(options.dataDirectory, 'global', 'pg_control')));
+    const control = await ifExists(fileCache.read(join(options.dataDirectory, 'global', 'pg_control')));
     if (control === undefined || control.length < 8) return undefined;
     return new WalSpool(options, control.readBigUInt64LE().toString());
   }

@@ -6,6 +6,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { statOf } from '../../../util/effort.js';
 import { until } from '../../../util/time/until.js';
+import { fileCache } from '../../../util/files/file-cache.js';
 
 /**
  * A process that uses a data directory. The functions in this file find such processes by reading /proc, without
@@ -38,11 +39,15 @@ const FORKED = 0x40;
 export const KILL_LIMIT: Milliseconds = 10_000;
 
 /** Finds the running postmaster of this data directory. Fast, because it checks only the PID in postmaster.pid. */
-export async function findPostmaster(dataDirectory: string): Promise<DataProcess | undefined> {
-  const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
+export async function findPostmaster(
+  dataDirectory: string,
+  read = (path: string): Promise<Buffer> => fileCache.read(path),
+): Promise<DataProcess | undefined> {
+  const text = await read(join(dataDirectory, 'postmaster.pid')).then(String, () => '');
   const pid = Number(/^\d+/.exec(text)?.[0]);
   // After a crash, postmaster.pid remains, and the PID in it may now belong to another process.
-  if (!(pid > 0) || !hasCwd(pid, await realpath(dataDirectory))) return undefined;
+  if (!(pid > 0) || !(hasCwd(pid, dataDirectory) || hasCwd(pid, await realpath(dataDirectory))))
+    return undefined;
   const found = readProcess(pid);
   return found === undefined || found.isForked ? undefined : found;
 }

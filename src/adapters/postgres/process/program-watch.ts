@@ -5,7 +5,7 @@ import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { ProgramState } from '../../../domain/server.js';
 import { removeTree } from '../../../util/files/folders.js';
-import { runsReplacedCode } from '../../../util/files/mapped-files.js';
+import { CodeWatch, runsReplacedCode } from '../../../util/files/mapped-files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, variableOf } from './processes.js';
 import { completeCopy, copyFor, makeCopy, programIn, renewCopy, type ProgramCopy } from './program-copy.js';
@@ -52,6 +52,7 @@ export async function copyAhead(options: ServerOptions, version: number, signal:
 export async function programState(
   options: ServerOptions,
   isOutdated: (copy: ProgramCopy, pid: number) => Promise<boolean>,
+  isReplaced = runsReplacedCode,
 ): Promise<ProgramState> {
   const pid = (await findPostmaster(options.dataDirectory))?.pid;
   const running = pid && (await readlink(`/proc/${pid}/exe`).catch(() => undefined));
@@ -59,7 +60,7 @@ export async function programState(
   const program = await programOf(options, 'postgres').catch(() => undefined);
   const copy = program === undefined ? undefined : await copyFor(program, options.stateDirectory);
   const isCopy = copy !== undefined && running === programIn(copy);
-  const isOld = (isCopy && (await isOutdated(copy, pid))) || (await runsReplacedCode(pid));
+  const isOld = (isCopy && (await isOutdated(copy, pid))) || (await isReplaced(pid));
   const old = isOld ? ({ isOldProgram: true } as const) : {};
   if (running.endsWith(' (deleted)')) return { ...old, exposure: 'mixed' };
   if (isCopy || copy === undefined) return old;
@@ -69,6 +70,7 @@ export async function programState(
 /** Looks regularly, and gives the running server the extensions that were installed since its start. */
 export class ProgramWatch {
   readonly #options: ServerOptions;
+  readonly #code = new CodeWatch();
   #known = { stamp: '', isOld: false };
 
   constructor(options: ServerOptions) {
@@ -76,12 +78,13 @@ export class ProgramWatch {
   }
 
   look(signal: AbortSignal): Promise<ProgramState> {
-    return programState(this.#options, async (copy, pid) => {
+    const isOutdated = async (copy: ProgramCopy, pid: number): Promise<boolean> => {
       // An installation changes one of these folders, so an idle member need not look at each file.
       const folders = await Promise.all(['bin', 'lib'].map((name) => stat(join(copy.original, name))));
       const stamp = [pid, ...folders.map(({ ctimeMs }) => ctimeMs)].join(' ');
       if (stamp !== this.#known.stamp) this.#known = { stamp, isOld: await completeCopy(copy, signal) };
       return this.#known.isOld;
-    });
+    };
+    return programState(this.#options, isOutdated, (pid) => this.#code.isReplaced(pid));
   }
 }

@@ -1,9 +1,10 @@
-import { readdir, readFile, stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import { exec, type ExecResult, type ExecOptions } from '../../../util/exec.js';
 import type { ServerOptions } from '../options.js';
 import { KILL_LIMIT, killProcesses, DATA_DIRECTORY_VARIABLE } from './processes.js';
+import { fileCache } from '../../../util/files/file-cache.js';
 
 /** Where each major version of PostgreSQL is installed on Debian and on Red Hat (PGDG packages). */
 const INSTALL_LOCATIONS = ['/usr/lib/postgresql/%v/bin', '/usr/pgsql-%v/bin'];
@@ -23,7 +24,7 @@ export async function programOf(
   const { binDir, dataDirectory } = options;
   if (binDir !== '' && !binDir.includes(VERSION_PLACEHOLDER)) return join(binDir, name);
   const version =
-    wanted?.toString() ?? (await readFile(join(dataDirectory, 'PG_VERSION'), 'utf8').catch(() => ''));
+    wanted?.toString() ?? (await fileCache.read(join(dataDirectory, 'PG_VERSION')).then(String, () => ''));
   const installed = await installedVersions(binDir === '' ? INSTALL_LOCATIONS : [binDir]);
   const found =
     version === '' ? installed[0] : installed.find((one) => one.version === Number.parseInt(version, 10));

@@ -6,6 +6,7 @@ import type { Log } from '../../../domain/log.js';
 import { WITHOUT_LOG } from '../../../domain/routing/session-settings.js';
 import { textOf, type Session } from '../client/connection.js';
 import { rewrite } from '../files.js';
+import { fileCache } from '../../../util/files/file-cache.js';
 
 /** A line of a configuration file that makes PostgreSQL ignore every reload. */
 export interface BrokenLine {
@@ -85,7 +86,8 @@ export async function disabledLines(connection: Session): Promise<readonly strin
   );
   const found = rows.map(async (row) => {
     const file = textOf(row['sourcefile']);
-    const lines = (await readFile(file, 'latin1').catch(() => '')).split('\n');
+    const bytes = await fileCache.read(file).catch(() => undefined);
+    const lines = bytes?.includes(MARK) === true ? bytes.toString('latin1').split('\n') : [];
     return lines.flatMap((text, i) => (text.startsWith(MARK) ? [`line ${i + 1} of ${file}`] : []));
   });
   return (await Promise.all(found)).flat();

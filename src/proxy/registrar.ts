@@ -18,6 +18,7 @@ import { periodically } from '../util/tasks/periodically.js';
 import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 import { WriteBudget } from './write-budget.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
+import { proxyRounds } from '../util/tasks/rounds.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;
@@ -57,7 +58,6 @@ const BATCH_DELAY: Milliseconds = 400;
 /** A non-urgent change is published once this process is idle, or after this delay at the latest. */
 const LONGEST_DELAY: Milliseconds = 500;
 
-const LOOK_INTERVAL: Milliseconds = 10_000;
 const RETRY_INTERVAL: Milliseconds = 250;
 
 /** Publishes the state of this proxy in etcd. Writes to etcd only when the state has changed. */
@@ -67,7 +67,7 @@ export class Registrar implements Service {
   readonly #inspections = new Latest<readonly InspectedBouncer[]>([]);
   #published: ProxyState | undefined;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
-  readonly #backendWrites = new WriteBudget(10, LOOK_INTERVAL);
+  readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
 
   constructor(options: RegistrarOptions) {
     this.#options = options;
@@ -94,7 +94,7 @@ export class Registrar implements Service {
   }
 
   async #inspectForever(signal: AbortSignal): Promise<void> {
-    const { bouncers, follows, timeout, pauses, hold, lookInterval = LOOK_INTERVAL } = this.#options;
+    const { bouncers, follows, timeout, pauses, hold, lookInterval = proxyRounds.inspection } = this.#options;
     // pgcm refuses a switchover while a PgBouncer is reported as down, so we must notice quickly when it is back.
     const works = (): boolean => this.#inspections.value.every(({ inspection }) => inspection.error === '');
     const interval = (): Milliseconds => (works() ? lookInterval : RETRY_INTERVAL);

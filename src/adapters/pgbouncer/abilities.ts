@@ -4,8 +4,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { withTimeout } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
-const INTERVAL: Milliseconds = 10_000;
 const INTERVAL_WHILE_UNKNOWN: Milliseconds = 500;
 const TIMEOUT: Milliseconds = 1_000;
 
@@ -30,7 +30,7 @@ export class BouncerAbilities implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const interval = (): Milliseconds =>
-      this.preparedStatements === undefined ? INTERVAL_WHILE_UNKNOWN : INTERVAL;
+      this.preparedStatements === undefined ? INTERVAL_WHILE_UNKNOWN : proxyRounds.abilities;
     await periodically({ interval }, signal, () => this.look(signal));
   }
 }

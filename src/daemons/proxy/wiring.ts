@@ -13,6 +13,7 @@ import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
 import { pauseRequests, routeStore, topologyStore } from '../parts.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 /** For the probe that decides whether an abandoned pause may end. */
 const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
@@ -106,7 +107,6 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
  * load at that moment, the proxy waits for ETCD_CHOICE_DELAY before each choice.
  */
 const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
-const ETCD_CHOICE_INTERVAL: Milliseconds = 10_000;
 
 function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
   return {
@@ -114,7 +114,7 @@ function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): S
     async run(signal) {
       while ((await sleep(ETCD_CHOICE_DELAY, signal)) === 'elapsed') {
         await etcd.chooseMember(verified.value?.route.address, signal);
-        await verified.changed(ETCD_CHOICE_INTERVAL, signal);
+        await verified.changed(proxyRounds.etcdMember, signal);
       }
     },
   };

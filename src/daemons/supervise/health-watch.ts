@@ -13,6 +13,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Feed } from '../../web/feed.js';
 import { collectorInput } from './web-page.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface HealthWatch {
   /** For a scrape. Undefined without a recent verdict. */
@@ -22,7 +23,7 @@ export interface HealthWatch {
 
 /** A daemon that has just started has more urgent work. */
 const FIRST: Milliseconds = 10_000;
-const INTERVAL = { known: 2_000, asked: 20_000 } satisfies Record<string, Milliseconds>;
+const INTERVAL = { known: superviseRounds.health, asked: 20_000 } satisfies Record<string, Milliseconds>;
 const UNSCRAPED: Milliseconds = 300_000;
 const STALE: Milliseconds = 90_000;
 

@@ -23,6 +23,7 @@ import type { SettingsKeeper } from '../duties/settings-keeper.js';
 import { MAX_REPAIR_DELAY } from '../shared.js';
 import { SlotKeeper } from '../duties/slot-keeper.js';
 import type { Upgrading } from './upgrading.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
@@ -34,9 +35,6 @@ export interface ControlLoopOptions extends DataRepairOptions {
 
 /** How long the loop sleeps between iterations. It wakes up at once if a key in etcd changes or PostgreSQL exits. */
 const INTERVAL: Milliseconds = 250;
-
-/** How long the loop sleeps if this member and the primary are healthy. */
-const HEALTHY_INTERVAL: Milliseconds = 500;
 
 const RETRY = { min: 100, max: 5_000 } satisfies Record<string, Milliseconds>;
 
@@ -140,7 +138,7 @@ export class ControlLoop implements Service {
         if (action === 'wait') {
           if (this.#options.observer.acceptsQueries) this.#slots.keep();
           if (this.#local.state === 'standby') this.#prepareForPromotion();
-          await this.#wake.wait(this.#isHealthy ? HEALTHY_INTERVAL : INTERVAL, signal);
+          await this.#wake.wait(this.#isHealthy ? superviseRounds.control : INTERVAL, signal);
         }
       } catch (error) {
         if ((signal as { aborted: boolean }).aborted) return;

@@ -9,7 +9,6 @@ import {
   type Order,
 } from '../../domain/operations/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/operations/spec.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { withEither } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -18,6 +17,7 @@ import type { LayoutWatch } from '../observe/layout-watch.js';
 import type { BackgroundTask, TaskResult } from './background-task.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface OrdersOptions {
   readonly member: string;
@@ -31,9 +31,6 @@ export interface OrdersOptions {
   readonly onAnswer: () => void;
   readonly log: Log;
 }
-
-/** How often the files are compared with an unchanged spec. */
-const INTERVAL: Milliseconds = 10_000;
 
 /** A report must stay small. */
 const MOST_WARNINGS = 5;
@@ -192,7 +189,9 @@ export class Orders {
   #isDue(): boolean {
     const wanted = this.#wanted();
     const { text, at } = this.#applied;
-    return wanted !== undefined && (JSON.stringify(wanted) !== text || monotonic() - at >= INTERVAL);
+    return (
+      wanted !== undefined && (JSON.stringify(wanted) !== text || monotonic() - at >= superviseRounds.spec)
+    );
   }
 
   #wanted(): Configuration | undefined {

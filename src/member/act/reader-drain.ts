@@ -10,6 +10,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface ReaderDrainOptions {
   readonly member: string;
@@ -26,9 +27,6 @@ export interface ReaderDrainOptions {
 type StillWanted = (signal: AbortSignal) => Promise<void>;
 
 const COUNT_INTERVAL: Milliseconds = 100;
-
-/** How often the primary checks that its request is still wanted. */
-const REQUEST_INTERVAL: Milliseconds = 1_000;
 
 /** How long a standby may take to react to a request. Its pgcm may have died, while its report is still in etcd. */
 const ANSWER_TIMEOUT: Milliseconds = 2_000;
@@ -167,7 +165,7 @@ export class ReaderDrain implements Service {
   }
 
   async #expireRequests(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: REQUEST_INTERVAL }, signal, async () => {
+    await periodically({ interval: superviseRounds.readers }, signal, async () => {
       const request = this.#request;
       if (request === undefined || this.#isMoving) return;
       try {

@@ -8,6 +8,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 /**
  * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of
@@ -24,8 +25,6 @@ export interface JanitorOptions {
   /** How often to check for move requests that dead switchovers have left behind. The default is 15 s. */
   readonly interval?: Milliseconds;
 }
-
-const INTERVAL: Milliseconds = 15_000;
 
 /** The timeout for one check, including the time to withdraw the requests that the check finds. */
 const TIMEOUT: Milliseconds = 30_000;
@@ -55,7 +54,7 @@ export class Janitor implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL, log } = this.#options;
+    const { interval = superviseRounds.orphanedMoves, log } = this.#options;
     const onError = (error: string): void =>
       log.warn(events.orphanedMove, { error }, 'could not check for requests of dead switchovers');
     await periodically({ interval, onError }, signal, () =>

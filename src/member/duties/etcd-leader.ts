@@ -5,6 +5,7 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface EtcdLeaderOptions {
   /** The name of this node in the PostgreSQL cluster. */
@@ -24,8 +25,6 @@ export interface EtcdLeaderOptions {
   readonly interval?: Milliseconds;
 }
 
-const INTERVAL: Milliseconds = 5_000;
-
 /**
  * Keeps the etcd leader off the PostgreSQL primary's host. Otherwise, if that host failed, pgcm would have to wait for
  * an etcd election before it could promote a standby. pgcm also avoids sending its requests to the etcd member on that
@@ -43,16 +42,20 @@ export class EtcdLeader implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
-    await periodically({ interval: this.#options.interval ?? INTERVAL }, signal, async () => {
-      const primary = currentPrimary();
-      await chooseEtcdMember(primary?.address, signal);
-      const needed = this.#options.needed();
-      const isPrimary = primary?.name === member;
-      if (!isPrimary && !needed.some(({ name }) => name === member)) return;
-      const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
-      const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
-      if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
-    });
+    await periodically(
+      { interval: this.#options.interval ?? superviseRounds.etcdLeader },
+      signal,
+      async () => {
+        const primary = currentPrimary();
+        await chooseEtcdMember(primary?.address, signal);
+        const needed = this.#options.needed();
+        const isPrimary = primary?.name === member;
+        if (!isPrimary && !needed.some(({ name }) => name === member)) return;
+        const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
+        const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
+        if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
+      },
+    );
   }
 
   /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */

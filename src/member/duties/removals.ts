@@ -11,14 +11,11 @@ import {
 } from '../../domain/cluster/hosts.js';
 import type { Log } from '../../domain/log.js';
 import type { Server } from '../../domain/server.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
-
-/** How often the primary looks for removed hosts among its standbys. */
-const INTERVAL: Milliseconds = 5_000;
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface RemovalsOptions {
   readonly self: ListedMember;
@@ -139,7 +136,7 @@ export class Removals implements Service {
     };
     const report = (error: string): void =>
       this.#options.log.warn(events.nativeError, { error }, 'a removed host could not be shut out');
-    await periodically({ interval: INTERVAL, wake: this.#wake }, signal, () => {
+    await periodically({ interval: superviseRounds.removals, wake: this.#wake }, signal, () => {
       // End `pgcm supervise`. After its restart, it does not get past `requireMember`.
       if (this.#isRemoved && this.#mayRunPostgres) throw this.#removedError();
       return this.#problems.attempt('enforce', enforce, report, () => signal.aborted);

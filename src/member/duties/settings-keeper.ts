@@ -7,8 +7,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
-
-const INTERVAL: Milliseconds = 2_000;
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface SettingsKeeperOptions {
   readonly shared: Pick<SharedState, 'trusted' | 'upstream'>;
@@ -42,7 +41,7 @@ export class SettingsKeeper {
   keep(view: View): void {
     if (view.local !== 'standby' && view.local !== 'primary') this.#fitness = {};
     else if (monotonic() >= this.#dueAt && !this.#job.isRunning) {
-      this.#dueAt = monotonic() + INTERVAL;
+      this.#dueAt = monotonic() + superviseRounds.settings;
       this.#job.start((signal) => this.#check(this.#dutyIn(view), signal));
     }
   }

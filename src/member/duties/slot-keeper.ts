@@ -6,8 +6,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { SharedState } from '../shared.js';
-
-const UPDATE_INTERVAL: Milliseconds = 10_000;
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface SlotKeeperOptions {
   readonly member: string;
@@ -43,7 +42,7 @@ export class SlotKeeper {
     const key = [record?.system, ...others].join();
     const isDue = monotonic() >= this.#dueAt || key !== this.#members;
     if (record === undefined || !isDue || this.#job.isRunning) return;
-    this.#dueAt = monotonic() + UPDATE_INTERVAL;
+    this.#dueAt = monotonic() + superviseRounds.slots;
     this.#members = key;
     const primary = record.primary === member ? undefined : shared.upstream(record.primary);
     this.#job.start((signal) =>

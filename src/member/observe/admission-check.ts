@@ -9,6 +9,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface AdmissionCheckOptions {
   readonly member: string;
@@ -17,11 +18,6 @@ export interface AdmissionCheckOptions {
   /** Called when `admission` changes. */
   readonly onChange: () => void;
 }
-
-const INTERVAL: Milliseconds = 2_000;
-
-/** A login starts psql, so it is tried less often than the port. */
-const LOGIN_INTERVAL: Milliseconds = 15_000;
 
 /** On every member but the primary: finds out whether the primary's PostgreSQL admits new connections from here. */
 export class AdmissionCheck implements Service {
@@ -48,7 +44,9 @@ export class AdmissionCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      await periodically({ interval: INTERVAL, wake: this.#wake }, signal, () => this.#check(signal));
+      await periodically({ interval: superviseRounds.primaryPort, wake: this.#wake }, signal, () =>
+        this.#check(signal),
+      );
     } catch (error) {
       if (!signal.aborted) throw error;
     }
@@ -62,10 +60,10 @@ export class AdmissionCheck implements Service {
     const recheck = shared.report(primary.name)?.recheck ?? 0;
     const last = this.#admission;
     // Right after a promotion, the new primary has more urgent work than a login.
-    if (last?.timeline !== timeline) this.#loginAt = monotonic() + INTERVAL;
+    if (last?.timeline !== timeline) this.#loginAt = monotonic() + superviseRounds.primaryPort;
     const isInDoubt = last !== undefined && (last.refusal !== '' || last.recheck < recheck);
     const logsIn = isInDoubt || monotonic() >= this.#loginAt;
-    if (logsIn) this.#loginAt = monotonic() + LOGIN_INTERVAL;
+    if (logsIn) this.#loginAt = monotonic() + superviseRounds.primaryLogin;
     const refusal = (await probes.whyClosed(primary, logsIn, signal))?.slice(0, MOST_REFUSAL_LENGTH) ?? '';
     const reaches = refusal === '' ? [] : await this.#reached(record, signal);
     const found = { timeline, recheck, refusal, reaches };

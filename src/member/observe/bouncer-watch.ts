@@ -6,6 +6,7 @@ import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
@@ -19,8 +20,6 @@ export type BouncerReading =
   | { readonly kind: 'unknown' }
   /** `problems` has one error message for each PgBouncer that did not answer. */
   | { readonly kind: 'asked'; readonly problems: readonly string[] };
-
-const INTERVAL: Milliseconds = 5_000;
 
 /** Checks regularly whether the PgBouncers on this host answer. The health check /readyz uses the result. */
 export class BouncerWatch implements Service {
@@ -43,7 +42,7 @@ export class BouncerWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { bouncers, interval = INTERVAL } = this.#options;
+    const { bouncers, interval = superviseRounds.bouncers } = this.#options;
     await periodically({ interval, first: 'at once' }, signal, async () => {
       const at = monotonic();
       const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));

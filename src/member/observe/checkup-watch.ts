@@ -16,6 +16,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import type { PostgresMonitor } from './postgres-monitor.js';
 import type { HostReport, HostReports } from '../../domain/operations/upkeep.js';
 import type { Voter } from '../../domain/checks/rehearsal.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface CheckupWatchOptions {
   readonly alarms: EtcdAlarms;
@@ -41,7 +42,6 @@ export interface CheckupResult {
   readonly hosts?: readonly HostReport[] | undefined;
 }
 
-const INTERVAL: Milliseconds = 10_000;
 const IDLE_AFTER: Milliseconds = 600_000;
 
 /** Repeats the checkup for the metrics, as long as somebody scrapes them. A scrape itself never waits for a query. */
@@ -75,7 +75,7 @@ export class CheckupWatch implements Service {
           this.#options.voters?.(signal).catch(() => undefined),
         ]);
         this.#checked = { ...checked, ...(hosts && { hosts }), ...(voters && { voters }) };
-        await sleep(INTERVAL, signal);
+        await sleep(superviseRounds.checkup, signal);
       }
     }
   }

@@ -18,6 +18,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { HANG_TICKS, WriteTimer } from './write-timer.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
@@ -46,8 +47,6 @@ export interface DiskTrouble {
   readonly grace: Milliseconds;
 }
 
-const LONGEST_TICK: Milliseconds = 1_000;
-
 /** How often the file systems are listed, in ticks. */
 const LIST_EVERY = 15;
 
@@ -75,7 +74,7 @@ export class DiskCheck implements Service {
 
   constructor(options: DiskCheckOptions) {
     this.#options = options;
-    this.#tick = Math.min(LONGEST_TICK, options.hang / (2 * HANG_TICKS));
+    this.#tick = Math.min(superviseRounds.disks, options.hang / (2 * HANG_TICKS));
   }
 
   /** True if PostgreSQL has not completed its last test write within hang-timeout. */

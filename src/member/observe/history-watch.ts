@@ -11,6 +11,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { Tally } from '../../util/tally.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface HistoryWatchOptions {
   readonly history: HistoryFeed;
@@ -23,7 +24,6 @@ export interface HistoryWatchOptions {
   readonly interest?: Milliseconds;
 }
 
-const INTERVAL: Milliseconds = 15_000;
 const IDLE_AFTER: Milliseconds = 600_000;
 
 /**
@@ -61,7 +61,7 @@ export class HistoryWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL, interest = IDLE_AFTER } = this.#options;
+    const { interval = superviseRounds.history, interest = IDLE_AFTER } = this.#options;
     let readAt = -Infinity;
     while (!signal.aborted) {
       const wait = readAt + interval - monotonic();

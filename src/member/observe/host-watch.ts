@@ -2,6 +2,7 @@ import { Socket } from 'node:net';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface WatchedHost {
@@ -28,7 +29,7 @@ export interface OwnNetwork {
 export type HostState = 'answers' | 'refuses' | 'silent' | 'unknown';
 
 /** The time between two attempts to connect. */
-const INTERVAL: Milliseconds = 100;
+const INTERVAL: Milliseconds = superviseRounds.primaryHost;
 
 /**
  * If pgcm itself stalls for longer than this, it may have missed answers. It then resets the state of the watched host

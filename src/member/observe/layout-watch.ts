@@ -6,6 +6,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { HostSize } from '../../domain/operations/sizing.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface Disks {
   /** What the member's disks and host rule out. */
@@ -17,7 +18,6 @@ export interface Disks {
 
 export type HostLimits = Pick<MemberReport, 'limits' | 'size'>;
 
-const INTERVAL: Milliseconds = 10_000;
 const LIMIT: Milliseconds = 10_000;
 
 /** Reports the limits long before a command needs to know them. */
@@ -32,7 +32,9 @@ export class LayoutWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: INTERVAL, first: 'at once' }, signal, () => this.look(signal));
+    await periodically({ interval: superviseRounds.layout, first: 'at once' }, signal, () =>
+      this.look(signal),
+    );
   }
 
   async look(signal: AbortSignal): Promise<void> {

@@ -3,6 +3,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface LoginCheckOptions {
   readonly probes: LoginProbes;
@@ -13,9 +14,6 @@ export interface LoginCheckOptions {
   /** Called when `hangs` or `isFrozen` changes. */
   readonly onChange: () => void;
 }
-
-/** Each check starts a process in PostgreSQL, and writes to its log if log_connections is on. */
-const INTERVAL: Milliseconds = 5_000;
 
 /** PostgreSQL logs each login that it refuses. So after a refusal, only the postmaster is checked for this long. */
 const PAUSE_AFTER_REFUSAL: Milliseconds = 15_000;
@@ -54,7 +52,7 @@ export class LoginCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      await periodically({ interval: INTERVAL, first: 'at once' }, signal, async () => {
+      await periodically({ interval: superviseRounds.login, first: 'at once' }, signal, async () => {
         this.#waitingSince = monotonic();
         // Check without a pause during a hang, so that its end is noticed at once.
         while (!(await this.#answers(signal)));

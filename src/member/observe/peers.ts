@@ -6,6 +6,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { monotonic } from '../../util/time/clock.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface PeersOptions {
   /** The name of this member. */
@@ -30,7 +31,6 @@ export interface PeersOptions {
  * members are down.
  */
 const FIRST_POLL_DELAY: Milliseconds = 1_000;
-const POLL_INTERVAL: Milliseconds = 10_000;
 
 /** For a silent member that runs. The primary offers its role to no silent member, so one timeout must not last. */
 const RETRY_INTERVAL: Milliseconds = 500;
@@ -74,7 +74,7 @@ export class Peers implements Service {
       const isDue = monotonic() >= due;
       const asked = isDue ? this.#others() : silent().filter(({ name }) => this.#options.isRunning(name));
       await Promise.all(asked.map((member) => this.#ask(member, signal)));
-      if (isDue) due = monotonic() + POLL_INTERVAL;
+      if (isDue) due = monotonic() + superviseRounds.peers;
     });
   }
 

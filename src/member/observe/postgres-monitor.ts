@@ -12,6 +12,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { retryForever, type Backoff } from '../../util/time/retry.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
@@ -43,16 +44,13 @@ const INTERVAL: Milliseconds = 250;
 
 /** The control loop of a healthy member reads the role twice a second. */
 const OBSERVED_MAX_AGE: Milliseconds = 600;
-const OBSERVED_INTERVAL: Milliseconds = 500;
+const OBSERVED_INTERVAL: Milliseconds = superviseRounds.control;
 
 /** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
 const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
   interval: 10,
   span: 60_000,
 };
-
-/** How often to read the replication state. The health checks need a value that is at most two seconds old. */
-const REPLICATION_INTERVAL: Milliseconds = 900;
 
 /**
  * After PostgreSQL changes its role, the monitor queries the data directory and the system identifier (the facts)
@@ -273,7 +271,7 @@ export class PostgresMonitor implements Service {
       return;
     }
     if (at < this.#checkReplicationAt) return;
-    this.#checkReplicationAt = at + REPLICATION_INTERVAL;
+    this.#checkReplicationAt = at + superviseRounds.replay;
     try {
       const replication = await this.#options.postgres.replication(signal);
       this.#replication = { kind: 'known', replication, at };

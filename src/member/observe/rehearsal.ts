@@ -19,6 +19,7 @@ import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { isPromotable } from '../../domain/operations/spec.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface MemberRehearserOptions {
   readonly member: string;
@@ -31,10 +32,8 @@ export interface MemberRehearserOptions {
   readonly log: Log;
 }
 
-const INTERVAL: Milliseconds = 30_000;
 /** After a failure. A member that has passed again should soon be chosen again. */
 const RETRY_INTERVAL: Milliseconds = 10_000;
-const TICK: Milliseconds = 2_000;
 const ROUND_LIMIT: Milliseconds = 30_000;
 
 /** The records of all proxies are read at once, so the more there are, the less often. */
@@ -61,11 +60,14 @@ export class MemberRehearser implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { member, shared, trials } = this.#options;
     let proxiesDueAt: Milliseconds = 0;
-    await periodically({ interval: TICK }, signal, async () => {
+    await periodically({ interval: superviseRounds.standing }, signal, async () => {
       // Clients wait during a move.
       if ((shared.coordination?.moves ?? []).length > 0) return;
       if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
-      else if (monotonic() - this.#triedAt >= (this.#result.failures.length > 0 ? RETRY_INTERVAL : INTERVAL))
+      else if (
+        monotonic() - this.#triedAt >=
+        (this.#result.failures.length > 0 ? RETRY_INTERVAL : superviseRounds.rehearsal)
+      )
         // A round that hangs proves nothing. Other checks report a hanging disk or server.
         await this.#ask(signal).catch(() => undefined);
       if (monotonic() >= proxiesDueAt && shared.report(member)?.state === 'standby') {

@@ -9,6 +9,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface SortOrderWatchOptions {
   readonly member: string;
@@ -19,10 +20,6 @@ export interface SortOrderWatchOptions {
   readonly onChange: () => void;
   readonly log: Log;
 }
-
-const INTERVAL: Milliseconds = 5_000;
-/** How often the primary looks into its databases, unless an administrator waits for a change. */
-const SURVEY_INTERVAL: Milliseconds = 60_000;
 
 /** The primary stores how it sorts text, and every member compares its own libraries with that. */
 export class SortOrderWatch implements Service {
@@ -55,7 +52,7 @@ export class SortOrderWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: INTERVAL }, signal, async () => {
+    await periodically({ interval: superviseRounds.sortOrder }, signal, async () => {
       await this.measure(signal);
       if (!this.#isSettledPrimary) this.#dueAt = 0;
       else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
@@ -77,7 +74,7 @@ export class SortOrderWatch implements Service {
     const order = { ...found, ...running, glibc };
     if (!this.#isSettledPrimary) return;
     if (!isDeepStrictEqual(order, known)) await store.put(order, signal);
-    this.#dueAt = order.stale.length > 0 ? 0 : monotonic() + SURVEY_INTERVAL;
+    this.#dueAt = order.stale.length > 0 ? 0 : monotonic() + superviseRounds.collations;
   }
 
   async #attempt(name: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {

@@ -18,6 +18,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { EntitlementUpdater, type EntitlementUpdaterOptions } from './entitlement-updater.js';
 import { ReplicationLog } from './replication-log.js';
 import { Standbys } from './standbys.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface ReplicationManagerOptions {
   readonly store: EntitlementStore;
@@ -59,13 +60,10 @@ export interface ReplicationManagerOptions {
 /** A claim that is this old while the primary still works belongs to a promotion that was given up. */
 const CLAIM_ABANDONED_AFTER: Milliseconds = 30_000;
 
-/** The time between two checks of the walsenders. */
-const INTERVAL: Milliseconds = 120;
 /** A new primary checks more often, until it has a standby that may be promoted. */
 const EAGER = { interval: 40, span: 3_000 } satisfies Record<string, Milliseconds>;
 /** How often to check whether this node is the primary. The check only reads cached values. */
 const ROLE_CHECK_INTERVAL: Milliseconds = 50;
-const IDLE_INTERVAL: Milliseconds = 1_000;
 /**
  * How long to wait before reconnecting after PostgreSQL closed the session. PostgreSQL might be shutting down, and an
  * immediate reconnect would then fail.
@@ -187,7 +185,7 @@ export class ReplicationManager implements Service {
   }
 
   #checkInterval(): Milliseconds {
-    return this.#own() === undefined ? IDLE_INTERVAL : ROLE_CHECK_INTERVAL;
+    return this.#own() === undefined ? superviseRounds.standbyRole : ROLE_CHECK_INTERVAL;
   }
 
   async #isRecordedPrimary(signal: AbortSignal): Promise<boolean> {
@@ -241,7 +239,11 @@ export class ReplicationManager implements Service {
         onSuccess();
         const isEager = own.record.entitled.size === 1 && monotonic() < eagerUntil;
         if (!hasMore)
-          await anyChanged([this.#known, this.#hostLost], signal, isEager ? EAGER.interval : INTERVAL);
+          await anyChanged(
+            [this.#known, this.#hostLost],
+            signal,
+            isEager ? EAGER.interval : superviseRounds.walsenders,
+          );
       }
       this.#log.leaves(
         signal.aborted ? 'pgcm supervise is stopping' : 'the record names another primary or timeline',

@@ -11,9 +11,7 @@ import { withUnusableRecords } from './unusable-record.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
-
-/** How often `follow()` reports the cluster state when nothing changes. */
-const REPEAT_INTERVAL: Milliseconds = 1_000;
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 /** `follow()` batches changes for this long, because a promotion causes a burst of them. */
 const BATCH_DELAY: Milliseconds = 50;
@@ -32,7 +30,7 @@ const CLAIM_POLL_INTERVAL: Milliseconds = 50;
 /** The cluster as a native member knows it from etcd. */
 export class NativeControl implements ClusterControl {
   readonly name = 'native';
-  readonly maxSilence: Milliseconds = 3 * REPEAT_INTERVAL;
+  readonly maxSilence: Milliseconds = 3 * superviseRounds.view;
   readonly #options: MemberOptions;
   readonly #member: Member;
   readonly #shared: SharedState;
@@ -73,7 +71,7 @@ export class NativeControl implements ClusterControl {
           view: this.#view(this.#member.observing.observer.isSure),
         });
       }
-      await this.#member.changed.changed(REPEAT_INTERVAL, signal);
+      await this.#member.changed.changed(superviseRounds.view, signal);
       await this.#promoted.wait(this.#shared.clientsWaitForAnother ? MOVE_BATCH_DELAY : BATCH_DELAY, signal);
     }
   }

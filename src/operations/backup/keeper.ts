@@ -22,6 +22,7 @@ import { periodically } from '../../util/tasks/periodically.js';
 import { Jobs, type JobKind, type Try } from './jobs.js';
 import type { LocalBackups } from './local.js';
 import { Term } from './term.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface KeeperOptions {
   readonly member: string;
@@ -36,9 +37,6 @@ export interface KeeperOptions {
   readonly onJob: (job: Job | undefined) => void;
   readonly log: Log;
 }
-
-/** How often the primary looks at the repository. */
-const INTERVAL: Milliseconds = 60_000;
 
 const RETRY: Milliseconds = 5_000;
 
@@ -157,9 +155,9 @@ export class BackupKeeper implements Service {
     }
     this.#startVerification(local, policy, signal);
     return Math.min(
-      isSettled ? INTERVAL : RETRY,
+      isSettled ? superviseRounds.backups : RETRY,
       lastSlot(policy, Date.now()) + policy.every - Date.now(),
-      policy.verifyEvery || INTERVAL,
+      policy.verifyEvery || superviseRounds.backups,
     );
   }
 

@@ -16,6 +16,7 @@ import {
   type HeartbeatFiles,
 } from '../../adapters/pgbackrest/heartbeats.js';
 import { SITE_RECORD } from './site-record.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface PresenceParts {
   readonly files: HeartbeatFiles;
@@ -42,7 +43,7 @@ export interface Pace {
   readonly retry: Milliseconds;
 }
 
-const PACE: Pace = { look: 1_000, beat: BEAT_INTERVAL, retry: 5_000 };
+const PACE: Pace = { look: superviseRounds.repository, beat: BEAT_INTERVAL, retry: 5_000 };
 
 const TURN_LIMIT: Milliseconds = 120_000;
 

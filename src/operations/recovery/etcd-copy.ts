@@ -17,6 +17,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { onDisk } from './notices.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 /** Every member keeps what a new etcd would need, so that it does not matter which hosts are lost. */
 
@@ -70,8 +71,6 @@ export async function readEtcdCopy(file: string): Promise<EtcdCopy | undefined> 
 const QUIET: Milliseconds = 1_000;
 const LONGEST_DELAY: Milliseconds = 5_000;
 const RETRY: Milliseconds = 5_000;
-/** For the history, which no member watches. */
-const INTERVAL: Milliseconds = 300_000;
 /** A switchover or a failover enters the history a moment after its last change. */
 const FOLLOW_UP: Milliseconds = 15_000;
 
@@ -105,10 +104,11 @@ export class CopyKeeper implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    for (let pause = INTERVAL, how; (how = await this.#wake.wait(pause, signal)) !== 'aborted';) {
+    const usual = superviseRounds.etcdCopy;
+    for (let pause = usual, how; (how = await this.#wake.wait(pause, signal)) !== 'aborted';) {
       const end = monotonic() + LONGEST_DELAY;
       while ((await this.#wake.wait(QUIET, signal)) === 'changed' && monotonic() < end);
-      pause = (await this.#store(signal)) ? (how === 'changed' ? FOLLOW_UP : INTERVAL) : RETRY;
+      pause = (await this.#store(signal)) ? (how === 'changed' ? FOLLOW_UP : usual) : RETRY;
     }
   }
 

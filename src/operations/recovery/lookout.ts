@@ -9,6 +9,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { until } from '../../util/time/until.js';
 import { onDisk, type Notices } from './notices.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { commonRounds } from '../../util/tasks/rounds.js';
 
 export interface Peer {
   /** The HOST:PORT of its API. */
@@ -33,13 +34,11 @@ export interface LookoutOptions {
   readonly tell: Contact;
 }
 
-const INTERVAL: Milliseconds = 1_000;
-
 /** A host that has been told stops its API. One that still answers runs an earlier release, or is another machine. */
 const AFTER_TELLING: Milliseconds = 30_000;
 
 /** Long enough for every host of a recovered cluster to call, even if its first attempt is lost. */
-export const CALL_TIME: Milliseconds = 3 * INTERVAL;
+export const CALL_TIME: Milliseconds = 3 * commonRounds.lookout;
 
 const apis = z.array(z.string().regex(/^[\w.:[\]-]+:\d+$/));
 
@@ -81,7 +80,9 @@ export class Lookout implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: INTERVAL, first: 'at once' }, signal, () => this.#turn(signal));
+    await periodically({ interval: commonRounds.lookout, first: 'at once' }, signal, () =>
+      this.#turn(signal),
+    );
     await Promise.all(this.#busy.values());
   }
 

@@ -3,14 +3,10 @@ import type { Endpoint, EndpointState } from '../../domain/routing/endpoints.js'
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { BouncerReloader, type WrittenRoute } from '../routing/bouncer-reloader.js';
 import type { RouteState } from '../routing/route-applier.js';
 import type { RouteViews } from '../routing/route-views.js';
-
-/** The time between two looks at an endpoint. It is short enough to keep the connection to the admin console open. */
-export const LOOK_INTERVAL: Milliseconds = 900;
 
 export interface EndpointApplierOptions {
   readonly endpoint: Endpoint;

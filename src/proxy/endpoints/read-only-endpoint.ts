@@ -8,7 +8,8 @@ import { anyChanged, type Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
 import type { RouteViews } from '../routing/route-views.js';
-import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
+import type { EndpointApplier } from './endpoint-applier.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
@@ -76,7 +77,7 @@ export class ReadOnlyEndpoint implements Service {
     if (topology.value === undefined) await topology.changed(FIRST_TOPOLOGY, signal);
     await ready(signal);
     while (!signal.aborted) {
-      const next = anyChanged([routes, topology, pausing, outage], signal, LOOK_INTERVAL);
+      const next = anyChanged([routes, topology, pausing, outage], signal, proxyRounds.endpoints);
       await applier.reporting(() => this.#follow(signal), signal);
       await next;
       await this.#giveWay(signal);

@@ -7,7 +7,8 @@ import { monotonic } from '../../util/time/clock.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
-import { LOOK_INTERVAL, type EndpointApplier } from './endpoint-applier.js';
+import type { EndpointApplier } from './endpoint-applier.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface SessionEndpointOptions {
   readonly applier: EndpointApplier;
@@ -23,10 +24,11 @@ export interface SessionEndpointOptions {
 
 type Phase = 'open' | 'held' | 'closing';
 
-const INTERVALS: Readonly<Record<Phase, Milliseconds>> = { open: LOOK_INTERVAL, held: 250, closing: 10 };
-
-/** How often to check whether the endpoint has reached its limit of clients. */
-const COUNT_INTERVAL: Milliseconds = 5_000;
+const INTERVALS: Readonly<Record<Phase, Milliseconds>> = {
+  open: proxyRounds.endpoints,
+  held: 250,
+  closing: 10,
+};
 
 /** How long the pooled clients may wait for the session endpoint, whose PgBouncer may hang. */
 const PATIENCE: Milliseconds = 300;
@@ -122,7 +124,7 @@ export class SessionEndpoint implements Service {
       throw error;
     }
     if (this.#told !== 'open') await this.#resume(signal);
-    if (monotonic() - this.#countedAt < COUNT_INTERVAL) return;
+    if (monotonic() - this.#countedAt < proxyRounds.sessions) return;
     this.#countedAt = monotonic();
     applier.reportFull(await this.#options.control.fullAt(signal));
   }

@@ -4,6 +4,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Latest } from '../../util/tasks/latest.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface TroubleWatchOptions {
   readonly topology: Latest<PublishedTopology | undefined>;
@@ -15,8 +16,6 @@ export interface TroubleWatchOptions {
   /** The time between two checks of the PgBouncers; by default 1 s. */
   readonly interval?: Milliseconds;
 }
-
-const INTERVAL: Milliseconds = 1_000;
 
 /**
  * Calls `onTrouble` at either of these signs that the primary is in trouble:
@@ -55,7 +54,7 @@ export class TroubleWatch implements Service {
    * already logs the error.
    */
   async #watchPools(signal: AbortSignal): Promise<void> {
-    const { bouncers, isPaused, onTrouble, interval = INTERVAL } = this.#options;
+    const { bouncers, isPaused, onTrouble, interval = proxyRounds.pools } = this.#options;
     await periodically({ interval }, signal, async () => {
       if (isPaused()) return;
       const pools = await Promise.all(bouncers.map((bouncer) => bouncer.pools(signal).catch(() => [])));

@@ -13,6 +13,7 @@ import { backoffDelay, type Backoff } from '../../util/time/retry.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
 import { logStaleTemplate, type RouteViews } from '../routing/route-views.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface OutputUpdaterOptions {
   readonly output: Output;
@@ -39,7 +40,6 @@ export interface OutputState {
 }
 
 const BACKOFF: Backoff = { min: 1_000, max: 60_000 };
-const LOOK_INTERVAL: Milliseconds = 3_000;
 
 /**
  * When the primary changes, the updater waits up to this long for PgBouncer to be updated first. PgBouncer's clients
@@ -67,7 +67,7 @@ export class OutputUpdater implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { states, lookInterval = LOOK_INTERVAL, backoff = BACKOFF } = this.#options;
+    const { states, lookInterval = proxyRounds.outputs, backoff = BACKOFF } = this.#options;
     let attempt = 0;
     while (!signal.aborted) {
       const route = routeOf(states.value);

@@ -11,6 +11,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { endRefusedWaits } from '../holding/refused-logins.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -38,9 +39,6 @@ export interface ClientListOptions {
   readonly interval?: Milliseconds;
   readonly log: Log;
 }
-
-/** How often the roles are copied. A new role may have to wait this long before it can log in. */
-const INTERVAL: Milliseconds = 5_000;
 
 /** A warning is logged after this many failures in a row. */
 const FAILURES_BEFORE_WARNING = 4;
@@ -70,7 +68,7 @@ export class ClientList implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL, log } = this.#options;
+    const { interval = proxyRounds.roles, log } = this.#options;
     const onError = (error: string, failures: number): void => {
       const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
       if (failures === FAILURES_BEFORE_WARNING) log.warn(events.clientListError, { error }, text);

@@ -13,6 +13,7 @@ import { withTimeout } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface PoolKeeperOptions {
   readonly bouncer: Pick<Bouncer, 'name' | 'set'>;
@@ -53,7 +54,7 @@ export class PoolKeeper implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { isPaused, interval = 1_000 } = this.#options;
+    const { isPaused, interval = proxyRounds.pools } = this.#options;
     let look = 0;
     await periodically({ interval }, signal, async () => {
       // `RouteApplier` reports a PgBouncer that does not answer.

@@ -9,6 +9,7 @@ import { sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface PooledWatchOptions {
   /** One for each pooled PgBouncer. */
@@ -48,7 +49,7 @@ export class PooledWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { connections, isPaused, interval = 1_000 } = this.#options;
+    const { connections, isPaused, interval = proxyRounds.pools } = this.#options;
     await periodically({ interval }, signal, async () => {
       if (isPaused()) return;
       // `RouteApplier` reports a PgBouncer that does not answer.

@@ -18,6 +18,7 @@ import { Tally } from '../../util/tally.js';
 import { BouncerReloader, type AfterReload, type WrittenRoute } from './bouncer-reloader.js';
 import { PublishedRoute } from './published-route.js';
 import { logStaleTemplate, type RouteViews } from './route-views.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 /** A route is the published address of the primary. It is verified once every PgBouncer on this host uses it. */
 export interface VerifiedRoute {
@@ -78,7 +79,7 @@ const BACKOFF: Backoff = { min: 200, max: 3_000 };
  * How often the proxy runs SHOW DATABASES to check that each PgBouncer still uses the route. A PgBouncer can change
  * without the proxy's knowledge, for example when someone restarts it.
  */
-const LOOK_INTERVAL: Milliseconds = 3_000;
+const LOOK_INTERVAL: Milliseconds = proxyRounds.route;
 
 /**
  * The minimum time between two changes of the config file when only standbys have changed. This batches a burst of

@@ -7,6 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { RouteViews } from './route-views.js';
+import { proxyRounds } from '../../util/tasks/rounds.js';
 
 export interface StandbyWatchOptions {
   readonly views: Pick<RouteViews, 'of' | 'unreachable'>;
@@ -36,7 +37,7 @@ export class StandbyWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { views, primary, interval = 1_000 } = this.#options;
+    const { views, primary, interval = proxyRounds.pools } = this.#options;
     await periodically({ interval }, signal, async () => {
       const host = primary();
       if (host === undefined) return;

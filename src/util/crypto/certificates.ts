@@ -11,6 +11,7 @@ import type { Service } from '../tasks/service-group.js';
 import { authorityEnd } from './chains.js';
 import { LARGE_FILE, readUserBytes } from '../files/user-file.js';
 import { untilChanged } from '../tasks/remembered.js';
+import { commonRounds } from '../tasks/rounds.js';
 
 /** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
 export interface Pem {
@@ -21,9 +22,6 @@ export interface Pem {
 
 /** The paths of the PEM files. An empty path means that the file is not configured. */
 export type PemPaths = Readonly<Record<keyof Pem, string>>;
-
-/** The time between two checks for new certificates. */
-const RELOAD_INTERVAL: Milliseconds = 10_000;
 
 /**
  * The certificates from one group of options, such as `api-tls-*`. In a daemon, this object runs as a service that
@@ -53,7 +51,7 @@ export class Certificates implements Pem, Service {
     options: string,
     paths: PemPaths,
     log: Log,
-    interval: Milliseconds = RELOAD_INTERVAL,
+    interval: Milliseconds = commonRounds.certificates,
   ): Promise<Certificates> {
     try {
       const pem = pemOf(paths, await readFiles(paths, new AbortController().signal));

@@ -5,6 +5,7 @@ import { formatDuration } from '../../../domain/spans.js';
 import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { EtcdCaller, Limits, EtcdConnection } from './member.js';
+import { commonRounds } from '../../../util/tasks/rounds.js';
 
 export interface WatchRequest {
   readonly key: Buffer;
@@ -185,8 +186,6 @@ function canceled(
   return new MemberFailure('refused', member.url, `etcd cancelled the watch: ${reason}`);
 }
 
-/** The time between two progress requests. */
-const INTERVAL: Milliseconds = 2_000;
 /** The timeout for a progress request. It is generous, so that a busy etcd member is not mistaken for a frozen one. */
 const TIMEOUT: Milliseconds = 1_500;
 
@@ -227,7 +226,7 @@ class Heartbeat {
   }
 
   #probe(): void {
-    this.#next = setTimeout(() => this.#probe(), INTERVAL);
+    this.#next = setTimeout(() => this.#probe(), commonRounds.etcdWatch);
     this.#ask();
     if (this.#support.answers === 'never' || this.#cancelTimeout !== undefined) return;
     this.#cancelTimeout = patientTimer(TIMEOUT, () => {

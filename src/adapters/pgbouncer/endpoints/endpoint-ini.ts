@@ -15,6 +15,7 @@ import { directWriter, type IniWriter } from '../loading/ini-writer.js';
 import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
+import { proxyRounds } from '../../../util/tasks/rounds.js';
 
 export interface Derivation {
   /** The text of pgbouncer.ini. */
@@ -45,9 +46,6 @@ export interface EndpointIniOptions {
   readonly writerOf?: (path: string) => IniWriter | undefined;
 }
 
-/** How soon pgcm notices a change of NAME.local.ini. */
-const LOOK_INTERVAL: Milliseconds = 5_000;
-
 /**
  * The file session.ini or read-only.ini, beside pgbouncer.ini. It is derived from the same template, so that a site's
  * databases and rules for logins apply to all endpoints.
@@ -72,7 +70,7 @@ export class EndpointIni implements EndpointConfig {
   }
 
   async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
-    if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= LOOK_INTERVAL)
+    if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= proxyRounds.localSettings)
       await this.#writer.refresh(() => this.#look(signal));
     return this.#text === this.#derive(view).ini;
   }

@@ -14,12 +14,10 @@ import { SpoolArchiver } from './spool-archiver.js';
 import { discardAbandoned } from './spool-histories.js';
 import { WalRoom } from '../wal/wal-room.js';
 import { WalSpool } from './wal-spool.js';
+import { superviseRounds } from '../../../util/tasks/rounds.js';
 
 type Standing = () => ArchiveStanding | undefined;
 
-/** How long the tasks sleep if they have nothing to do. */
-const INTERVAL: Milliseconds = 1_000;
-const UPKEEP_INTERVAL: Milliseconds = 2_000;
 const RETRY: Backoff = { min: 500, max: 10_000 };
 const HISTORY_RETRY: Backoff = { min: 1_000, max: 600_000 };
 
@@ -59,13 +57,15 @@ export class ArchiveKeeper implements ArchiveKeeping {
       this.#forksOf = now.timeline;
     };
     await Promise.all([
-      this.#repeat('end its pause of archive_command or restore_command', INTERVAL, signal, () =>
+      this.#repeat('end its pause of archive_command or restore_command', superviseRounds.spool, signal, () =>
         this.#step(endPauses, signal),
       ),
-      this.#repeat('check the WAL archive', UPKEEP_INTERVAL, signal, () =>
+      this.#repeat('check the WAL archive', superviseRounds.archiver, signal, () =>
         this.#step((spool, on) => this.#upkeep(spool, standing, stuck, on), signal),
       ),
-      this.#repeat('archive a WAL file', INTERVAL, signal, () => archiver.archiveNext(standing(), signal)),
+      this.#repeat('archive a WAL file', superviseRounds.spool, signal, () =>
+        archiver.archiveNext(standing(), signal),
+      ),
     ]);
   }
 

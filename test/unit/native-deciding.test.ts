@@ -423,6 +423,8 @@ describe('the pace of the control loop', () => {
     ] as const) {
       const { run, world, count } = member();
       world.local = { streams };
+      // Between two beats, the first pause would be shorter.
+      await setTimeout(1_000 - (performance.now() % 1_000));
       await run(view, 990);
       assert.deepEqual(['look', 'turn'].map(count), [looks, looks]);
     }

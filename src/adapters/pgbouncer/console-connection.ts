@@ -6,6 +6,7 @@ import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface ConsoleOptions {
   /** The folder of the unix socket (unix_socket_dir in pgbouncer.ini). */
@@ -293,11 +294,12 @@ export class ConsoleClient {
 
   #awaitIdleness(): void {
     clearTimeout(this.#idleTimer);
+    const pause = this.#options.staysOpen === true ? untilBeat(IDLE_TIMEOUT) : IDLE_TIMEOUT;
     this.#idleTimer = setTimeout(() => {
       if (this.#options.staysOpen === true) this.#dropStale();
       else for (const free of this.#free.splice(0)) free.close();
       if (this.#free.length > 0) this.#awaitIdleness();
-    }, IDLE_TIMEOUT).unref();
+    }, pause).unref();
   }
 
   #dropStale(): void {

@@ -32,6 +32,7 @@ import { isLost, TroubleWatch } from '../../proxy/holding/trouble-watch.js';
 import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.js';
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
+import { withSharedPools } from '../../proxy/pools/shared-pools.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -186,9 +187,17 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       // After hold-timeout, only OverdueClients may change query_wait_timeout.
       isPaused: (): boolean => pauses.pausing.value || hold.state.value.kind === 'over',
     });
+  const watched = bouncers.map(withSharedPools);
   const standbys =
     parts.probeStandby &&
-    new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
+    new StandbyWatch({
+      views,
+      primary,
+      bouncers: [...watched, ...others.bouncers],
+      probe: parts.probeStandby,
+      cut: parts.hold.cut,
+      log,
+    });
   const requests: PauseRequestHandler = new PauseRequestHandler({
     id: parts.identity.id,
     requests: parts.requests,
@@ -226,7 +235,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const trouble = new TroubleWatch({
     topology: topologies.latest,
-    bouncers,
+    bouncers: watched,
     follows,
     isPaused: () => pauses.paused,
     onTrouble: () => hold.probeNow(),

@@ -14,6 +14,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { Feed } from '../../web/feed.js';
 import { collectorInput } from './web-page.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface HealthWatch {
   /** For a scrape. Undefined without a recent verdict. */
@@ -62,7 +63,7 @@ export function healthWatch(
     hadUrls = false;
     if (isWanted) feed.read();
   };
-  const schedule = { first: FIRST, interval: () => INTERVAL[known() ? 'known' : 'asked'] };
+  const schedule = { first: FIRST, interval: () => untilBeat(INTERVAL[known() ? 'known' : 'asked']) };
   return {
     services: [feed, { name: 'health', run: (signal) => periodically(schedule, signal, () => turn(signal)) }],
     samples: () => {

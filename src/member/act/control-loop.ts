@@ -24,6 +24,7 @@ import { MAX_REPAIR_DELAY } from '../shared.js';
 import { SlotKeeper } from '../duties/slot-keeper.js';
 import type { Upgrading } from './upgrading.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface ControlLoopOptions extends DataRepairOptions {
   readonly settings: Pick<SettingsKeeper, 'keep' | 'end'>;
@@ -138,7 +139,7 @@ export class ControlLoop implements Service {
         if (action === 'wait') {
           if (this.#options.observer.acceptsQueries) this.#slots.keep();
           if (this.#local.state === 'standby') this.#prepareForPromotion();
-          await this.#wake.wait(this.#isHealthy ? superviseRounds.control : INTERVAL, signal);
+          await this.#wake.wait(this.#isHealthy ? untilBeat(superviseRounds.control) : INTERVAL, signal);
         }
       } catch (error) {
         if ((signal as { aborted: boolean }).aborted) return;

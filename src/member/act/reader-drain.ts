@@ -11,6 +11,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface ReaderDrainOptions {
   readonly member: string;
@@ -165,7 +166,7 @@ export class ReaderDrain implements Service {
   }
 
   async #expireRequests(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: superviseRounds.readers }, signal, async () => {
+    await periodically({ interval: onBeat(superviseRounds.readers) }, signal, async () => {
       const request = this.#request;
       if (request === undefined || this.#isMoving) return;
       try {

@@ -9,6 +9,7 @@ import { runWithDeadline } from '../../util/time/deadline.js';
 import { setBy } from '../../util/time/limits.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 /**
  * The id that pgcm uses if an API client asks to move the primary but sends no switchover id. The failover command of
@@ -57,7 +58,7 @@ export class Janitor implements Service {
     const { interval = superviseRounds.orphanedMoves, log } = this.#options;
     const onError = (error: string): void =>
       log.warn(events.orphanedMove, { error }, 'could not check for requests of dead switchovers');
-    await periodically({ interval, onError }, signal, () =>
+    await periodically({ interval: onBeat(interval), onError }, signal, () =>
       runWithDeadline('checking for requests of dead switchovers', TIMEOUT, signal, (on) => this.#sweep(on)),
     );
   }

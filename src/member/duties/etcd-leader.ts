@@ -6,6 +6,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface EtcdLeaderOptions {
   /** The name of this node in the PostgreSQL cluster. */
@@ -42,20 +43,17 @@ export class EtcdLeader implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
-    await periodically(
-      { interval: this.#options.interval ?? superviseRounds.etcdLeader },
-      signal,
-      async () => {
-        const primary = currentPrimary();
-        await chooseEtcdMember(primary?.address, signal);
-        const needed = this.#options.needed();
-        const isPrimary = primary?.name === member;
-        if (!isPrimary && !needed.some(({ name }) => name === member)) return;
-        const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
-        const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
-        if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
-      },
-    );
+    const interval = onBeat(this.#options.interval ?? superviseRounds.etcdLeader);
+    await periodically({ interval }, signal, async () => {
+      const primary = currentPrimary();
+      await chooseEtcdMember(primary?.address, signal);
+      const needed = this.#options.needed();
+      const isPrimary = primary?.name === member;
+      if (!isPrimary && !needed.some(({ name }) => name === member)) return;
+      const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
+      const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
+      if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
+    });
   }
 
   /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */

@@ -16,6 +16,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface RemovalsOptions {
   readonly self: ListedMember;
@@ -136,7 +137,7 @@ export class Removals implements Service {
     };
     const report = (error: string): void =>
       this.#options.log.warn(events.nativeError, { error }, 'a removed host could not be shut out');
-    await periodically({ interval: superviseRounds.removals, wake: this.#wake }, signal, () => {
+    await periodically({ interval: onBeat(superviseRounds.removals), wake: this.#wake }, signal, () => {
       // End `pgcm supervise`. After its restart, it does not get past `requireMember`.
       if (this.#isRemoved && this.#mayRunPostgres) throw this.#removedError();
       return this.#problems.attempt('enforce', enforce, report, () => signal.aborted);

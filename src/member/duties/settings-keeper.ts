@@ -8,6 +8,7 @@ import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { View } from '../decide/decide.js';
 import type { SharedState } from '../shared.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { nextBeat } from '../../util/time/beat.js';
 
 export interface SettingsKeeperOptions {
   readonly shared: Pick<SharedState, 'trusted' | 'upstream'>;
@@ -41,7 +42,7 @@ export class SettingsKeeper {
   keep(view: View): void {
     if (view.local !== 'standby' && view.local !== 'primary') this.#fitness = {};
     else if (monotonic() >= this.#dueAt && !this.#job.isRunning) {
-      this.#dueAt = monotonic() + superviseRounds.settings;
+      this.#dueAt = nextBeat(superviseRounds.settings);
       this.#job.start((signal) => this.#check(this.#dutyIn(view), signal));
     }
   }

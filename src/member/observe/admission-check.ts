@@ -10,6 +10,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { nextBeat, onBeat } from '../../util/time/beat.js';
 
 export interface AdmissionCheckOptions {
   readonly member: string;
@@ -44,7 +45,7 @@ export class AdmissionCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      await periodically({ interval: superviseRounds.primaryPort, wake: this.#wake }, signal, () =>
+      await periodically({ interval: onBeat(superviseRounds.primaryPort), wake: this.#wake }, signal, () =>
         this.#check(signal),
       );
     } catch (error) {
@@ -60,7 +61,7 @@ export class AdmissionCheck implements Service {
     const recheck = shared.report(primary.name)?.recheck ?? 0;
     const last = this.#admission;
     // Right after a promotion, the new primary has more urgent work than a login.
-    if (last?.timeline !== timeline) this.#loginAt = monotonic() + superviseRounds.primaryPort;
+    if (last?.timeline !== timeline) this.#loginAt = nextBeat(superviseRounds.primaryPort);
     const isInDoubt = last !== undefined && (last.refusal !== '' || last.recheck < recheck);
     const logsIn = isInDoubt || monotonic() >= this.#loginAt;
     if (logsIn) this.#loginAt = monotonic() + superviseRounds.primaryLogin;

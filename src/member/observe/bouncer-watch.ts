@@ -7,6 +7,7 @@ import { setBy } from '../../util/time/limits.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
@@ -43,7 +44,7 @@ export class BouncerWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { bouncers, interval = superviseRounds.bouncers } = this.#options;
-    await periodically({ interval, first: 'at once' }, signal, async () => {
+    await periodically({ interval: onBeat(interval), first: 'at once' }, signal, async () => {
       const at = monotonic();
       const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));
       const problems = answers.filter((problem) => problem !== undefined);

@@ -19,6 +19,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { HANG_TICKS, WriteTimer } from './write-timer.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface DiskCheckOptions {
   readonly local: Pick<LocalRoles, 'flush'>;
@@ -121,7 +122,7 @@ export class DiskCheck implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { probe, isCompared } = this.#options;
     let flushTicks = 0;
-    await periodically({ interval: this.#tick }, signal, async () => {
+    await periodically({ interval: onBeat(this.#tick) }, signal, async () => {
       const isUnmeasured = this.#disks === undefined && this.#ticks % HANG_TICKS === 0;
       if (probe && (this.#ticks % LIST_EVERY === 0 || isUnmeasured)) await this.#list(probe, signal);
       this.#judge();

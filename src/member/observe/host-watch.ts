@@ -3,6 +3,8 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 /** A remote host, and the TCP port that pgcm connects to in order to check that the host is alive. */
 export interface WatchedHost {
@@ -74,6 +76,7 @@ export class HostWatch {
   readonly #onChange: () => void;
   readonly #onFrozen: (span: Milliseconds) => void;
   readonly #open = new Set<Socket>();
+  readonly #hasTarget = new WakeUp();
   #target: WatchedHost | undefined;
   #state: HostState = 'unknown';
   #isQuiet = false;
@@ -125,12 +128,13 @@ export class HostWatch {
   watch(target: WatchedHost | undefined): void {
     if (target?.host === this.#target?.host && target?.port === this.#target?.port) return;
     this.#target = target;
+    this.#hasTarget.now();
     this.#forgetAll();
   }
 
   async run(signal: AbortSignal): Promise<void> {
     let last = monotonic();
-    while ((await sleep(INTERVAL, signal)) === 'elapsed') {
+    while ((await this.#pause(signal)) !== 'aborted') {
       const now = monotonic();
       if (now - last > MAX_OWN_STALL) this.#forgetAll();
       if (now - last > FROZEN_AFTER) this.#onFrozen(now - last);
@@ -138,6 +142,12 @@ export class HostWatch {
       last = now;
     }
     this.#forgetAll();
+  }
+
+  /** Without a target, only a freeze of this process is of interest. */
+  #pause(signal: AbortSignal): Promise<string> {
+    if (this.#target !== undefined) return sleep(INTERVAL, signal);
+    return this.#hasTarget.wait(untilBeat(superviseRounds.control), signal);
   }
 
   #look(target: WatchedHost, now: Milliseconds, elapsed: Milliseconds): void {

@@ -7,6 +7,7 @@ import { periodically } from '../../util/tasks/periodically.js';
 import type { HostSize } from '../../domain/operations/sizing.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface Disks {
   /** What the member's disks and host rule out. */
@@ -32,7 +33,7 @@ export class LayoutWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: superviseRounds.layout, first: 'at once' }, signal, () =>
+    await periodically({ interval: onBeat(superviseRounds.layout), first: 'at once' }, signal, () =>
       this.look(signal),
     );
   }

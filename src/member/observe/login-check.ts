@@ -4,6 +4,7 @@ import { monotonic } from '../../util/time/clock.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { nextBeat, onBeat } from '../../util/time/beat.js';
 
 export interface LoginCheckOptions {
   readonly probes: LoginProbes;
@@ -52,7 +53,7 @@ export class LoginCheck implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     try {
-      await periodically({ interval: superviseRounds.login, first: 'at once' }, signal, async () => {
+      await periodically({ interval: onBeat(superviseRounds.login), first: 'at once' }, signal, async () => {
         this.#waitingSince = monotonic();
         // Check without a pause during a hang, so that its end is noticed at once.
         while (!(await this.#answers(signal)));
@@ -69,7 +70,7 @@ export class LoginCheck implements Service {
     const logsIn = isPrimary() && !this.isFrozen && monotonic() >= this.#nextLoginAt;
     if (logsIn) {
       const outcome = await probes.login(hang, signal);
-      if (outcome === 'refused') this.#nextLoginAt = monotonic() + PAUSE_AFTER_REFUSAL;
+      if (outcome === 'refused') this.#nextLoginAt = nextBeat(PAUSE_AFTER_REFUSAL);
       if (outcome !== 'hangs') return true;
       this.#set('hangs');
     }

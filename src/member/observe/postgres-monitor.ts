@@ -13,6 +13,7 @@ import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { retryForever, type Backoff } from '../../util/time/retry.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
@@ -195,7 +196,7 @@ export class PostgresMonitor implements Service {
       // Discard that trigger, or this loop would repeat the failing check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       const isExpecting = monotonic() < this.#expectingUntil;
-      const usual: Milliseconds = isObserved ? OBSERVED_INTERVAL : INTERVAL;
+      const usual: Milliseconds = isObserved ? untilBeat(OBSERVED_INTERVAL) : INTERVAL;
       isRoutine =
         (await this.#checkNow.wait(isExpecting ? often : usual, signal)) === 'timed-out' && !isExpecting;
     }

@@ -20,6 +20,7 @@ import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { nextBeat, onBeat } from '../../util/time/beat.js';
 
 export interface MemberRehearserOptions {
   readonly member: string;
@@ -60,24 +61,27 @@ export class MemberRehearser implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { member, shared, trials } = this.#options;
     let proxiesDueAt: Milliseconds = 0;
-    await periodically({ interval: superviseRounds.standing }, signal, async () => {
+    await periodically({ interval: onBeat(superviseRounds.standing) }, signal, async () => {
       // Clients wait during a move.
       if ((shared.coordination?.moves ?? []).length > 0) return;
       if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
-      else if (
-        monotonic() - this.#triedAt >=
-        (this.#result.failures.length > 0 ? RETRY_INTERVAL : superviseRounds.rehearsal)
-      )
+      else if (this.#isDue)
         // A round that hangs proves nothing. Other checks report a hanging disk or server.
         await this.#ask(signal).catch(() => undefined);
       if (monotonic() >= proxiesDueAt && shared.report(member)?.state === 'standby') {
         const found = await trials.ofProxies(signal);
         if (found !== undefined)
           this.#ofProxies = found.failures.filter((one) => one.member === member).length;
-        proxiesDueAt = monotonic() + proxiesInterval(found?.proxies ?? 0);
+        proxiesDueAt = nextBeat(proxiesInterval(found?.proxies ?? 0));
       }
       this.#count();
     });
+  }
+
+  /** True in the turn that is nearest to the end of the interval. */
+  get #isDue(): boolean {
+    const interval = this.#result.failures.length > 0 ? RETRY_INTERVAL : superviseRounds.rehearsal;
+    return monotonic() - this.#triedAt > interval - superviseRounds.standing / 2;
   }
 
   /** Returns the last result if it began within `maxAge`. Otherwise rehearses now: see `QUICK_REHEARSAL`. */

@@ -10,6 +10,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { nextBeat, onBeat } from '../../util/time/beat.js';
 
 export interface SortOrderWatchOptions {
   readonly member: string;
@@ -52,7 +53,7 @@ export class SortOrderWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: superviseRounds.sortOrder }, signal, async () => {
+    await periodically({ interval: onBeat(superviseRounds.sortOrder) }, signal, async () => {
       await this.measure(signal);
       if (!this.#isSettledPrimary) this.#dueAt = 0;
       else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
@@ -74,7 +75,7 @@ export class SortOrderWatch implements Service {
     const order = { ...found, ...running, glibc };
     if (!this.#isSettledPrimary) return;
     if (!isDeepStrictEqual(order, known)) await store.put(order, signal);
-    this.#dueAt = order.stale.length > 0 ? 0 : monotonic() + superviseRounds.collations;
+    this.#dueAt = order.stale.length > 0 ? 0 : nextBeat(superviseRounds.collations);
   }
 
   async #attempt(name: string, signal: AbortSignal, work: () => Promise<void>): Promise<void> {

@@ -19,6 +19,7 @@ import { EntitlementUpdater, type EntitlementUpdaterOptions } from './entitlemen
 import { ReplicationLog } from './replication-log.js';
 import { Standbys } from './standbys.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface ReplicationManagerOptions {
   readonly store: EntitlementStore;
@@ -185,7 +186,7 @@ export class ReplicationManager implements Service {
   }
 
   #checkInterval(): Milliseconds {
-    return this.#own() === undefined ? superviseRounds.standbyRole : ROLE_CHECK_INTERVAL;
+    return this.#own() === undefined ? untilBeat(superviseRounds.standbyRole) : ROLE_CHECK_INTERVAL;
   }
 
   async #isRecordedPrimary(signal: AbortSignal): Promise<boolean> {

@@ -12,6 +12,7 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 /** `follow()` batches changes for this long, because a promotion causes a burst of them. */
 const BATCH_DELAY: Milliseconds = 50;
@@ -71,7 +72,8 @@ export class NativeControl implements ClusterControl {
           view: this.#view(this.#member.observing.observer.isSure),
         });
       }
-      await this.#member.changed.changed(superviseRounds.view, signal);
+      if ((await this.#member.changed.changed(untilBeat(superviseRounds.view), signal)) !== 'changed')
+        continue;
       await this.#promoted.wait(this.#shared.clientsWaitForAnother ? MOVE_BATCH_DELAY : BATCH_DELAY, signal);
     }
   }

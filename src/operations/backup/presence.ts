@@ -17,6 +17,7 @@ import {
 } from '../../adapters/pgbackrest/heartbeats.js';
 import { SITE_RECORD } from './site-record.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface PresenceParts {
   readonly files: HeartbeatFiles;
@@ -138,9 +139,13 @@ export class Presence implements Service {
         log.warn(events.backupError, { error }, `${self.name} could not ${what}, and keeps trying`);
     };
     const backoff = { min: retry, max: retry };
-    await periodically({ interval: () => pause, onError, reportFrom, backoff }, signal, async () => {
-      pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
-    });
+    await periodically(
+      { interval: () => untilBeat(pause), onError, reportFrom, backoff },
+      signal,
+      async () => {
+        pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
+      },
+    );
   }
 }
 

@@ -10,6 +10,7 @@ import { until } from '../../util/time/until.js';
 import { onDisk, type Notices } from './notices.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { commonRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface Peer {
   /** The HOST:PORT of its API. */
@@ -80,7 +81,7 @@ export class Lookout implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: commonRounds.lookout, first: 'at once' }, signal, () =>
+    await periodically({ interval: onBeat(commonRounds.lookout), first: 'at once' }, signal, () =>
       this.#turn(signal),
     );
     await Promise.all(this.#busy.values());

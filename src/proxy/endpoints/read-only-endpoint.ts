@@ -10,6 +10,7 @@ import type { RouteState } from '../routing/route-applier.js';
 import type { RouteViews } from '../routing/route-views.js';
 import type { EndpointApplier } from './endpoint-applier.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface ReadOnlyEndpointOptions {
   readonly applier: EndpointApplier;
@@ -77,7 +78,7 @@ export class ReadOnlyEndpoint implements Service {
     if (topology.value === undefined) await topology.changed(FIRST_TOPOLOGY, signal);
     await ready(signal);
     while (!signal.aborted) {
-      const next = anyChanged([routes, topology, pausing, outage], signal, proxyRounds.endpoints);
+      const next = anyChanged([routes, topology, pausing, outage], signal, untilBeat(proxyRounds.endpoints));
       await applier.reporting(() => this.#follow(signal), signal);
       await next;
       await this.#giveWay(signal);

@@ -9,6 +9,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import type { RouteState } from '../routing/route-applier.js';
 import type { EndpointApplier } from './endpoint-applier.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { nextBeat, untilBeat } from '../../util/time/beat.js';
 
 export interface SessionEndpointOptions {
   readonly applier: EndpointApplier;
@@ -51,7 +52,7 @@ export class SessionEndpoint implements Service {
   /** What PgBouncer was last told. An earlier process may have left it paused. */
   #told: Phase = 'held';
   #pausedAt: Milliseconds = monotonic();
-  #countedAt: Milliseconds = monotonic();
+  #countAt: Milliseconds = nextBeat(proxyRounds.sessions);
   /** False until the first RELOAD. That one must not close sessions, because the primary is normally still the same. */
   #hasFollowed = false;
 
@@ -93,7 +94,8 @@ export class SessionEndpoint implements Service {
       }, signal);
       this.sessions.set(await this.#options.control.sessions(signal).catch(() => []));
       this.#handled.set(phase);
-      if (inputs.every(({ value }, at) => value === before[at])) await anyChanged(inputs, signal, interval);
+      if (inputs.every(({ value }, at) => value === before[at]))
+        await anyChanged(inputs, signal, phase === 'open' ? untilBeat(interval) : interval);
     }
     const never = new AbortController().signal;
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
@@ -124,8 +126,8 @@ export class SessionEndpoint implements Service {
       throw error;
     }
     if (this.#told !== 'open') await this.#resume(signal);
-    if (monotonic() - this.#countedAt < proxyRounds.sessions) return;
-    this.#countedAt = monotonic();
+    if (monotonic() < this.#countAt) return;
+    this.#countAt = nextBeat(proxyRounds.sessions);
     applier.reportFull(await this.#options.control.fullAt(signal));
   }
 

@@ -5,10 +5,11 @@ import type { Latest } from '../../util/tasks/latest.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface TroubleWatchOptions {
   readonly topology: Latest<PublishedTopology | undefined>;
-  readonly bouncers: readonly Bouncer[];
+  readonly bouncers: readonly Pick<Bouncer, 'pools'>[];
   readonly follows: () => PauseScope;
   /** Whether clients are paused. During a pause, waiting clients are not a sign of trouble. */
   readonly isPaused: () => boolean;
@@ -55,7 +56,7 @@ export class TroubleWatch implements Service {
    */
   async #watchPools(signal: AbortSignal): Promise<void> {
     const { bouncers, isPaused, onTrouble, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval }, signal, async () => {
+    await periodically({ interval: onBeat(interval) }, signal, async () => {
       if (isPaused()) return;
       const pools = await Promise.all(bouncers.map((bouncer) => bouncer.pools(signal).catch(() => [])));
       if (pools.flat().some((pool) => this.#hasNoServer(pool))) onTrouble();

@@ -12,6 +12,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { endRefusedWaits } from '../holding/refused-logins.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -74,7 +75,7 @@ export class ClientList implements Service {
       if (failures === FAILURES_BEFORE_WARNING) log.warn(events.clientListError, { error }, text);
     };
     // A few failures are normal during a switchover, so do not warn at the first one.
-    const schedule = { interval, onError, reportFrom: FAILURES_BEFORE_WARNING };
+    const schedule = { interval: onBeat(interval), onError, reportFrom: FAILURES_BEFORE_WARNING };
     await periodically({ ...schedule, first: 'at once' }, signal, () =>
       this.#update(signal).finally(this.#options.logOut),
     );

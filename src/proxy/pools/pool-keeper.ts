@@ -14,6 +14,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface PoolKeeperOptions {
   readonly bouncer: Pick<Bouncer, 'name' | 'set'>;
@@ -56,7 +57,7 @@ export class PoolKeeper implements Service {
   async run(signal: AbortSignal): Promise<void> {
     const { isPaused, interval = proxyRounds.pools } = this.#options;
     let look = 0;
-    await periodically({ interval }, signal, async () => {
+    await periodically({ interval: onBeat(interval) }, signal, async () => {
       // `RouteApplier` reports a PgBouncer that does not answer.
       if (!isPaused()) await this.#look(look % LOOKS === 0, signal).catch(() => undefined);
       look += 1;

@@ -10,6 +10,7 @@ import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface PooledWatchOptions {
   /** One for each pooled PgBouncer. */
@@ -50,7 +51,7 @@ export class PooledWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { connections, isPaused, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval }, signal, async () => {
+    await periodically({ interval: onBeat(interval) }, signal, async () => {
       if (isPaused()) return;
       // `RouteApplier` reports a PgBouncer that does not answer.
       const servers = await Promise.all(connections.map((one) => this.#look(one, signal).catch(() => [])));

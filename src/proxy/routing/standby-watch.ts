@@ -1,5 +1,5 @@
 import type { Address } from '../../domain/address.js';
-import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { WatchedBouncer } from '../pools/shared-pools.js';
 import { events } from '../../domain/events.js';
 import type { HostAnswer } from '../../domain/cluster/host-probe.js';
 import type { Log } from '../../domain/log.js';
@@ -8,12 +8,13 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { RouteViews } from './route-views.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { onBeat } from '../../util/time/beat.js';
 
 export interface StandbyWatchOptions {
   readonly views: Pick<RouteViews, 'of' | 'unreachable'>;
   readonly primary: () => Address | undefined;
   /** Every PgBouncer of this host that can have readers. */
-  readonly bouncers: readonly Bouncer[];
+  readonly bouncers: readonly WatchedBouncer[];
   readonly probe: (address: Address, signal: AbortSignal) => Promise<HostAnswer>;
   /** Closes this host's connections to a standby. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
@@ -38,7 +39,7 @@ export class StandbyWatch implements Service {
 
   async run(signal: AbortSignal): Promise<void> {
     const { views, primary, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval }, signal, async () => {
+    await periodically({ interval: onBeat(interval) }, signal, async () => {
       const host = primary();
       if (host === undefined) return;
       const others = views.of(host).members.flatMap(({ address }) => (address === host ? [] : [address]));
@@ -50,14 +51,14 @@ export class StandbyWatch implements Service {
   }
 
   async #hasReaders(standbys: readonly string[], signal: AbortSignal): Promise<boolean> {
-    const hasReaders = async (bouncer: Bouncer): Promise<boolean> => {
-      const databases = (await bouncer.databases(signal))
-        .filter(({ host }) => host?.split(',').some((one) => standbys.includes(one)))
-        .map(({ name }) => name);
-      if (databases.length === 0) return false;
-      return (await bouncer.pools(signal)).some(
-        ({ database, servers, clientsWaiting }) =>
-          databases.includes(database) && servers + clientsWaiting > 0,
+    const hasReaders = async (bouncer: WatchedBouncer): Promise<boolean> => {
+      const pools = (await bouncer.pools(signal)).filter(
+        ({ servers, clientsWaiting }) => servers + clientsWaiting > 0,
+      );
+      if (pools.length === 0) return false;
+      const used = new Set(pools.map(({ database }) => database));
+      return (await bouncer.databases(signal)).some(
+        ({ name, host }) => used.has(name) && host?.split(',').some((one) => standbys.includes(one)) === true,
       );
     };
     // Other parts of the proxy report a PgBouncer that does not answer.

@@ -12,6 +12,7 @@ import { authorityEnd } from './chains.js';
 import { LARGE_FILE, readUserBytes } from '../files/user-file.js';
 import { untilChanged } from '../tasks/remembered.js';
 import { commonRounds } from '../tasks/rounds.js';
+import { onBeat } from '../time/beat.js';
 
 /** The contents of the PEM files: the trusted CA, pgcm's own certificate, and its private key. */
 export interface Pem {
@@ -87,7 +88,7 @@ export class Certificates implements Pem, Service {
     const text = 'the new certificate files cannot be used. pgcm continues with the old certificates';
     const onError = (error: string): void =>
       this.#log.warn(events.certificatesError, { option: this.name, error }, text);
-    await periodically({ interval: this.#interval, onError }, signal, async () => {
+    await periodically({ interval: onBeat(this.#interval), onError }, signal, async () => {
       const pem = pemOf(this.#paths, await readFiles(this.#paths, signal));
       if (isSame(pem, this.current.value)) return;
       this.current.set(pem);

@@ -16,7 +16,7 @@ export function simulateGlobals(world: World): () => void {
   for (const stream of [process.stdout, process.stderr]) stream.setMaxListeners(stream.getMaxListeners());
   const undo = [
     replace(globalThis, { ...timersOf(world), Date: dateOf(world) }),
-    replace(performance, { now: () => world.now }),
+    replace(performance, { now: () => world.now + world.current.clockLead }),
     replace(AbortSignal, { timeout: (ms: number) => timeoutSignal(ms) }),
     replace(timers, {
       setImmediate: () => world.current.sleep(0),

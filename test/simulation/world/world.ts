@@ -66,6 +66,8 @@ export class Process {
   state: 'running' | 'frozen' | 'dead' = 'running';
   /** When the process was started, or last thawed. */
   runningSince: number;
+  /** As in reality, a second of its monotonic clock begins at its start. Otherwise all hosts would have one beat. */
+  readonly clockLead: number;
   #overdue: Timer[] = [];
   #unread: Timer[] = [];
 
@@ -74,6 +76,7 @@ export class Process {
     this.host = host;
     this.name = name;
     this.runningSince = world.now;
+    this.clockLead = 1_000 - (world.now % 1_000);
     host.processes.add(this);
   }
 

@@ -6,6 +6,7 @@ import { patientTimer } from '../../../util/time/patience.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { EtcdCaller, Limits, EtcdConnection } from './member.js';
 import { commonRounds } from '../../../util/tasks/rounds.js';
+import { untilBeat } from '../../../util/time/beat.js';
 
 export interface WatchRequest {
   readonly key: Buffer;
@@ -226,7 +227,7 @@ class Heartbeat {
   }
 
   #probe(): void {
-    this.#next = setTimeout(() => this.#probe(), commonRounds.etcdWatch);
+    this.#next = setTimeout(() => this.#probe(), untilBeat(commonRounds.etcdWatch));
     this.#ask();
     if (this.#support.answers === 'never' || this.#cancelTimeout !== undefined) return;
     this.#cancelTimeout = patientTimer(TIMEOUT, () => {

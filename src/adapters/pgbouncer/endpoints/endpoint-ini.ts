@@ -16,6 +16,7 @@ import type { PgBouncerIni } from '../pgbouncer-ini.js';
 import { linesOf, ownPlaces, withSettings, type BouncerSettings } from './derive.js';
 import { untilChanged } from '../../../util/tasks/remembered.js';
 import { proxyRounds } from '../../../util/tasks/rounds.js';
+import { nextBeat } from '../../../util/time/beat.js';
 
 export interface Derivation {
   /** The text of pgbouncer.ini. */
@@ -57,7 +58,7 @@ export class EndpointIni implements EndpointConfig {
   readonly #writer: IniWriter;
   #text: string | undefined;
   #local: BouncerSettings = {};
-  #lookedAt: Milliseconds | undefined;
+  #lookAt: Milliseconds | undefined;
   /** The local settings, as JSON, that PgBouncer is known to accept. */
   #accepted = '{}';
 
@@ -70,13 +71,13 @@ export class EndpointIni implements EndpointConfig {
   }
 
   async isCurrent(view: RouteView, signal: AbortSignal): Promise<boolean> {
-    if (this.#lookedAt === undefined || monotonic() - this.#lookedAt >= proxyRounds.localSettings)
+    if (this.#lookAt === undefined || monotonic() >= this.#lookAt)
       await this.#writer.refresh(() => this.#look(signal));
     return this.#text === this.#derive(view).ini;
   }
 
   async write(view: RouteView, signal: AbortSignal): Promise<Pick<WrittenConfig, 'outcome' | 'leads'>> {
-    if (this.#lookedAt === undefined) await this.#look(signal).catch(() => undefined);
+    if (this.#lookAt === undefined) await this.#look(signal).catch(() => undefined);
     const { ini, address } = this.#derive(view);
     this.#text = undefined;
     const outcome = await this.#writer.write(ini, signal);
@@ -113,7 +114,7 @@ export class EndpointIni implements EndpointConfig {
     }
     if (dialect !== undefined) this.#accepted = JSON.stringify(local);
     this.#local = local;
-    this.#lookedAt = monotonic();
+    this.#lookAt = nextBeat(proxyRounds.localSettings);
   }
 }
 

@@ -15,6 +15,7 @@ import { discardAbandoned } from './spool-histories.js';
 import { WalRoom } from '../wal/wal-room.js';
 import { WalSpool } from './wal-spool.js';
 import { superviseRounds } from '../../../util/tasks/rounds.js';
+import { untilBeat } from '../../../util/time/beat.js';
 
 type Standing = () => ArchiveStanding | undefined;
 
@@ -132,7 +133,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
     const onError = (error: string): void =>
       this.#log.warn(events.postgresWarning, { error }, `pgcm could not ${what}, and keeps trying`);
     // A single failure is normal: PostgreSQL may have just been stopped.
-    const schedule = { interval: () => pause, onError, reportFrom: 2, backoff: RETRY };
+    const schedule = { interval: () => untilBeat(pause), onError, reportFrom: 2, backoff: RETRY };
     await periodically(schedule, signal, async () => (pause = (await task()) ? 0 : interval));
   }
 }

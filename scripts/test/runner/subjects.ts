@@ -38,7 +38,7 @@ export const subjects: readonly Subject[] = [
     [
       'native|native-(hazards|logins|lost-slot|rebuild|network|serving|settings|starting|twin|without-etcd)',
       'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|dependencies',
-      'diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
+      'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),
     postgres('server data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/'),

@@ -105,6 +105,27 @@ describe('the step `lock`', () => {
     });
   }
 
+  it('has the members rehearse while it waits for a proxy', async () => {
+    stage.proxyFailures = () => [];
+    stage.join('app01');
+    await stage.afterCheck();
+    const order: string[] = [];
+    const write = stage.requests.write.bind(stage.requests);
+    stage.requests.write = async (...request) => {
+      await new Promise((resolve) => setTimeout(resolve, 500));
+      order.push('proxy');
+      return write(...request);
+    };
+    stage.nodeFailures = (name) => {
+      order.push(name);
+      return [];
+    };
+    stage.proxyFailures = () => [{ part: 'clients', member: 'pg02', about: '', why: 'closed' }];
+    await stage.outcome(lock);
+    assert.deepEqual(order.slice(0, 4), [...stage.names, 'proxy']);
+    assert.ok(stage.state.findings.some(({ text }) => text.includes('closed')));
+  });
+
   it('has more time to unlock with slow disks', () => {
     leaveAtDefault('etcd-timeout');
     stage.state.pace = { flush: 20, slowest: 'pg01', checkpoint: 0 };

@@ -8,6 +8,7 @@ import { unloggedFindings } from '../../checks/findings/losses.js';
 import { chooseTarget } from '../../checks/findings/standbys.js';
 import {
   addressOf,
+  ask,
   askPatiently,
   observe,
   primaryNode,
@@ -35,18 +36,20 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
  * Reads the state of the cluster once. Sets `context.facts` (that state), `context.findings` (any problems), and
  * `context.plan` (the old and the new primary).
  * @param rehearsalAge see `Timeouts`
+ * @param atProxies runs meanwhile. The state of the proxies is read after it
  * @returns the findings that block the switchover
  */
 export async function examine(
   context: SwitchoverContext,
   signal: AbortSignal,
   rehearsalAge?: Milliseconds,
+  atProxies?: () => Promise<unknown>,
 ): Promise<readonly Finding[]> {
   const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
   const { probeHost: probe, ofCaller = [] } = context;
   if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
   const lookout = probe && { probe, known: context.facts?.absent ?? [] };
-  context.facts = await observe(
+  const observing = observe(
     { apis, routes, topology, proxies, history, lockView, coordination, alarms, lookout },
     {
       etcd: options.etcdTimeout,
@@ -57,6 +60,11 @@ export async function examine(
     },
     signal,
   );
+  const listing = atProxies?.().then(() =>
+    ask((on) => proxies.list(on), 'etcd', options.etcdTimeout, signal),
+  );
+  const [facts, listed] = await Promise.all([observing, listing]);
+  context.facts = { ...facts, proxies: listed ?? facts.proxies };
   context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
   context.plan = planFrom(context);
   const primary = context.plan && primaryNode(context.facts);
@@ -127,18 +135,22 @@ export function settleTimeout(options: SwitchoverOptions): Milliseconds {
 /**
  * Examines the cluster repeatedly until no finding blocks the switchover. Gives up if a blocking finding cannot
  * disappear by itself, or has not disappeared in time.
+ * @param atProxies runs beside the first examination
  * @returns the findings that still block the switchover
  */
 export async function examineUntilSettled(
   context: SwitchoverContext,
   signal: AbortSignal,
+  atProxies?: () => Promise<unknown>,
 ): Promise<readonly Finding[]> {
-  const startedAt = monotonic();
+  let startedAt = monotonic();
+  // The wait for the proxies must not use up the patience with a finding.
+  const first = atProxies && (() => atProxies().then(() => (startedAt = monotonic())));
   let logged = '';
-  for (;;) {
+  for (let meanwhile = first; ; meanwhile = undefined) {
     // Only the rehearsal under the lock counts, because only then do the proxies repeat theirs.
     const isLocked = context.held !== undefined;
-    const found = await examine(context, signal, isLocked ? 0 : undefined);
+    const found = await examine(context, signal, isLocked ? 0 : undefined, meanwhile);
     const refusals = found.filter(({ kind }) => isLocked || !rehearsalKinds.has(kind));
     if (refusals.length === 0) return refusals;
     const waited = monotonic() - startedAt;

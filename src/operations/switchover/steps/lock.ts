@@ -98,8 +98,8 @@ function stopWhenLost({ log, stop }: SwitchoverContext, { lost }: HeldLock): voi
 /** Checks the cluster again, because another switchover may have changed it while we waited for the lock. */
 async function examineAgain(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   const before = context.plan;
-  if (context.options.isOutage !== true) await rehearseAtProxies(context, signal);
-  requireNone(await examineUntilSettled(context, signal));
+  const atProxies = context.options.isOutage === true ? undefined : () => rehearseAtProxies(context, signal);
+  requireNone(await examineUntilSettled(context, signal, atProxies));
   const now = context.plan;
   if (before === undefined || before.primary === now?.primary) return;
   throw new PgcmError(

@@ -1,3 +1,5 @@
+import { spawn } from 'node:child_process';
+import type { Writable } from 'node:stream';
 import { PgcmError } from '../domain/errors.js';
 import { sleep, untilAborted } from './time/deadline.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -40,21 +42,26 @@ export function sdNotify(
   return {
     name: 'watchdog',
     async run(signal) {
-      const send = async (state: string, on: AbortSignal): Promise<void> => {
+      const send = async (state: string, on: AbortSignal): Promise<boolean> => {
         try {
           const { status, stderr } = await exec('systemd-notify', state.split(' '), { signal: on, timeout });
           if (status !== 0) throw new PgcmError('unavailable', `systemd-notify ${state}: ${stderr.trim()}`);
+          return true;
         } catch (error) {
           if (!on.aborted) onError(error);
+          return false;
         }
       };
       await Promise.race([ready, untilAborted(signal)]);
-      if (!signal.aborted) await send('READY=1', signal);
+      const isHeard = !signal.aborted && (await send('READY=1', signal));
+      const relay = isHeard && every !== undefined ? startRelay() : undefined;
       while (every !== undefined && (await sleep(every, signal)) === 'elapsed') {
         const why = stuck();
-        if (why === undefined)
-          await send(`WATCHDOG=1 WATCHDOG_USEC=${Math.round(1_000 * (3 * every + pause()))}`, signal);
-        else
+        const alive = `WATCHDOG=1 WATCHDOG_USEC=${Math.round(1_000 * (3 * every + pause()))}`;
+        if (why === undefined) {
+          if (relay?.writable === true) relay.write(`${alive}\n`);
+          else await send(alive, signal);
+        } else
           onError(
             new PgcmError(
               'internal',
@@ -62,10 +69,32 @@ export function sdNotify(
             ),
           );
       }
+      relay?.destroy();
       if (every === undefined) await untilAborted(signal);
       await send(goesOn ? 'WATCHDOG=1' : 'STOPPING=1', new AbortController().signal);
     },
   };
+}
+
+/** Passes each line to systemd. It sends nothing by itself, and ends with its input or at the first error. */
+const RELAY = String.raw`
+  use Socket;
+  my $to = pack_sockaddr_un($ENV{NOTIFY_SOCKET} =~ s/^@/\0/r);
+  $0 = 'pgcm-watchdog';
+  socket(my $socket, AF_UNIX, SOCK_DGRAM, 0) or exit 1;
+  send($socket, tr/ /\n/r, 0, $to) or exit 1 while <STDIN>;`;
+
+/**
+ * Saves the daemon a fork for each watchdog message. If perl is missing or ends, the stream is no longer writable, and
+ * at most one message is lost.
+ */
+function startRelay(): Writable | undefined {
+  try {
+    const child = spawn('perl', ['-e', RELAY], { stdio: ['pipe', 'ignore', 'ignore'], cwd: '/' });
+    return child.on('error', () => undefined).stdin.on('error', () => undefined);
+  } catch {
+    return undefined;
+  }
 }
 
 /**

@@ -37,7 +37,7 @@ export const subjects: readonly Subject[] = [
     'failover',
     [
       'native|native-(hazards|logins|lost-slot|rebuild|network|serving|settings|starting|twin|without-etcd)',
-      'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|dependencies',
+      'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),

@@ -60,11 +60,16 @@ export function parseCommandLine(args: readonly string[]): Invocation {
     .map((word) =>
       secrets.has(word)
         ? `unexpected argument ${NOT_SHOWN}`
-        : `${quote(word)}: unexpected argument${flags.has('lost') ? '. Separate the names after --lost with commas' : ''}`,
+        : `${quote(word)}: unexpected argument${adviceFor(topic, flags)}`,
     );
   const found = [...(problem === undefined ? [] : [problem]), ...problems, ...surplus];
   if (topic === 'version' && found.length === 0) return { kind: 'version' };
   return { kind: 'command', topic, flags, problems: found, ...(own.length > 0 && { words: own }) };
+}
+
+function adviceFor(topic: string | undefined, flags: ReadonlyMap<string, unknown>): string {
+  if (flags.has('lost')) return '. Separate the names after --lost with commas';
+  return topic === 'failover' && !flags.has('to') ? '. To choose the new primary, write: --to MEMBER' : '';
 }
 
 const NOT_SHOWN = '(not shown, because it may be part of a password)';

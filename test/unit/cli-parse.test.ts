@@ -60,6 +60,7 @@ describe('the command line', () => {
     assert.equal(parsed('--etcd-timeout 1s config --lock-timeout 1s show').topic, 'show-config');
     assert.equal(parsed('config list').topic, 'config');
     assert.deepEqual(problems('config', 'show', 'x'), ['"x": unexpected argument']);
+    assert.match(problems('switchover', 'pg03').join(), /"pg03": unexpected argument.* --to MEMBER/);
   });
 
   it('accepts all usual ways to ask for help and for the version', () => {

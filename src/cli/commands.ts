@@ -54,6 +54,15 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
+  listen: {
+    summary: 'show or change the addresses on which this host serves clients',
+    about: [
+      "Give IPv4 addresses, such as that of a container bridge, or '*' for all, or localhost for no others. The list replaces " +
+        'the previous one, and applies to all three endpoints and their health checks. An address need not exist yet.',
+      'Needs root. A change restarts the PgBouncers of this host, so their clients must reconnect once. You can repeat the command.',
+    ],
+    statuses: usual,
+  },
   vip: {
     summary: 'show, set or remove the virtual address of the cluster',
     about: [
@@ -140,7 +149,7 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     summary: 'move the primary away when its host shuts down',
     about: [
       'systemd runs this command at a shutdown, before anything of pgcm has stopped. Before a reboot, it first waits ' +
-        'until no other host of the cluster reboots.',
+        'until no other host of the cluster reboots. An application host only tells the cluster that it shuts down.',
     ],
     statuses: usual,
   },
@@ -374,6 +383,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   member: '[list | set MEMBER NAME=VALUE...]',
   restart: '[MEMBER...]',
   rebuild: 'MEMBER',
+  listen: '[ADDRESS...]',
   certificates: '[list | names NAME... | replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',

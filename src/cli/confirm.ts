@@ -46,3 +46,8 @@ export async function prompt(question: string, flag: string, { stderr, signal }:
     .finally(() => terminal.close());
   return typed.done === true ? '' : typed.value.trim();
 }
+
+/** For a question that a script need not answer. Undefined if nobody would see it, or could answer it. */
+export function askerOf(context: Dialogue): ((question: string) => Promise<string>) | undefined {
+  return context.stderr.isTerminal && stdin.isTTY ? (question) => prompt(question, '', context) : undefined;
+}

@@ -38,6 +38,7 @@ export const allCommands: Commands = {
   renew: () => import('./setup/renew.js'),
   certificates: () => import('./setup/certificates.js'),
   upkeep: () => import('./setup/upkeep.js'),
+  listen: () => import('./setup/listen.js'),
   'hand-over-port': () => import('./setup/hand-over-port.js'),
   'update-setup': () => import('./setup/update-setup.js'),
   'join-service': () => import('./setup/join-service.js'),

@@ -17,7 +17,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
     task: 'Add, update and remove hosts',
-    topics: ['init', 'token', 'join', 'update-setup', 'certificates', 'leave', 'remove'],
+    topics: ['init', 'token', 'join', 'listen', 'update-setup', 'certificates', 'leave', 'remove'],
   },
   { task: 'Come from another server or cluster manager', topics: ['import', 'move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },
@@ -126,6 +126,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     ],
     options: [],
   },
+  listen: { examples: ['pgcm listen', 'pgcm listen 172.17.0.1', 'pgcm listen localhost'], options: [] },
   vip: { examples: ['pgcm vip', 'pgcm vip 10.0.0.100', 'pgcm vip --remove'], options: ['remove'] },
   cleanup: { examples: ['pgcm cleanup', 'pgcm cleanup --forget-proxy app1'], options: ['forget-proxy'] },
   adopt: { examples: ['runuser -u postgres -- pgcm adopt pg02 --dry-run'], options: ['dry-run'] },
@@ -145,6 +146,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: [
       'existing',
       'replace-certificate',
+      'listen',
       'vip',
       'cluster',
       'member-name',
@@ -155,7 +157,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
   join: {
     examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
-    options: ['token', 'token-file', 'app', 'witness', 'member-name', 'member-address', 'dry-run'],
+    options: ['token', 'token-file', 'app', 'witness', 'listen', 'member-name', 'member-address', 'dry-run'],
   },
   'move-in': {
     examples: [

@@ -195,6 +195,15 @@ export function allowedBy(networks: readonly string[]): (address: string) => boo
   return (address) => list.check(address, familyOf(address));
 }
 
+/** An address for the clients of PgBouncer. */
+export function clientAddress(): Kind<string> {
+  return addressKind('ADDRESS', (value) => {
+    if (value === '*' || value === 'localhost') return undefined;
+    const reading = optionalIPv4().read(value);
+    return reading.ok ? undefined : `${reading.why}. For all addresses, use '*'`;
+  });
+}
+
 function familyOf(address: string): 'ipv4' | 'ipv6' {
   return isIPv6(address) ? 'ipv6' : 'ipv4';
 }

@@ -35,7 +35,9 @@ export function restartHosts(world: World, success: string): Next {
     orders: [order],
   } = operation;
   if (order !== undefined) {
-    const answer = hosts.find(({ name }) => name === from)?.answer;
+    const { answer, shutDown } = hosts.find(({ name }) => name === from) ?? {};
+    if (shutDown !== undefined)
+      return step('hosts', `${from} was shut down, and will start with the new code`);
     if (answer?.order !== order.id && waited < ANSWER_LIMIT)
       return wait(`${from} has restarted its services`);
     const problem =

@@ -36,15 +36,15 @@ export class ProxyAnswers {
 
   /** Whether every PgBouncer of this host points to the primary that is published in etcd. */
   primary(): HealthAnswer {
-    return this.#leads(MAX_STATE_AGE);
+    return this.leads(MAX_STATE_AGE);
   }
 
   /** Like `primary()`, but tolerates older poll results, up to OLDEST_CHECK_IF_READY. */
   ready(): HealthAnswer {
-    return this.#leads(OLDEST_CHECK_IF_READY);
+    return this.leads(OLDEST_CHECK_IF_READY);
   }
 
-  #leads(oldest: Milliseconds): HealthAnswer {
+  leads(oldest: Milliseconds): HealthAnswer {
     const { state, published, verified, verifiedAt } = this.#known.proxy;
     if (published === undefined)
       return no('this proxy has not read the address of the primary from etcd yet');

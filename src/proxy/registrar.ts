@@ -44,6 +44,7 @@ export interface RegistrarOptions {
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
   readonly importError?: (() => string) | undefined;
+  readonly publicAddresses?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -65,6 +66,7 @@ export class Registrar implements Service {
   readonly name = 'registrar';
   readonly #options: RegistrarOptions;
   readonly #inspections = new Latest<readonly InspectedBouncer[]>([]);
+  readonly #public = new Latest<readonly string[]>([]);
   #published: ProxyState | undefined;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
   readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
@@ -105,6 +107,8 @@ export class Registrar implements Service {
       this.#inspections.set(
         await Promise.all(bouncers.map((one) => inspectBouncer(one, follows, timeout, signal))),
       );
+      const found = works() ? await this.#options.publicAddresses?.(signal) : undefined;
+      if (found !== undefined && !isDeepStrictEqual(found, this.#public.value)) this.#public.set(found);
     });
   }
 
@@ -140,6 +144,7 @@ export class Registrar implements Service {
           ...(this.#options.shutOut ? [this.#options.shutOut] : []),
           hold,
           this.#inspections,
+          this.#public,
           ...endpoints,
           ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
             (latest) => latest !== undefined,
@@ -206,6 +211,7 @@ export class Registrar implements Service {
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
+      ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),

@@ -35,10 +35,13 @@ export async function ownAddress(towards: string = DEFAULT_ROUTE_TARGET): Promis
   );
 }
 
-/** The non-loopback IPv4 addresses of this host, without the virtual address of the cluster. */
-export function ownAddresses(vip = localVip()): readonly string[] {
-  return Object.values(networkInterfaces())
-    .flatMap((all) => all ?? [])
+/**
+ * The non-loopback IPv4 addresses of this host, without the virtual address of the cluster.
+ * @param ignored matches the names of interfaces to leave out
+ */
+export function ownAddresses(vip = localVip(), ignored?: RegExp): readonly string[] {
+  return Object.entries(networkInterfaces())
+    .flatMap(([device, all = []]) => (ignored?.test(device) === true ? [] : all))
     .filter(({ internal, family, address }) => !internal && family === 'IPv4' && address !== vip)
     .map(({ address }) => address);
 }

@@ -61,6 +61,8 @@ export const places = {
   proxyState: '/var/lib/pgcm-proxy',
   etcdData: '/var/lib/pgcm-etcd',
   tokens: '/var/lib/pgcm-join',
+  /** Exists while PgBouncer listens on single addresses. */
+  listenSysctl: '/etc/sysctl.d/60-pgcm-listen.conf',
   bouncer: '/etc/pgbouncer',
   bouncerTemplate: '/etc/pgbouncer/pgbouncer.ini.template',
   bouncerUsers: '/etc/pgbouncer/userlist.txt',
@@ -81,4 +83,5 @@ export const ports = {
   etcdMembers: 2380,
   api: 8080,
   join: 8631,
+  endpointChecks: 8634,
 } as const;

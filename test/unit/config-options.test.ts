@@ -109,6 +109,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   restart: 'true',
   member: 'pg02',
   vip: '10.0.0.100',
+  listen: '172.17.0.1',
   'vip-address': '10.0.0.101',
   remove: 'true',
   'ca-cert': '/etc/ca.crt',

@@ -35,6 +35,7 @@ describe('the roles in etcd', () => {
       'join-service',
       'stop-postgres',
       'vip',
+      'listen',
       'recover-data',
       'salvage',
       'rejoin',

@@ -66,13 +66,15 @@ export const subjects: readonly Subject[] = [
   subject(
     'clients',
     [
-      'drivers|endpoints-installed|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
+      'containers|drivers|endpoints-installed|hold|hold-timeout|outputs|app-namespace|native-readers|haproxy|reuseport|read-only(-endpoint)?',
       'pgbouncer-(?!backport).*|client-rules|console-users|password-change|pool-limit|route-probe|session-.*|template-defaults',
     ],
     src(
       'proxy/ daemons/proxy/ domain/routing/ adapters/pgbouncer/ adapters/templates/ member/act/reader-drain',
     ),
-    src('member/publish/ setup/programs/bouncer setup/programs/endpoints'),
+    src(
+      'member/publish/ setup/programs/bouncer setup/programs/endpoints setup/programs/listen cli/setup/listen',
+    ),
     [
       'templates/pgbouncer',
       'templates/haproxy',

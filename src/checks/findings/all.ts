@@ -10,6 +10,7 @@ import {
   closedSessionFindings,
   needsSessionFindings,
   oldBouncerFindings,
+  publicEndpointFindings,
 } from './endpoints.js';
 import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './losses.js';
 import {
@@ -145,6 +146,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...proxies.map(({ kind, subject, text, wayOut }) => finding(kind, `proxy ${subject}`, text, wayOut)),
     ...brokenEndpointFindings(facts),
     ...fullEndpointFindings(facts),
+    ...publicEndpointFindings(facts),
     ...poolFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),

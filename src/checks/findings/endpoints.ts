@@ -51,6 +51,15 @@ export function fullEndpointFindings(facts: Facts): readonly Finding[] {
   );
 }
 
+export function publicEndpointFindings(facts: Facts): readonly Finding[] {
+  const open = proxiesOf(facts).flatMap(({ id, publicAddresses = [] }) =>
+    publicAddresses.map((one) => `${one} on ${id}`),
+  );
+  if (open.length === 0) return [];
+  const wayOut = 'unless a firewall protects its ports, run there: pgcm listen PRIVATE_ADDRESS';
+  return [notice('public-endpoint', '', `PgBouncer listens on a public address: ${some(open)}`, wayOut)];
+}
+
 export function oldBouncerFindings(facts: Facts): readonly Finding[] {
   const old = proxiesOf(facts).filter(({ preparesStatements }) => preparesStatements === false);
   if (old.length === 0) return [];

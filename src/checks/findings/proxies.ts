@@ -1,4 +1,5 @@
 import type { BouncerInspection } from '../../domain/checks/inspection.js';
+import { isLeftOut, type CaChange, type HostReport } from '../../domain/operations/upkeep.js';
 import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
@@ -120,6 +121,8 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
   const alone = new Set(nodesWithoutProxy(facts).map(({ subject }) => shortName(subject)));
   const unexplained = vanishedProxies(facts).filter((proxy) => !isOnLostHost(proxy, facts));
   return unexplained.map(({ id, host, since }) => {
+    const report = (facts.hosts && valueOf(facts.hosts))?.find(({ shutDown }) => shutDown?.proxy === id);
+    if (report !== undefined) return hostOff(id, report, valueOf(facts.coordination)?.caChange);
     const what = `this proxy on ${host || 'an unknown host'} is not registered now; it last registered at ${since || 'an unknown time'}`;
     if (host === '' || !alone.has(shortName(host))) {
       const text = `${what}; a switchover would not pause the clients of this proxy's PgBouncer`;
@@ -134,6 +137,19 @@ export function vanishedFindings(facts: Facts): readonly Finding[] {
     const wayOut = `start this proxy; if you now use another program to configure this PgBouncer, run: pgcm cleanup --forget-proxy ${id}`;
     return finding('vanished-proxy', id, text, wayOut);
   });
+}
+
+function hostOff(proxy: string, report: HostReport, change: CaChange | undefined): Finding {
+  const wayOut =
+    change !== undefined && change.phase !== 'trust' && isLeftOut(change, report)
+      ? 'it has missed the new CA, and must join again: see docs/certificates.md'
+      : `if it is gone for good, run: pgcm remove ${proxy}`;
+  return notice(
+    'app-host-off',
+    proxy,
+    `this application host was shut down at ${report.shutDown?.at}`,
+    wayOut,
+  );
 }
 
 export function vanishedProxies({ proxies, seen }: Facts): readonly SeenProxy[] {

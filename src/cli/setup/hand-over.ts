@@ -1,4 +1,9 @@
+import { hostname } from 'node:os';
 import type { Coordination } from '../../domain/cluster/coordination.js';
+import { afterShutdown } from '../../domain/operations/upkeep.js';
+import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
+import { commonNameOf } from '../../setup/certificates/certificates.js';
+import { isAppIdentity, reportName } from '../../setup/join/app-names.js';
 import { describeError } from '../../domain/errors.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -36,6 +41,18 @@ function candidates({ reports, spec }: Coordination, primary: string): readonly 
     .map(({ name }) => name);
 }
 
+async function reportShutdown(
+  reports: EtcdHostReports,
+  name: string,
+  proxy: string,
+  signal: AbortSignal,
+): Promise<string> {
+  const report = await reports.read(name, signal);
+  if (report === undefined) return `the cluster has no report from ${name}`;
+  await reports.put(afterShutdown(report, { at: new Date().toISOString(), proxy }), signal);
+  return `the cluster knows that ${name} shuts down`;
+}
+
 export const run: Command<'hand-over'> = async ({ config, log, signal, stdout }) => {
   const say = (text: string): number => {
     stdout.write(`${text}\n`);
@@ -47,9 +64,19 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   // A new host may have its name.
   if ((await installedLoss(log)) !== undefined) return say('the cluster was recovered without this host');
   const etcd = await openEtcd(config, log);
+  const system = new System(signal);
+  const cert = await system.read(places.cert);
+  if (cert !== undefined && isAppIdentity(commonNameOf(cert))) {
+    const proxy = config['proxy-id'] || hostname();
+    return say(
+      await reportShutdown(new EtcdHostReports(etcd), reportName(commonNameOf(cert)), proxy, signal).finally(
+        () => etcd.close(),
+      ),
+    );
+  }
   const masterKey = config['etcd-postgres-master-key'];
   // The reboot goes on in any case.
-  if (await takesTurns(new System(signal)))
+  if (await takesTurns(system))
     await takeTurnToReboot({ name, etcd, masterKey, say, signal }, TURN_WAIT).catch((error: unknown) =>
       say(describeError(error)),
     );

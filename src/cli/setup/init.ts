@@ -1,4 +1,8 @@
 import { loadConfig } from '../../config/load.js';
+import { covers } from '../../adapters/pgbouncer/listen-addr.js';
+import { chooseAddress } from '../../setup/init/address-choice.js';
+import { askerOf } from '../confirm.js';
+import { describeListening, listenOption } from './listen.js';
 import { options, type ConfigOf } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
@@ -33,11 +37,19 @@ export const run: Command<'init'> = async (context) => {
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
-  const host = await thisHost(config);
+  const found = await thisHost(config);
+  const { host, warning } =
+    config['member-address'] === ''
+      ? await chooseAddress(found, askerOf(context))
+      : { host: found, warning: '' };
+  context.stderr.write(warning);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
   const backup = await fromBackup(config, stdout);
-  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup };
+  const addresses =
+    config.listen.length > 0 && config.vip !== '' ? [...config.listen, config.vip] : config.listen;
+  const listen = listenOption(addresses, system, signal);
+  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup, listen };
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
@@ -69,11 +81,13 @@ export const run: Command<'init'> = async (context) => {
       etcdFlags(given.externalEtcd?.settings ?? {}),
     );
   const tokens = { database: await inviteOne('database'), app: await inviteOne('app') };
+  const reached =
+    listen === undefined || covers(addresses.join(), host.address) ? host.address : addresses[0];
   const connect =
     (await readSecrets(system))?.takeover?.createsApp === false
-      ? `Connect:           host ${host.address}, port 6432, with your own roles and passwords`
+      ? `Connect:           host ${reached}, port 6432, with your own roles and passwords`
       : `Connect:           psql '${connectionString('localhost')}'
-Other clients:     host ${host.address}, port 6432. The password of the role "app" is in ${places.appPassfile}`;
+Other clients:     host ${reached}, port 6432. The password of the role "app" is in ${places.appPassfile}`;
   stdout.write(`
 The cluster is up. Add two more hosts, so that it survives the loss of a host. On each new host, install pgcm and run:
   ${tokens.database.command}
@@ -88,7 +102,7 @@ ${connect}
 Show the cluster:  pgcm status
 Move the primary:  pgcm failover
 
-${await howToConnect(system, signal)}${warnings}`);
+${await howToConnect(system, signal)}${listen ? `\n${await describeListening(system, signal)}` : ''}${warnings}`);
   printResult(context, { result: 'done', ...host, kind: 'database' }, steps, tokens);
   return 0;
 };

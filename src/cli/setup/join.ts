@@ -1,5 +1,6 @@
 import { lookup } from 'node:dns/promises';
 import { PgcmError } from '../../domain/errors.js';
+import { describeListening, listenOption } from './listen.js';
 import { silentLog } from '../../domain/log.js';
 import { connectionString } from '../../setup/programs/database-host.js';
 import { requirePackage } from '../../setup/installation.js';
@@ -22,6 +23,8 @@ export const run: Command<'join'> = async (context) => {
   requireRoot('join');
   const { via, app, witness, token } = config;
   if (app && witness) throw new PgcmError('usage', 'a host is either an application host or a witness');
+  if (witness && config.listen.length > 0)
+    throw new PgcmError('usage', 'a witness serves no clients. Leave out --listen');
   if (via === '' || token === '') {
     const what = via === '' ? 'the name of a database host' : 'the token';
     const advice = 'Run `pgcm token` on a database host. It prints the whole command';
@@ -57,7 +60,8 @@ export const run: Command<'join'> = async (context) => {
   stdout.write(
     await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness }),
   );
-  const given = { via, token: parseToken(token), host, system, signal, ...access };
+  const listen = listenOption(config.listen, system, signal);
+  const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';
   const steps = app
@@ -91,6 +95,7 @@ ${survival}
 `);
   }
   stdout.write(`\n${await howToConnect(system, signal)}`);
+  if (listen !== undefined) stdout.write(`\n${await describeListening(system, signal)}`);
   printResult(context, { result: 'done', ...host, kind }, steps);
   return 0;
 };

@@ -35,6 +35,7 @@ export const commandNames = [
   'show-uri',
   'cluster-config',
   'vip',
+  'listen',
   'leave',
   'remove',
   'renew',
@@ -49,7 +50,11 @@ export const commandNames = [
 
 export const usingEtcd = commandNames.filter(
   (name) =>
-    name !== 'token' && name !== 'update-setup' && name !== 'stop-postgres' && name !== 'hand-over-port',
+    name !== 'token' &&
+    name !== 'listen' &&
+    name !== 'update-setup' &&
+    name !== 'stop-postgres' &&
+    name !== 'hand-over-port',
 );
 
 export type CommandName = (typeof commandNames)[number];

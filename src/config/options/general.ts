@@ -1,5 +1,5 @@
-import { boolean, choice, integer, path, secret } from '../kinds.js';
-import { hostText, optionalIPv4 } from '../network-kinds.js';
+import { boolean, choice, integer, list, path, secret } from '../kinds.js';
+import { clientAddress, hostText, optionalIPv4 } from '../network-kinds.js';
 import { commandNames, looking } from './commands.js';
 import { option, pemFile, passwordFile } from './declare.js';
 
@@ -89,6 +89,16 @@ export const generalOptions = {
     explain:
       'Takes this host back only if the way back begins on another one. `pgcm move-in` runs this in the background until ' +
       'a standby has joined.',
+  }),
+  listen: option({
+    kind: list(clientAddress(), { distinct: true, empty: 'allowed' }),
+    default: [],
+    commands: ['init', 'join', 'proxy'],
+    explain:
+      'The IPv4 addresses on which this host serves clients besides localhost, or * for all. They need not exist yet. ' +
+      'Without this, a database host serves all addresses, and an application host only localhost. pgcm proxy answers ' +
+      'the health checks of a load balancer there, on port 8634. Editing the file moves only these checks. To move ' +
+      'PgBouncer too, run: pgcm listen ADDRESS.',
   }),
   vip: option({
     kind: optionalIPv4(),

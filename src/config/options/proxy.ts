@@ -7,7 +7,7 @@ export const proxyOptions = {
   'proxy-id': option({
     kind: text({ empty: 'allowed' }),
     default: '',
-    commands: ['proxy'],
+    commands: ['proxy', 'hand-over'],
     explain:
       'The name of this proxy in etcd. The name must be unique and stay the same after a restart. Defaults ' +
       'to the host name.',

@@ -1,4 +1,6 @@
 import type { Address } from '../../domain/address.js';
+import { endpointChecks, type EndpointChecks } from '../../proxy/endpoints/endpoint-checks.js';
+import { ProxyAnswers } from '../../proxy/proxy-answers.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { BouncerConfig } from '../../domain/routing/bouncer-config.js';
 import type { ServerConnections } from '../../domain/routing/endpoints.js';
@@ -58,6 +60,10 @@ export interface ProxyParts {
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
   readonly trials?: ProxyTrials;
+  readonly publicAddresses?: (
+    bouncers: readonly Bouncer[],
+    signal: AbortSignal,
+  ) => Promise<readonly string[]>;
   readonly hold: HoldParts;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
@@ -92,6 +98,8 @@ export interface ProxyDaemon {
   readonly proxy: RouteApplier;
   readonly pauses: PauseManager;
   readonly hold: HoldWatch;
+  readonly answers: ProxyAnswers;
+  readonly checks: EndpointChecks;
   readonly outputs: readonly Latest<OutputState>[];
   readonly rehearsal: Latest<ProxyRehearsal> | undefined;
   readonly topology: TopologyFeed['latest'];
@@ -259,7 +267,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       viewOf: (host) => views.of(host),
       isPaused: () => pauses.paused,
     });
-  const { identity, registration } = parts;
+  const { identity, registration, publicAddresses } = parts;
   const registrar = new Registrar({
     registration,
     identity,
@@ -271,7 +279,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     hold: hold.state,
     bouncers,
     follows,
-    endpoints: others.states,
+    endpoints: others.appliers.map(({ state }) => state),
+    publicAddresses: publicAddresses && ((on) => publicAddresses(all, on)),
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
     shutOut: clients?.shutOut,
@@ -285,6 +294,17 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pauses,
     primary,
     timeout: HEALTH_TIMEOUT,
+  });
+  const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
+  const checks = endpointChecks({
+    pooled: (oldest) => answers.leads(oldest),
+    appliers: others.appliers,
+    primary: () => proxy.published?.address,
+    replicas: () =>
+      proxy.published ? views.of(proxy.published.address).replicas.map(({ address }) => address) : [],
+    hold: hold.state,
+    pausing: pauses.pausing,
+    outage: outage.isOn,
   });
   const holding = parts.hold.timeout === 0 ? [] : [hold, overdue, trouble];
   const outputs = parts.outputs.map(
@@ -310,6 +330,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ...(rehearsal ? [rehearsal] : []),
     ],
     control,
+    answers,
+    checks,
     proxy,
     pauses,
     hold,

@@ -4,11 +4,10 @@ import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { pauseMetrics } from '../../adapters/pgbouncer/pausing/metrics.js';
 import type { ProxyDaemon } from './daemon.js';
 import { proxyMetrics, type ProxyMetricsSources } from '../../proxy/metrics.js';
-import { ProxyAnswers } from '../../proxy/proxy-answers.js';
 import type { RouteApplier } from '../../proxy/routing/route-applier.js';
 import type { Certificates } from '../../util/crypto/certificates.js';
 import type { Vitals } from '../../util/tasks/vitals.js';
-import type { HttpServer } from '../../adapters/telemetry/http-server.js';
+import type { HttpServer, Page } from '../../adapters/telemetry/http-server.js';
 import { healthPage } from '../../adapters/telemetry/pages.js';
 import {
   authorityMetric,
@@ -22,6 +21,7 @@ export interface ProxyHttpParts {
   /** The value of the option http-address. */
   readonly address: string;
   readonly daemon: ProxyDaemon;
+  readonly pages: ReadonlyMap<string, Page>;
   readonly etcd: Pick<Etcd, 'heardAt'>;
   readonly vitals: Vitals;
   readonly version: string;
@@ -32,15 +32,14 @@ export interface ProxyHttpParts {
 /** Creates the HTTP server of a proxy. Returns undefined if the option `http-address` is set to `off`. */
 export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { address, daemon, etcd, vitals, version, log } = parts;
-  const { proxy, pauses, hold, outputs, rehearsal } = daemon;
-  const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
+  const { proxy, pauses, hold, outputs, rehearsal, answers } = daemon;
   return httpEndpoint({
     daemon: 'proxy',
     address,
     vitals,
     log,
     ready: () => answers.ready(),
-    pages: [['/primary', healthPage(() => answers.primary())]],
+    pages: [['/primary', healthPage(() => answers.primary())], ...parts.pages],
     metrics: proxyMetricsOf({
       version,
       certificates: parts.certificates,

@@ -23,6 +23,8 @@ import { consoleUsersOf } from './console-users.js';
 import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
+import { checkServers, endpointPages } from './load-balancer.js';
+import { publicAddressesOf } from '../../adapters/pgbouncer/listen-addr.js';
 import { copyRules } from './rules.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
@@ -68,6 +70,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     clients: clientList(config, toPostgres),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
+    publicAddresses: publicAddressesOf,
     cut: cutter(config, log),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
@@ -76,7 +79,10 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     access: {},
     log,
   });
+  const pages = endpointPages(daemon.checks);
+  const servers = [socket, ...checkServers(config.listen, pages, log)];
   const http = proxyHttp({
+    pages,
     address: config['http-address'],
     daemon,
     etcd,
@@ -93,7 +99,17 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   try {
     const lookout = notices && (await proxyLookout(etcd, notices, daemon.topology, etcdTls));
     return await runDaemon(
-      [...daemon.services, ...staged.services, abilities, choosing, lookout, socket, http, watchdog, etcdTls],
+      [
+        ...daemon.services,
+        ...staged.services,
+        abilities,
+        choosing,
+        lookout,
+        ...servers,
+        http,
+        watchdog,
+        etcdTls,
+      ],
       log,
       signal,
     );

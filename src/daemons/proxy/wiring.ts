@@ -29,6 +29,7 @@ type PassedOn =
   | 'endpoints'
   | 'trials'
   | 'detours'
+  | 'publicAddresses'
   | 'outputs'
   | 'clients'
   | 'log';

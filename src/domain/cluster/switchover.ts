@@ -133,6 +133,8 @@ export interface ProxyState {
   readonly mostPooled?: number | undefined;
   /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
   readonly shutOut?: readonly ShutOut[] | undefined;
+  /** The public addresses on which an endpoint listens. */
+  readonly publicAddresses?: readonly string[] | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
   /** Older versions do not rehearse. */

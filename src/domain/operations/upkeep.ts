@@ -25,6 +25,8 @@ export interface HostReport {
   readonly versions?: ProgramVersions | undefined;
   /** The last order that the host has carried out, and why that has failed, or ''. */
   readonly answer?: { readonly order: string; readonly problem: string } | undefined;
+  /** Set by an application host when it shuts down. Its first report after the boot clears this. */
+  readonly shutDown?: { readonly at: string; readonly proxy: string } | undefined;
   /** The last `stageOf` that the host has reached. */
   readonly stage: string;
   /** Why the host does not reach the next stage, or ''. */
@@ -66,6 +68,8 @@ export interface CaChange {
   readonly bridge: string;
   /** The IDs of the lost hosts that an administrator has given up with --force. */
   readonly givenUp?: readonly string[] | undefined;
+  /** The application hosts that were shut down when the replacement began. */
+  readonly leftOut?: readonly string[] | undefined;
 }
 
 /**
@@ -87,7 +91,20 @@ export function awaited(
   hosts: readonly string[],
   reports: readonly HostReport[],
 ): readonly string[] {
-  return hosts.filter((host) => reports.find(({ name }) => name === host)?.stage !== stageOf(change));
+  return hosts.filter((host) => {
+    const report = reports.find(({ name }) => name === host);
+    return report === undefined || (report.stage !== stageOf(change) && !isLeftOut(change, report));
+  });
+}
+
+/** A host that has returned in time takes part, and a later reboot does not change that. */
+export function isLeftOut({ id, leftOut = [] }: CaChange, { name, shutDown, stage }: HostReport): boolean {
+  return shutDown !== undefined && leftOut.includes(name) && !stage.startsWith(`${id} `);
+}
+
+/** A host that is off uses no certificate, and will start with the new code. */
+export function afterShutdown(report: HostReport, shutDown: HostReport['shutDown']): HostReport {
+  return { ...report, shutDown, old: [], certificates: [] };
 }
 
 /** The change in its next phase. */

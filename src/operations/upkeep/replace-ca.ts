@@ -81,12 +81,17 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
         'refused',
         `every host must take part, but there is no report from ${silent.join(', ')}. Upgrade pgcm there, and run there: systemctl start pgcm-upkeep. If a host is gone, run: pgcm remove NODE`,
       );
+    const leftOut = reports.flatMap(({ name, shutDown }) => (shutDown && hosts.includes(name) ? name : []));
     const kept = reports
       .filter(({ certificates }) => certificates.some(({ kind }) => kind === 'server'))
       .map(({ name }) => name);
     say(
-      `pgcm ${isDryRun ? 'would replace' : 'replaces'} the CA on ${hosts.join(', ')}. It restarts etcd, one host at a time, and its own services. Clients notice nothing. It waits for a host that is off.`,
+      `pgcm ${isDryRun ? 'would replace' : 'replaces'} the CA on ${hosts.filter((host) => !leftOut.includes(host)).join(', ')}. It restarts etcd, one host at a time, and its own services. Clients notice nothing. It waits for a host that is off.`,
     );
+    if (leftOut.length > 0)
+      say(
+        `But it leaves out the application hosts that were shut down: ${leftOut.join(', ')}. Unless they start during the first step, they must join again.`,
+      );
     if (own !== undefined) say(describeAuthority(own));
     if (kept.length > 0)
       say(
@@ -97,7 +102,7 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
     await withEtcd((etcd) =>
       new EtcdCertificateStore(etcd).updateCaChange(
         (now) => {
-          if (now === undefined || now.phase === 'done') return { ...wanted, givenUp };
+          if (now === undefined || now.phase === 'done') return { ...wanted, givenUp, leftOut };
           requireSameAuthority(now, own);
           return undefined;
         },

@@ -121,6 +121,7 @@ export class Upkeep {
       problem: '',
       ...known,
       name,
+      shutDown: undefined,
       certificates: await certificateEnds(system, server),
       old: await oldUnits(system),
       keys: (await repositoryKeys()).map(keyId),

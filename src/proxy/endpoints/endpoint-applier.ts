@@ -1,4 +1,6 @@
 import type { Address } from '../../domain/address.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
 import type { Endpoint, EndpointState } from '../../domain/routing/endpoints.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -21,6 +23,8 @@ export interface EndpointApplierOptions {
  */
 export class EndpointApplier {
   readonly state: Latest<EndpointState>;
+  /** When the last round has ended. While PgBouncer hangs, `state` has no error yet. */
+  checkedAt: Milliseconds | undefined;
   readonly #options: EndpointApplierOptions;
   readonly #reloader: BouncerReloader;
   #written: WrittenRoute | undefined;
@@ -66,6 +70,7 @@ export class EndpointApplier {
   /** Runs one round of work on this endpoint. An error is logged once, and is published until a round succeeds. */
   async reporting(work: () => Promise<void>, signal: AbortSignal): Promise<void> {
     const error = await work().then(() => '', describeError);
+    this.checkedAt = monotonic();
     const { endpoint, log } = this.#options;
     if (signal.aborted || error === this.state.value.error) return;
     if (error !== '') log.error(events.pgbouncerError, { endpoint: endpoint.name, error });

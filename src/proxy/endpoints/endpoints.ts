@@ -1,5 +1,5 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
-import type { Endpoint, EndpointState, SessionControl } from '../../domain/routing/endpoints.js';
+import type { Endpoint, SessionControl } from '../../domain/routing/endpoints.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -21,17 +21,17 @@ export interface EndpointSurroundings
 export interface Endpoints {
   readonly services: readonly Service[];
   readonly bouncers: readonly Bouncer[];
-  readonly states: readonly Latest<EndpointState>[];
+  readonly appliers: readonly EndpointApplier[];
   readonly session: SessionEndpoint | undefined;
   readonly readOnly: ReadOnlyEndpoint | undefined;
 }
 
 /** Creates the parts of `pgcm proxy` that serve the session endpoint and the read-only endpoint. */
 export function endpoints(parts: EndpointParts, around: EndpointSurroundings): Endpoints {
-  const states: Latest<EndpointState>[] = [];
+  const appliers: EndpointApplier[] = [];
   const applierOf = (endpoint: Endpoint): EndpointApplier => {
     const applier = new EndpointApplier({ ...around, endpoint });
-    states.push(applier.state);
+    appliers.push(applier);
     return applier;
   };
   const session =
@@ -42,7 +42,7 @@ export function endpoints(parts: EndpointParts, around: EndpointSurroundings): E
   return {
     services: [session, readOnly].filter((service) => service !== undefined),
     bouncers: [parts.session?.bouncer, parts.readOnly?.bouncer].filter((bouncer) => bouncer !== undefined),
-    states,
+    appliers,
     session,
     readOnly,
   };

@@ -3,6 +3,7 @@ import {
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
+  randomBytes,
   X509Certificate,
 } from 'node:crypto';
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
@@ -66,10 +67,19 @@ export async function newAuthority(signal: AbortSignal): Promise<Authority> {
   return { cert, key };
 }
 
+const altName = (name: string): string => `${/^[\d.]+$|:/.test(name) ? 'IP' : 'DNS'}:${name}`;
+
 /** Creates a self-signed server certificate for `localhost`. Clients may pin it, so it lasts as long as a CA. */
-export function selfSigned(key: string, signal: AbortSignal): Promise<string> {
-  const extensions = 'extendedKeyUsage=serverAuth\nsubjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1\n';
-  const subject = ['-subj', '/CN=localhost', '-days', String(AUTHORITY_DAYS)];
+export function selfSigned(
+  key: string,
+  signal: AbortSignal,
+  further: readonly string[] = [],
+): Promise<string> {
+  const names = ['localhost', '127.0.0.1', '::1', ...further].map(altName);
+  const extensions = `extendedKeyUsage=serverAuth\nsubjectAltName=${names.join(',')}\n`;
+  // The clients of a load balancer trust several such certificates, and OpenSSL looks them up by their subject.
+  const commonName = further.length === 0 ? 'localhost' : `pgcm proxy ${randomBytes(4).toString('hex')}`;
+  const subject = ['-subj', `/CN=${commonName}`, '-days', String(AUTHORITY_DAYS)];
   return openssl({ 'own.key': key, extensions }, ['-new', '-key', 'own.key', ...subject], key, signal);
 }
 
@@ -85,7 +95,7 @@ export async function sign(
   signal: AbortSignal,
   before?: string,
 ): Promise<string> {
-  const names = addresses.map((one) => `${/^[\d.]+$|:/.test(one) ? 'IP' : 'DNS'}:${one}`);
+  const names = addresses.map(altName);
   const extensions = [
     `extendedKeyUsage=clientAuth${names.length > 0 ? ',serverAuth' : ''}`,
     ...(names.length > 0 ? [`subjectAltName=${names.join(',')}`] : []),

@@ -12,6 +12,9 @@ import {
   type Authority,
   type Subject,
 } from './certificates.js';
+import { readTomlFile } from '../../config/files.js';
+import { options } from '../../config/options.js';
+import { singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
 import { ownAddresses, type Host } from '../host.js';
 import { places } from '../places.js';
 import { groupReadable, worldReadable, onlyJoinService, onlyPostgres, type System } from '../system.js';
@@ -63,12 +66,15 @@ export async function signOwnCertificate(
   isForced = false,
 ): Promise<boolean> {
   const known = await system.read(places.postgresCert);
-  const further = (await system.read(places.names))?.match(/\S+/g) ?? [];
+  const further = [
+    ...((await system.read(places.names))?.match(/\S+/g) ?? []),
+    ...(await listenAddresses(system, signal)),
+  ];
   const bridge = (await system.read(places.bridge)) ?? '';
   const chain = bridge !== '' && isValid(bridge, Date.now()) ? bridge : '';
   const isCurrent = (text: string): boolean => {
     const [own, ...sent] = certificatesOfPem(text);
-    const names = own?.subjectAltName?.split(', ').map((entry) => entry.replace(/^[^:]*:/, '')) ?? [];
+    const names = namesIn(text);
     return (
       own !== undefined &&
       !isRenewalDue(text, Date.now()) &&
@@ -90,16 +96,44 @@ export async function signOwnCertificate(
   return true;
 }
 
+function namesIn(cert: string | undefined): readonly string[] {
+  return (
+    certificatesOfPem(cert)[0]
+      ?.subjectAltName?.split(', ')
+      .map((entry) => entry.replace(/^[^:]*:/, '')) ?? []
+  );
+}
+
+/** These may be absent while the certificate is made. */
+async function listenAddresses(system: System, signal: AbortSignal): Promise<readonly string[]> {
+  if (!(await system.exists(places.config))) return [];
+  const reading = options.listen.kind.readToml(
+    (await readTomlFile(places.config, signal)).table['listen'] ?? [],
+  );
+  return reading.ok ? singleAddresses(reading.value) : [];
+}
+
 /**
  * Creates the certificate for the clients of PgBouncer on an application host, unless a valid one exists.
+ * @param wanted names that it must have. It keeps those that it has.
  * @returns whether a new certificate was created
  */
-export async function signLocalCertificate(system: System, signal: AbortSignal): Promise<boolean> {
+export async function signLocalCertificate(
+  system: System,
+  signal: AbortSignal,
+  wanted: readonly string[] = [],
+): Promise<boolean> {
   const [cert, knownKey] = [await system.read(places.localCert), await system.read(places.localKey)];
-  if (cert !== undefined && knownKey !== undefined && !isRenewalDue(cert, Date.now())) return false;
+  const known = namesIn(cert);
+  const hasNames = wanted.every((name) => known.includes(name));
+  if (cert !== undefined && knownKey !== undefined && hasNames && !isRenewalDue(cert, Date.now()))
+    return false;
   const key = knownKey ?? newKey();
   await system.write(places.localKey, key, onlyPostgres);
-  await system.write(places.localCert, await selfSigned(key, signal), worldReadable);
+  const further = [...new Set([...known, ...wanted])].filter(
+    (name) => !/^(localhost|127\.0\.0\.1)$|:/.test(name),
+  );
+  await system.write(places.localCert, await selfSigned(key, signal, further), worldReadable);
   return true;
 }
 

@@ -11,6 +11,8 @@ export interface InitOptions {
   readonly signal: AbortSignal;
   /** An existing etcd cluster to use. If it is undefined, pgcm sets up its own. */
   readonly externalEtcd: ExternalEtcd | undefined;
+  /** Present with --listen. `apply` needs a running PgBouncer. */
+  readonly listen?: { readonly addresses: readonly string[]; apply(): Promise<unknown> } | undefined;
   /** Present if the data comes from a backup. */
   readonly backup?: FromBackup | undefined;
 }

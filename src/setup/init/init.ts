@@ -119,7 +119,7 @@ export async function initSteps(
       what: 'start PgBouncer',
       run: async () => {
         await inheritAccess(system, host, secrets);
-        await startBouncer(system, 'database', port, signal);
+        await startBouncer(system, 'database', port, signal, given.listen);
         await waitForProxy(endpoints, given);
       },
     },

@@ -43,8 +43,8 @@ async function admitOwnProxy(system: System, { address }: Host, { place }: Clust
 export async function restoreNotes(system: System): Promise<readonly string[]> {
   const { notes, bouncer } = await readInheritance(system);
   const local =
-    'The old PgBouncer listened on single addresses, so this one listens only on localhost. ' +
-    `Set listen_addr in ${places.bouncerTemplate} on each database host`;
+    'The old PgBouncer listened on single addresses, so this one listens only on localhost by default. ' +
+    'To open others, run on each database host that had no --listen: pgcm listen ADDRESS';
   // A kit that was not saved by root does not say that the old cluster was taken over.
   const lacksRules =
     bouncer?.authType === 'hba' &&

@@ -161,7 +161,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     {
       what: 'start PgBouncer',
       run: async () => {
-        await startBouncer(system, 'database', joined().secrets.place.port, signal);
+        await startBouncer(system, 'database', joined().secrets.place.port, signal, given.listen);
         await waitForProxy(joined().endpoints, given);
         const isExternalEtcd = externalEtcd !== undefined;
         note(await withEtcd(joined().endpoints, given, (etcd) => survivalNote(etcd, isExternalEtcd, signal)));
@@ -193,7 +193,7 @@ export function appSteps(given: JoinOptions): readonly Step[] {
     {
       what: 'start PgBouncer',
       run: async () => {
-        await startBouncer(system, 'app', port, signal);
+        await startBouncer(system, 'app', port, signal, given.listen);
         await waitForProxy(endpoints, given);
         await system.enable('pgcm-renew.timer');
       },

@@ -1,6 +1,7 @@
 import { lstat, readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
+import { withListenAddr } from './listen.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { PgBouncer } from '../../adapters/pgbouncer/console.js';
 import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
@@ -65,14 +66,21 @@ export async function startBouncer(
   host: 'database' | 'app',
   port: number,
   signal: AbortSignal,
+  listen?: InitOptions['listen'],
 ): Promise<void> {
   await system.folder(places.bouncer, folder);
   if (host === 'app') await signLocalCertificate(system, signal);
-  await writeTemplate(system, await newTemplate(host, port));
+  const usual = await newTemplate(host, port);
+  // A database host must not begin with all addresses. An application host must not open any before it has the rules.
+  await writeTemplate(
+    system,
+    listen && host === 'database' ? withListenAddr(usual, listen.addresses) : usual,
+  );
   await installDropIn(system);
   if (await pooledAnswers(system, signal)) await system.enable('pgcm-proxy');
   else await takeOverPooled(system, signal);
   for (const endpoint of await configuredEndpoints(signal)) await startEndpoint(system, endpoint, signal);
+  await listen?.apply();
 }
 
 /** PgBouncer must check the rules of a server that was taken over, even with a template from an earlier cluster. */

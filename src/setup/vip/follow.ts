@@ -1,10 +1,12 @@
 import { withText } from '../../config/toml-text.js';
+import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
+import { covers } from '../../adapters/pgbouncer/listen-addr.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { EtcdVipStore } from '../../adapters/etcd/stores/hosts/vip-store.js';
 import { editConfig } from '../programs/config-edit.js';
 import type { Host } from '../host.js';
 import { places } from '../places.js';
-import { worldReadable, type System } from '../system.js';
+import { shellWord, worldReadable, type System } from '../system.js';
 import { giveUpVip, VIP_UNIT, vipPlaces } from '../programs/virtual-address.js';
 import { checkScript, KEEPALIVED, keepalivedConfig, unitSettings, type VipPlan } from './keepalived.js';
 import { assignments, placeFor } from './network.js';
@@ -69,6 +71,12 @@ async function takePart(given: Follower, host: Host, vip: string): Promise<void>
     const advice = 'Choose another virtual address: pgcm vip ADDRESS';
     throw new PgcmError('refused', `${vip} is a fixed address of ${host.name}. ${advice}`);
   }
+  const { listen_addr: addresses = '*' } = settingsOf((await system.read(places.bouncerTemplate)) ?? '');
+  if (!covers(addresses, vip))
+    throw new PgcmError(
+      'refused',
+      `PgBouncer does not listen on ${vip}. Run on ${host.name}: pgcm listen ${shellWord(`${addresses}, ${vip}`.replaceAll(' ', ''))}`,
+    );
   const plan = { vip, place: placeFor(vip, host, all), ...(await given.ports()) };
   await system.write(vipPlaces.settings, unitSettings(plan), worldReadable);
   const isRunning = await system.succeeds('systemctl', ['is-active', '--quiet', VIP_UNIT]);

@@ -186,6 +186,11 @@ export const proxyState = new StoredRecord(
         10,
         'What clients cannot use through PgBouncer, because of its name. Absent if there is nothing.',
       ).optional(),
+      public_addresses: list(
+        text(64, 'an IP address'),
+        10,
+        'The public addresses on which an endpoint listens. Absent if there are none.',
+      ).optional(),
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
@@ -204,6 +209,7 @@ export const proxyState = new StoredRecord(
     'pooledTools',
     'mostPooled',
     'shutOut',
+    'publicAddresses',
     'preparesStatements',
     'rehearsal',
   ),

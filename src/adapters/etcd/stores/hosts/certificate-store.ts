@@ -34,6 +34,11 @@ export const caChange = new StoredRecord<CaChange>(
     next: pem('The certificate of the new CA.'),
     key: pem("The new CA's private key, encrypted with that of the former CA. Empty at the end."),
     bridge: pem('The new CA, signed by the former one. Empty if that was not possible.'),
+    left_out: list(
+      id(''),
+      100,
+      'The application hosts that were shut down at the beginning. May be omitted.',
+    ).optional(),
     given_up: list(
       id(''),
       100,

@@ -1,0 +1,142 @@
+import { hostname } from 'node:os';
+import { loadConfig } from '../../config/load.js';
+import { options, type Config } from '../../config/options.js';
+import { PgcmError } from '../../domain/errors.js';
+import { silentLog } from '../../domain/log.js';
+import type { Etcd } from '../../adapters/etcd/client/client.js';
+import { EtcdCertificateStore } from '../../adapters/etcd/stores/hosts/certificate-store.js';
+import { settingsOf } from '../../adapters/pgbouncer/endpoints/derive.js';
+import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
+import { withConnection } from '../../adapters/postgres/client/connection.js';
+import { thisMachine } from '../../daemons/identity/machine.js';
+import { openEtcd, postgresTls, routeStore } from '../../daemons/parts.js';
+import { signLocalCertificate } from '../../setup/certificates/identity.js';
+import { renewNow } from '../../setup/certificates/renew-now.js';
+import type { InitOptions } from '../../setup/init/init-options.js';
+import { places, ports } from '../../setup/places.js';
+import { installDropIn } from '../../setup/programs/bouncer.js';
+import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from '../../setup/programs/endpoints.js';
+import { applyListen, boundAddresses } from '../../setup/programs/listen.js';
+import { System, worldReadable } from '../../setup/system.js';
+import { localPorts } from '../../setup/vip/ports.js';
+import type { Command } from '../context.js';
+import { columns } from '../text/format.js';
+import { requireRoot } from './setup.js';
+
+export const run: Command<'listen'> = async ({ words = [], signal, stdout }) => {
+  const wanted = options.listen.kind.read(words.join());
+  if (!wanted.ok) throw new PgcmError('usage', `pgcm listen: ${wanted.why}`);
+  if (words.length > 0 && wanted.value.length === 0)
+    throw new PgcmError('usage', 'the address is empty. To serve only this host, run: pgcm listen localhost');
+  requireRoot('listen');
+  const system = new System(signal);
+  if (!(await system.exists(places.cert)) || (await system.exists(places.witness)))
+    throw new PgcmError(
+      'refused',
+      `${hostname()} has no PgBouncer from pgcm init or pgcm join. In a setup by hand, set listen_addr in PgBouncer's template`,
+    );
+  const say = (text: string): void => stdout.write(`${text}\n`);
+  if (words.length > 0) {
+    // That of an earlier release does not warn a load balancer.
+    await installDropIn(system);
+    if (!(await change(wanted.value, system, say, signal))) say('Nothing was changed.');
+  }
+  stdout.write(await describeListening(system, signal));
+  return 0;
+};
+
+/** What `--listen` adds to `pgcm init` and `pgcm join`. */
+export function listenOption(
+  addresses: readonly string[],
+  system: System,
+  signal: AbortSignal,
+): InitOptions['listen'] {
+  return addresses.length === 0
+    ? undefined
+    : { addresses, apply: () => change(addresses, system, () => undefined, signal) };
+}
+
+export async function describeListening(system: System, signal: AbortSignal): Promise<string> {
+  const describe = async (address: string): Promise<string> => {
+    if (address === '0.0.0.0') return 'all';
+    return (await thisMachine.has(address)) ? address : `${address} (not on this host yet)`;
+  };
+  const rows: string[][] = [];
+  for (const { name, port } of [
+    ...(await allEndpoints(signal)),
+    { name: 'health checks', port: ports.endpointChecks },
+  ]) {
+    const addresses = await Promise.all((await boundAddresses(system, port)).map(describe));
+    rows.push([name, String(port), addresses.join(', ') || 'none']);
+  }
+  return `${columns(['ENDPOINT', 'PORT', 'ADDRESSES'], rows).join('\n')}\n`;
+}
+
+async function allEndpoints(signal: AbortSignal): Promise<readonly LocalEndpoint[]> {
+  return [
+    { ...pooledEndpoint, port: (await localPorts(signal)).pooledPort },
+    ...(await configuredEndpoints(signal)),
+  ];
+}
+
+/** @returns whether anything has changed */
+async function change(
+  asked: readonly string[],
+  system: System,
+  say: (text: string) => void,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const flags = new Map([['config-file', [places.config]]] as const);
+  const { config } = await loadConfig({ command: 'proxy', flags, env: {}, problems: [], signal });
+  const isApp = !(await system.exists(places.caKey));
+  const listen = [...new Set([...asked, ...(isApp || config.vip === '' ? [] : [config.vip])])];
+  let [needsRules, isNewCertificate] = [false, false];
+  if (isApp && listenAddrOf(listen) !== 'localhost') {
+    const etcd = await openEtcd(config, silentLog);
+    const [names = [], hasRules] = await Promise.all([
+      new EtcdCertificateStore(etcd).names(signal),
+      checksClientAddresses(etcd, config, signal),
+    ]).finally(() => etcd.close());
+    const { auth_type: type = '', auth_hba_file: file } = settingsOf(
+      (await system.read(places.bouncerTemplate)) ?? '',
+    );
+    // Any other method is the site's own, and may be stricter.
+    needsRules = hasRules && (['scram-sha-256', 'md5'].includes(type) || file === places.bouncerRules);
+    if (needsRules)
+      say("A client that is not on localhost needs a rule for its own address in the primary's pg_hba.conf.");
+    isNewCertificate = await signLocalCertificate(system, signal, [...singleAddresses(listen), ...names]);
+  }
+  if (isNewCertificate) {
+    await system.write(places.reloadPending, '', worldReadable);
+    say(`Clients that verify PgBouncer's certificate need the new ${places.localCert}.`);
+  }
+  const hasChanged = await applyListen(
+    system,
+    { listen, needsRules, endpoints: await allEndpoints(signal) },
+    say,
+    signal,
+  );
+  await renewNow(system);
+  return hasChanged || isNewCertificate;
+}
+
+/** A cluster that was taken over does. PostgreSQL sees only this host's address, so PgBouncer must check the client's. */
+async function checksClientAddresses(etcd: Etcd, config: Config, signal: AbortSignal): Promise<boolean> {
+  const reading = await routeStore(etcd, config, silentLog).read(signal);
+  if (reading.kind !== 'route')
+    throw new PgcmError(
+      'unavailable',
+      `${hostname()} finds no primary to ask for its rules for clients. Run: pgcm status`,
+    );
+  const login = {
+    socketDir: reading.route.address,
+    port: config['probe-port'],
+    user: config['probe-user'],
+    password: config['probe-password'],
+    database: config['probe-database'],
+    tls: await postgresTls(config),
+    timeout: 15_000,
+  };
+  const query = "SELECT 1 WHERE to_regprocedure('pgcm.client_rules()') IS NOT NULL";
+  return (await withConnection(login, login.timeout, signal, (primary) => primary.query(query))).length > 0;
+}

@@ -1,0 +1,39 @@
+import { PgcmError } from '../../domain/errors.js';
+import { isPublic } from '../../util/net/public-address.js';
+import { ownAddresses, type Host } from '../host.js';
+
+/** Other hosts cannot reach the networks of this host's containers and virtual machines. */
+const LOCAL_BRIDGE = /^(docker|br-[\da-f]{12}|podman|cni|flannel|cilium|kube-|virbr|lx[cd]br|incusbr)/;
+
+/**
+ * On a host with a public and a private address, the default route says little about the cluster's network.
+ * @param ask undefined without a terminal. The host then keeps its address.
+ */
+export async function chooseAddress(
+  host: Host,
+  ask: ((question: string) => Promise<string>) | undefined,
+  own: readonly string[] = ownAddresses(undefined, LOCAL_BRIDGE),
+): Promise<{ readonly host: Host; readonly warning: string }> {
+  const inner = own.filter((one) => !isPublic(one) && !one.startsWith('169.254.'));
+  const all = [...inner, ...own.filter(isPublic)];
+  if (inner.length === 0 || inner.length === all.length) return { host, warning: '' };
+  const describe = (one: string): string => `${one} (${isPublic(one) ? 'public' : 'private'})`;
+  if (ask === undefined) {
+    const others = all
+      .filter((one) => one !== host.address)
+      .map(describe)
+      .join(', ');
+    const warning = `Warning: the other hosts will reach ${host.name} at ${describe(host.address)}, but it also has ${others}. To choose, use --member-address ADDRESS.\n`;
+    return { host, warning };
+  }
+  const choices = all.map((one, at) => `  ${at + 1}. ${describe(one)}\n`).join('');
+  const answer = await ask(
+    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}Type its number: `,
+  );
+  const address = all.find((one, at) => answer === one || answer === String(at + 1));
+  if (address !== undefined) return { host: { ...host, address }, warning: '' };
+  throw new PgcmError(
+    'usage',
+    `nothing is changed, because no address of ${host.name} was chosen. Run the command again, or add --member-address ADDRESS`,
+  );
+}

@@ -1,0 +1,135 @@
+import { hostname } from 'node:os';
+import { writeFile } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { withList, withText } from '../../config/toml-text.js';
+import { PgcmError } from '../../domain/errors.js';
+import { linesOf, settingsOf, withSettings } from '../../adapters/pgbouncer/endpoints/derive.js';
+import { bouncerRules } from '../../adapters/pgbouncer/hba.js';
+import { listenAddrOf, singleAddresses } from '../../adapters/pgbouncer/listen-addr.js';
+import { places, ports } from '../places.js';
+import { insist } from '../steps.js';
+import { UNIT_RESTART, worldReadable, type System } from '../system.js';
+import { withClientRules } from '../takeover/client-rules.js';
+import { readSiteFile } from '../update/site-file.js';
+import { editConfig } from './config-edit.js';
+import type { LocalEndpoint } from './endpoints.js';
+
+/** Chooses the addresses of this host's endpoints. */
+
+export interface ListenWish {
+  /** The value of the option `listen`. */
+  readonly listen: readonly string[];
+  /** Whether PgBouncer must begin to check the rules of pg_hba.conf. */
+  readonly needsRules: boolean;
+  readonly endpoints: readonly LocalEndpoint[];
+}
+
+const NONLOCAL_BIND = '/proc/sys/net/ipv4/ip_nonlocal_bind';
+
+/** The IPv4 addresses on which something listens on this port, sorted. */
+export async function boundAddresses(system: System, port: number): Promise<readonly string[]> {
+  const sockets = await system.run('ss', ['-Hltn4', `sport = :${port}`]);
+  return [...new Set(sockets.match(new RegExp(`[\\d.]+(?=:${port}\\s)`, 'g')))].sort();
+}
+
+export function withListenAddr(template: string, listen: readonly string[]): string {
+  const value = listenAddrOf(listen);
+  if (settingsOf(template)['listen_addr'] === value) return template;
+  const isOnlyOne = linesOf(template).filter(({ entry }) => entry?.key === 'listen_addr').length === 1;
+  return isOnlyOne && !/^\s*%include/m.test(template)
+    ? template.replace(/^[ \t]*listen_addr\s*=.*/m, `listen_addr = ${value}`)
+    : withSettings(template, { listen_addr: value }, 'Written by pgcm listen.');
+}
+
+export function withListen(config: string, listen: readonly string[]): string {
+  return withList(withText(config, 'listen', ''), 'listen', listen);
+}
+
+/**
+ * Writes the files, and restarts what does not listen as they say. So a second run completes an interrupted one.
+ * @returns whether anything has changed
+ */
+export async function applyListen(
+  system: System,
+  wish: ListenWish,
+  say: (text: string) => void,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { listen, endpoints } = wish;
+  const isAll = listen.includes('*');
+  const outer = isAll ? ['0.0.0.0'] : singleAddresses(listen);
+  const isOn = async (port: number, addresses: readonly string[]): Promise<boolean> =>
+    isDeepStrictEqual(await boundAddresses(system, port), addresses.toSorted());
+  const listens = ({ port }: LocalEndpoint): Promise<boolean> =>
+    isOn(port, isAll ? outer : ['127.0.0.1', ...outer]);
+
+  await allowAbsentAddresses(system, !isAll && outer.length > 0);
+  const isProxyDue = (await writeFiles(system, wish)) || !(await isOn(ports.endpointChecks, outer));
+  if (isProxyDue) await system.run('systemctl', ['restart', 'pgcm-proxy']);
+  const due: LocalEndpoint[] = [];
+  for (const endpoint of endpoints) if (!(await listens(endpoint))) due.push(endpoint);
+  for (const { ini, name } of due) {
+    const isWritten = async (): Promise<boolean> =>
+      settingsOf((await system.read(ini)) ?? '')['listen_addr'] === listenAddrOf(listen);
+    const advice = `${name === 'pooled' ? '' : `${name}.local.ini must not set listen_addr. `}${logOf('pgcm-proxy')}`;
+    await insist(
+      `waiting until pgcm proxy has written the addresses to ${ini}`,
+      30_000,
+      isWritten,
+      advice,
+      signal,
+    );
+  }
+  if (due.length > 0) {
+    say('Restarting PgBouncer. Its clients must reconnect once.');
+    await system.run('systemctl', ['restart', ...due.map(({ unit }) => unit)], UNIT_RESTART);
+  }
+  for (const one of due)
+    await insist(
+      `opening port ${one.port} on ${listenAddrOf(listen)}`,
+      10_000,
+      () => listens(one),
+      logOf(one.unit),
+      signal,
+    );
+  const answers = async (): Promise<boolean> => outer.length === 0 || isOn(ports.endpointChecks, outer);
+  await insist(
+    `opening port ${ports.endpointChecks} for health checks`,
+    10_000,
+    answers,
+    logOf('pgcm-proxy'),
+    signal,
+  );
+  return isProxyDue || due.length > 0;
+}
+
+const logOf = (unit: string): string => `To see why, run on ${hostname()}: journalctl --unit ${unit}`;
+
+async function writeFiles(system: System, { listen, needsRules }: ListenWish): Promise<boolean> {
+  const template = await readSiteFile(places.bouncerTemplate);
+  if (needsRules)
+    await system.create(
+      places.bouncerRules,
+      bouncerRules([], { aliases: new Map(), interfaces: [] }),
+      template.access,
+    );
+  const isNewConfig = await editConfig(system, (config) =>
+    withListen(needsRules ? withText(config, 'pgbouncer-hba-file', places.bouncerRules) : config, listen),
+  );
+  const text = withListenAddr(needsRules ? withClientRules(template.text) : template.text, listen);
+  return (await system.write(template.path, template.toBytes(text), template.access)) || isNewConfig;
+}
+
+/** PgBouncer opens its ports only when it starts. A bridge, or an address from DHCP, may come later. */
+async function allowAbsentAddresses(system: System, isNeeded: boolean): Promise<void> {
+  // The running kernel keeps the setting, because another program may need it too.
+  if (!isNeeded) return system.removeFile(places.listenSysctl);
+  if ((await system.read(NONLOCAL_BIND))?.trim() !== '1')
+    await writeFile(NONLOCAL_BIND, '1').catch((cause: unknown) => {
+      const text = `single addresses need net.ipv4.ip_nonlocal_bind = 1, which cannot be set on ${hostname()}. Set it outside of this container, or use '*' and a firewall`;
+      throw new PgcmError('refused', text, { cause });
+    });
+  const text =
+    '# Written by pgcm. Lets PgBouncer listen on an address that appears later.\nnet.ipv4.ip_nonlocal_bind = 1\n';
+  await system.write(places.listenSysctl, text, worldReadable);
+}

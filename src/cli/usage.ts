@@ -143,21 +143,12 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
-    options: [
-      'existing',
-      'replace-certificate',
-      'listen',
-      'vip',
-      'cluster',
-      'member-name',
-      'member-address',
-      'dry-run',
-    ],
+    options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
   join: {
     examples: ['pgcm join pg01 --token TOKEN', 'pgcm join pg01 --token TOKEN --app'],
-    options: ['token', 'token-file', 'app', 'witness', 'listen', 'member-name', 'member-address', 'dry-run'],
+    options: ['token', 'token-file', 'app', 'witness', 'listen', 'member-address', 'dry-run'],
   },
   'move-in': {
     examples: [

@@ -16,7 +16,11 @@ import {
   sign,
   type Authority,
 } from '../../src/setup/certificates/certificates.js';
-import { readAuthority, signOwnCertificate } from '../../src/setup/certificates/identity.js';
+import {
+  readAuthority,
+  signLocalCertificate,
+  signOwnCertificate,
+} from '../../src/setup/certificates/identity.js';
 import { places } from '../../src/setup/places.js';
 import type { System } from '../../src/setup/system.js';
 import { readOwnAuthority } from '../../src/operations/upkeep/own-authority.js';
@@ -100,6 +104,20 @@ describe('a new certificate', () => {
     assert.ok(verifies(cert, authority.cert, Date.now() - 360 * DAY));
     assert.ok(verifies(cert, authority.cert, Date.now() + 360 * DAY));
     assert.ok(!verifies(cert, authority.cert, Date.now() + 370 * DAY));
+  });
+
+  it('of an application host changes only for a new name, and can be trusted beside that of another', async () => {
+    const disks = [new Disk(), new Disk()];
+    for (const disk of disks) {
+      const renews = (...names: string[]): Promise<boolean> =>
+        signLocalCertificate(disk as unknown as System, never, names);
+      assert.deepEqual(
+        [await renews('172.17.0.1'), await renews('db'), await renews('172.17.0.1', 'db')],
+        [true, true, false],
+      );
+    }
+    const certs = disks.map(({ files }) => files.get(places.localCert) ?? '');
+    assert.ok(certs.every((one) => verifies(one, certs.join(''))));
   });
 
   it('is backdated whatever key the CA has', async () => {

@@ -51,6 +51,12 @@ describe('a host that follows the virtual address in etcd', () => {
     assert.deepEqual(machine.events, []);
   });
 
+  it('does not take an address on which its PgBouncer would refuse clients', async () => {
+    machine.files.set(places.bouncerTemplate, '[pgbouncer]\nlisten_addr = localhost, 10.0.0.1\n');
+    assert.match((await follow(vip))?.problem ?? '', /pgcm listen '?localhost,10\.0\.0\.1,10\.0\.0\.100/);
+    assert.deepEqual(machine.events, []);
+  });
+
   it('reloads keepalived if it gets another endpoint', async () => {
     await follow(vip);
     await follow(vip, { ports: () => Promise.resolve({ pooledPort: 6432, otherPorts: [6433] }) });

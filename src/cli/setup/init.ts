@@ -47,7 +47,9 @@ export const run: Command<'init'> = async (context) => {
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
   const backup = await fromBackup(config, stdout);
   const addresses =
-    config.listen.length > 0 && config.vip !== '' ? [...config.listen, config.vip] : config.listen;
+    config.listen.length > 0 && config.vip !== ''
+      ? [...config.listen, host.address, config.vip]
+      : config.listen;
   const listen = listenOption(addresses, system, signal);
   const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup, listen };
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);

@@ -89,7 +89,10 @@ async function change(
   const flags = new Map([['config-file', [places.config]]] as const);
   const { config } = await loadConfig({ command: 'proxy', flags, env: {}, problems: [], signal });
   const isApp = !(await system.exists(places.caKey));
-  const listen = [...new Set([...asked, ...(isApp || config.vip === '' ? [] : [config.vip])])];
+  // keepalived checks PgBouncer at the address of the member.
+  const listen = [
+    ...new Set([...asked, ...(isApp || config.vip === '' ? [] : [config['member-address'], config.vip])]),
+  ];
   let [needsRules, isNewCertificate] = [false, false];
   if (isApp && listenAddrOf(listen) !== 'localhost') {
     const etcd = await openEtcd(config, silentLog);

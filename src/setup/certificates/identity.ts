@@ -106,7 +106,7 @@ function namesIn(cert: string | undefined): readonly string[] {
 
 /** These may be absent while the certificate is made. */
 async function listenAddresses(system: System, signal: AbortSignal): Promise<readonly string[]> {
-  if (!(await system.exists(places.config))) return [];
+  if ((await system.read(places.config)) === undefined) return [];
   const reading = options.listen.kind.readToml(
     (await readTomlFile(places.config, signal)).table['listen'] ?? [],
   );

@@ -113,7 +113,7 @@ async function bouncerChanges(system: System): Promise<readonly string[]> {
     `replace ${pooledEndpoint.ini} and ${places.bouncerUsers}, and give ${places.bouncer} to the user pgcm-proxy`,
     `create ${places.bouncerTemplate} and ${places.bouncerDropIn}`,
     ...(isRunning ? ['restart pgbouncer.service, which disconnects the clients that it has now'] : []),
-    `listen on the ports ${all} of all addresses. A client gets in only if pg_hba.conf admits it`,
+    `listen on the ports ${all} of all addresses, or of those in --listen. A client gets in only if pg_hba.conf admits it`,
     'the read-only endpoint works once a standby has joined',
   ];
 }

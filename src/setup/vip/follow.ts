@@ -72,10 +72,11 @@ async function takePart(given: Follower, host: Host, vip: string): Promise<void>
     throw new PgcmError('refused', `${vip} is a fixed address of ${host.name}. ${advice}`);
   }
   const { listen_addr: addresses = '*' } = settingsOf((await system.read(places.bouncerTemplate)) ?? '');
-  if (!covers(addresses, vip))
+  const missing = [host.address, vip].filter((one) => !covers(addresses, one)).join(', ');
+  if (missing !== '')
     throw new PgcmError(
       'refused',
-      `PgBouncer does not listen on ${vip}. Run on ${host.name}: pgcm listen ${shellWord(`${addresses}, ${vip}`.replaceAll(' ', ''))}`,
+      `PgBouncer does not listen on ${missing}. Run on ${host.name}: pgcm listen ${shellWord(`${addresses}, ${missing}`.replaceAll(' ', ''))}`,
     );
   const plan = { vip, place: placeFor(vip, host, all), ...(await given.ports()) };
   await system.write(vipPlaces.settings, unitSettings(plan), worldReadable);

@@ -309,10 +309,10 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
   },
   history: {
-    summary: 'show the reports of the last failovers',
+    summary: 'show the last switchovers, failovers and operations',
     about: [
-      'Shows finished and failed failovers, the newest first. Each report has the old and the new primary, how long clients waited, the ' +
-        'duration of each step, and errors. pgcm keeps the newest 100 reports in etcd.',
+      'Shows finished and failed switchovers, the newest first. Each report has the old and the new primary, how long clients waited, the ' +
+        'duration of each step, and errors. pgcm keeps the newest 100 reports in etcd. A native cluster also lists its failovers, repairs and operations.',
     ],
     statuses: [...usual, interrupted],
   },

@@ -54,7 +54,7 @@ function commandHelp(topic: Topic): string {
     ['Exit status:', ...statuses.flatMap(([status, meaning]) => indent(`${status}: ${meaning}`, 2))],
     ...(others.length === 0
       ? []
-      : [['Other options:', ...others.map(optionLine)], wrap(ABOUT_OPTIONS, WIDTH)]),
+      : [['Other options:', ...others.map((name) => optionLine(name, topic))], wrap(ABOUT_OPTIONS, WIDTH)]),
   ]);
 }
 
@@ -71,13 +71,13 @@ function argumentOf(topic: Topic): string {
 
 function optionHelp(name: OptionName, topic: Topic): readonly string[] {
   const { explain, explainFor } = declaration(name);
-  return [optionLine(name), ...indent(explainFor?.[topic] ?? explain, 6)];
+  return [optionLine(name, topic), ...indent(explainFor?.[topic] ?? explain, 6)];
 }
 
-function optionLine(name: OptionName): string {
-  const { kind, onlyInFile } = declaration(name);
+function optionLine(name: OptionName, topic: Topic): string {
+  const { kind, labelFor, onlyInFile } = declaration(name);
   if (onlyInFile === true) return `  [[${name}]] in the TOML file`;
-  const value = kind.label === '' ? '' : ` ${kind.label}`;
+  const value = kind.label === '' ? '' : ` ${labelFor?.[topic] ?? kind.label}`;
   return `  --${name}${value}  (default: ${defaultText(name)})`;
 }
 

@@ -85,7 +85,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   },
   restart: {
     examples: ['pgcm restart --pending --dry-run', 'pgcm restart pg02', 'pgcm restart --at 03:00'],
-    options: ['pending', 'at', 'dry-run', 'terminate-blockers', 'json'],
+    options: ['pending', 'at', 'dry-run', 'terminate-blockers', 'force', 'json'],
   },
   reload: { examples: ['pgcm reload'], options: ['dry-run', 'json'] },
   upgrade: {
@@ -117,7 +117,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: ['to', 'into', 'undo', 'discard', 'yes', 'dry-run', 'json'],
   },
   operations: { examples: ['pgcm operations'], options: ['json'] },
-  cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['json'] },
+  cancel: { examples: ['pgcm cancel 5f3a9c01'], options: ['force', 'json'] },
   notify: {
     examples: [
       'pgcm notify setup https://chat.example.com/hooks/SECRET',
@@ -186,7 +186,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   renew: { examples: ['pgcm renew', 'pgcm renew --force'], options: ['force'] },
   certificates: {
     examples: ['pgcm certificates', 'pgcm certificates names db.example.com', 'pgcm certificates replace-ca'],
-    options: ['remove', 'ca-cert', 'ca-key', 'dry-run'],
+    options: ['remove', 'ca-cert', 'ca-key', 'force', 'dry-run'],
   },
   upkeep: { examples: ['pgcm upkeep'], options: [] },
   'hand-over-port': {

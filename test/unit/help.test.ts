@@ -43,6 +43,14 @@ describe('the help of a command', () => {
     });
   }
 
+  it('describes only its own meaning of a shared option', () => {
+    assert.match(help('failover'), /^ {2}--to NODE /m);
+    assert.match(help('upgrade'), /^ {2}--to VERSION /m);
+    assert.doesNotMatch(help('token'), /joins as/i);
+    assert.doesNotMatch(help('certificates'), /virtual address/);
+    assert.doesNotMatch(help('reload'), /pgcm failover|init, join/);
+  });
+
   it('has its examples in the manual page, too', () => {
     assert.match(manual('1'), /^\.EX\npgcm failover \\-\\-dry\\-run\n/m);
   });

@@ -15,6 +15,8 @@ export interface Option<T, C extends CommandName = CommandName> {
   readonly explain: string;
   /** Replaces `explain` in the help of a command, if the meaning depends on the command. */
   readonly explainFor?: Readonly<Record<string, string>>;
+  /** Replaces the label of the value in the same way. */
+  readonly labelFor?: Readonly<Record<string, string>>;
   /** What the PEM file must contain. pgcm checks the file when a command that uses the file starts. */
   readonly pem?: 'certificate' | 'private key';
   /** Only for a password-file option: the name of the password option that receives the file's first line. */
@@ -36,6 +38,14 @@ export function option<T, const C extends CommandName>(
   declaration: Omit<Option<T, C>, 'default'> & { readonly default: NoInfer<T> },
 ): Option<T, C> {
   return declaration;
+}
+
+/** Describes an option whose meaning depends on the command. The reference gets all the meanings. */
+export function byCommand(
+  explainFor: Readonly<Record<string, string>>,
+): Pick<Option<unknown>, 'explain' | 'explainFor'> {
+  const meanings = Object.entries(explainFor).map(([command, text]) => `${command}: ${text}`);
+  return { explain: meanings.join(' '), explainFor };
 }
 
 export function pemFile<const C extends CommandName>(

@@ -1,7 +1,7 @@
 import { boolean, choice, integer, list, path, secret } from '../kinds.js';
 import { clientAddress, hostText, optionalIPv4 } from '../network-kinds.js';
 import { commandNames, looking } from './commands.js';
-import { option, pemFile, passwordFile } from './declare.js';
+import { byCommand, option, pemFile, passwordFile } from './declare.js';
 
 /** The options of every command, and those of the installation. */
 export const generalOptions = {
@@ -46,9 +46,10 @@ export const generalOptions = {
     kind: boolean(),
     default: false,
     commands: ['join', 'token'],
-    explain:
-      'With pgcm join: joins as an application host, which runs PgBouncer but no PostgreSQL. With pgcm ' +
-      'token: the new token admits only application hosts.',
+    ...byCommand({
+      join: 'Joins as an application host, which runs PgBouncer but no PostgreSQL.',
+      token: 'The new token admits only application hosts.',
+    }),
   }),
   witness: option({
     kind: boolean(),
@@ -119,9 +120,10 @@ export const generalOptions = {
     kind: boolean(),
     default: false,
     commands: ['vip', 'certificates'],
-    explain:
-      'vip: removes the virtual address from the cluster. Its clients lose their connections. certificates names: ' +
-      'removes all further names.',
+    ...byCommand({
+      vip: 'Removes the virtual address from the cluster. Its clients lose their connections.',
+      certificates: 'With the action names, removes all further names.',
+    }),
   }),
   'ca-cert': pemFile(
     'certificate',

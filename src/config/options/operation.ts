@@ -138,8 +138,8 @@ export const operationOptions = {
     default: 25_000,
     commands: ['upgrade', 'import'],
     explain:
-      'The longest time for which clients may wait. pgcm refuses an upgrade or a switch that would take longer, and undoes one that is ' +
-      'about to. Keep the value below the timeouts of your clients.',
+      'The longest time for which clients may wait. The command refuses if the pause would be longer, and undoes its work if the pause ' +
+      'is about to be. Keep the value below the timeouts of your clients.',
   }),
   finish: option({
     kind: boolean(),

@@ -10,7 +10,7 @@ export const reportOptions = {
     default: false,
     commands: ['failover', 'status', 'history', 'init', 'join', 'token', ...operating],
     explain:
-      'Prints a JSON document on stdout instead of text. docs/reference/records.md describes this document. For init, join and token, only the flag counts.',
+      'Prints a JSON document on stdout instead of text. docs/reference/records.md describes this document.',
   }),
   verbose: option({
     kind: boolean(),

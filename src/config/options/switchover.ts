@@ -2,7 +2,7 @@ import { DEFAULT_HANDOVER_TIMEOUT } from '../../domain/cluster/mandate.js';
 import { boolean, duration, list, text } from '../kinds.js';
 import { hostPort } from '../network-kinds.js';
 import { requesting, moving, looking } from './commands.js';
-import { option } from './declare.js';
+import { byCommand, option } from './declare.js';
 
 const TO = {
   failover:
@@ -13,13 +13,17 @@ const TO = {
   upgrade: 'The major version of PostgreSQL.',
 } as const;
 
-const FORCE = {
+const FORCE = byCommand({
   failover:
     'Proceeds even if the checks find problems that could make clients wait or get errors. This option never ' +
     'overrides a problem that could cause data loss or split brain.',
+  restart: 'Proceeds although a member is down or fails a check, or no standby can take over.',
+  recover: 'Proceeds although most hosts of etcd are up. Use it if their etcd has lost its data.',
+  cancel: "Ends a host's turn to reboot, so that a second host can go down.",
+  certificates: 'Replaces the CA although the lost hosts of a recovery have not rejoined.',
+  'move-back': 'Gives up the settings, rules and backups that you have set with pgcm.',
   renew: 'Replaces the certificate now, but only if force is given as a flag.',
-} as const;
-const FORCE_OTHERS = 'Accepts what the command has refused, if its message names this option.';
+});
 
 /** `pgcm failover`. */
 export const switchoverOptions = {
@@ -159,6 +163,7 @@ export const switchoverOptions = {
     commands: ['failover', 'restore', 'upgrade', 'init', 'create'],
     explain: `failover: ${TO.failover} restore, init and create: ${TO.restore} upgrade: ${TO.upgrade}`,
     explainFor: TO,
+    labelFor: { failover: 'NODE', restore: 'TIME', init: 'TIME', create: 'TIME', upgrade: 'VERSION' },
   }),
   'dry-run': option({
     kind: boolean(),
@@ -178,10 +183,7 @@ export const switchoverOptions = {
       'repair-etcd',
       ...requesting,
     ],
-    explain:
-      'Prints what the command would do, but changes nothing. pgcm failover, adopt and recover also run their ' +
-      'checks, and exit with status 3 if they would refuse to proceed. pgcm failover also prints how long ' +
-      'clients would wait.',
+    explain: 'Prints what the command would do, but changes nothing.',
   }),
   force: option({
     kind: boolean(),
@@ -197,13 +199,7 @@ export const switchoverOptions = {
       'cancel',
       ...requesting,
     ],
-    explain: `failover: ${FORCE.failover} renew: ${FORCE.renew} The other commands: ${FORCE_OTHERS}`,
-    explainFor: {
-      ...FORCE,
-      recover: FORCE_OTHERS,
-      'move-back': FORCE_OTHERS,
-      certificates: FORCE_OTHERS,
-      cancel: FORCE_OTHERS,
-    },
+    ...FORCE,
+    explain: `${FORCE.explain} The other commands: Accepts what the command has refused, if its message names this option.`,
   }),
 } as const;

@@ -29,7 +29,7 @@ export function allMetrics(): readonly { readonly metric: Metric; readonly daemo
   }));
 }
 
-/** Regenerates the table of metrics in docs/reference/metrics.md. */
+/** Regenerates the tables of metrics in docs/reference/metrics.md. */
 export function withMetricsTable(document: string): string {
   const withPatroni = new Set(remoteMetricsOf({} as SuperviseMetricsParts).map(({ name }) => name));
   const daemonsWith = (name: string, daemons: readonly string[]): string =>
@@ -37,10 +37,18 @@ export function withMetricsTable(document: string): string {
       .map((daemon) =>
         daemon === 'supervise' && !withPatroni.has(name) ? 'supervise (not with Patroni)' : daemon,
       )
-      .join(', ');
-  const rows = allMetrics().map(({ metric: { name, type, labels, help }, daemons }) => {
+      .join(' and ');
+  const groups = new Map<string, string[][]>();
+  for (const {
+    metric: { name, type, labels, help },
+    daemons,
+  } of allMetrics()) {
     const labelled = labels.length === 0 ? '' : ` {${labels.join(', ')}}`;
-    return [code(name) + labelled, type, daemonsWith(name, daemons), help];
-  });
-  return replaceGenerated(document, 'metrics', table([['metric', 'type', 'daemon', 'meaning'], ...rows]));
+    const source = daemonsWith(name, daemons);
+    groups.set(source, [...(groups.get(source) ?? []), [code(name) + labelled, type, help]]);
+  }
+  const sections = [...groups].map(
+    ([source, rows]) => `## From ${source}\n\n${table([['metric', 'type', 'meaning'], ...rows])}`,
+  );
+  return replaceGenerated(document, 'metrics', sections.join('\n'));
 }

@@ -1,4 +1,4 @@
-import { defaultText, usersText } from '../../src/config/describe.js';
+import { defaultText } from '../../src/config/describe.js';
 import { declaration, type OptionName, optionNames, variableName } from '../../src/config/options.js';
 import { apiOptions } from '../../src/config/options/api.js';
 import { clusterOptions } from '../../src/config/options/cluster.js';
@@ -40,10 +40,13 @@ export function withOptionTables(document: string): string {
   return replaceGenerated(document, 'options', [start, ...sections].join('\n'));
 }
 
+/** A longer list of commands says little. `pgcm show-config` and the man page have it. */
+const FEW_COMMANDS = 3;
+
 function optionsTable(names: readonly OptionName[]): string {
   const rows = names.map((name) => {
-    const { kind, explain, onlyInFile } = declaration(name);
-    const users = usersText(name).replaceAll(' and ', ', ');
+    const { kind, explain, onlyInFile, commands } = declaration(name);
+    const users = commands.length > FEW_COMMANDS ? 'many' : commands.join(', ');
     if (onlyInFile === true) return [code(`[[${name}]]`), '', users, escapeBars(explain)];
     const flag = `--${name}${kind.label === '' ? '' : ` ${kind.label}`}`;
     return [

@@ -50,6 +50,8 @@ export interface RecordEntry {
   readonly where: string;
   readonly about: string;
   readonly record: { readonly schema: z.ZodType };
+  /** For a record that only pgcm reads: the file in stores/ with its schema. The page links there for the fields. */
+  readonly internal?: string;
 }
 
 /** All JSON values ("records") that pgcm stores in etcd or prints, in the order of docs/reference/records.md. */
@@ -101,24 +103,28 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'Each member updates its own key whenever one of the fields below changes. The key has a lease of 10 seconds, which the member renews.',
     record: memberReport,
+    internal: 'cluster/coordination-store.ts',
   },
   {
     title: 'A host that has joined',
     where: '/pgcm/cluster/hosts/admitted/KIND/NAME',
     about: 'The join service writes this key, so that no other host can take the name.',
     record: admission,
+    internal: 'hosts/host-store.ts',
   },
   {
     title: 'A host that was removed',
     where: '/pgcm/cluster/hosts/removed/KIND/NAME/IDENTITY',
     about: '`pgcm remove` writes this key. It stays for ever, so that the host cannot come back.',
     record: removal,
+    internal: 'hosts/host-store.ts',
   },
   {
     title: 'A move from Patroni',
     where: '/pgcm/cluster/move-in',
     about: '`pgcm move-in` writes this key. It stays until `pgcm move-back` has ended, which needs it.',
     record: moveInRecord,
+    internal: 'hosts/move-in-store.ts',
   },
   {
     title: 'An import',
@@ -126,6 +132,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'The primary writes this key for `pgcm import`. A proxy reads it at its start, and after each write of the route.',
     record: importRecord,
+    internal: 'operations/import-records.ts',
   },
   {
     title: 'The virtual address',
@@ -133,12 +140,14 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm vip` and `pgcm init --vip` write this key. Each host applies it with `pgcm renew`. If the key is missing, every host stays as it is.',
     record: virtualAddress,
+    internal: 'hosts/vip-store.ts',
   },
   {
     title: 'The report of a host on the virtual address',
     where: '/pgcm/cluster/vip/hosts/NAME',
     about: '`pgcm renew` writes this key on each database host. Only the reports of members count.',
     record: vipReport,
+    internal: 'hosts/vip-store.ts',
   },
   {
     title: 'The report of a host',
@@ -146,6 +155,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm upkeep` writes this key on each host of `pgcm init` and `pgcm join`. `pgcm remove` deletes it.',
     record: hostReport,
+    internal: 'hosts/host-reports.ts',
   },
   {
     title: 'The turn of a host',
@@ -153,6 +163,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       'A host writes this key before it reboots or restarts etcd, and deletes it when it works again. The key has a lease of 10 minutes.',
     record: turnRecord,
+    internal: 'hosts/turn-store.ts',
   },
   {
     title: 'The signed notice of a recovery',
@@ -172,6 +183,7 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/cluster/recovery/returned/HOST_ID',
     about: '`pgcm supervise` on that host writes this key, with a lease.',
     record: lostCommits,
+    internal: 'cluster/recovery-records.ts',
   },
   {
     title: 'A second machine with the files of a member',
@@ -179,6 +191,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm supervise` on that machine writes this key, with a lease. On a witness, `pgcm upkeep` does.',
     record: twinReport,
+    internal: 'hosts/twins.ts',
   },
   {
     title: 'Notifications',
@@ -186,18 +199,21 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm notify setup` and the sending host write this key. Each host that can send has a key with a lease under `notify/senders/`. The URLs are the options of the repository record `notify`.',
     record: notifyState,
+    internal: 'operations/notify-store.ts',
   },
   {
     title: 'The sort order',
     where: '/pgcm/cluster/sort-order',
     about: 'The primary of a native cluster writes this key. Each member compares its own libraries with it.',
     record: sortOrderRecord,
+    internal: 'cluster/sort-order-store.ts',
   },
   {
     title: 'Further names in the certificates',
     where: '/pgcm/cluster/certificates/names',
     about: '`pgcm certificates names` writes this key. Each database host applies it with `pgcm renew`.',
     record: certificateNames,
+    internal: 'hosts/certificate-store.ts',
   },
   {
     title: 'A replacement of the CA',
@@ -205,6 +221,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm certificates replace-ca` writes this key. When all hosts have completed a phase, any database host begins the next one.',
     record: caChange,
+    internal: 'hosts/certificate-store.ts',
   },
   {
     title: 'A request to move the primary',
@@ -212,6 +229,7 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm supervise` writes this key when `pgcm failover` asks for a move. The target standby reads the key. `pgcm supervise` deletes the key when the switchover ends, or when the switchover loses the failover lock.',
     record: moveRequest,
+    internal: 'cluster/coordination-store.ts',
   },
   {
     title: 'The spec',
@@ -258,8 +276,9 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A request for a backup',
     where: '/pgcm/cluster/backups/requests/KIND',
     about:
-      '`pgcm backup` and `pgcm restore` write these keys. A request is open until one of the two keys above has its id.',
+      '`pgcm backup` and `pgcm restore` write these keys. A request is open until `backups/state` or `backups/verified` has its id.',
     record: backupRequest,
+    internal: 'operations/backup-records.ts',
   },
   {
     title: 'A repository',
@@ -316,9 +335,7 @@ export const allRecords: readonly RecordEntry[] = [
   {
     title: 'The status',
     where: 'pgcm status --json',
-    about:
-      'The exit status of the command is 0 if the field `well` is true, otherwise 1. The output includes the proxies, the lock, the pause request and the switchover reports. ' +
-      'The sections above describe their fields.',
+    about: 'The exit status of the command is 0 if the field `well` is true, otherwise 1.',
     record: clusterStatus,
   },
   {
@@ -331,13 +348,13 @@ export const allRecords: readonly RecordEntry[] = [
   {
     title: 'The history',
     where: 'pgcm history --json',
-    about: 'Each report has the fields listed under "The report of a switchover".',
+    about: 'The switchovers, and the other events.',
     record: history,
   },
   {
     title: 'A token',
     where: 'pgcm token --json',
-    about: 'The command needs root.',
+    about: 'The command needs root. For `token`, `init` and `join`, `--json` counts only as a flag.',
     record: tokenResult,
   },
   {
@@ -422,7 +439,13 @@ interface Row {
 
 /** The whole text of docs/reference/records.md. */
 export function recordsDocument(entries: readonly RecordEntry[] = allRecords): string {
-  return [INTRODUCTION, ...entries.map(section)].join('\n');
+  const shown = entries.filter(({ internal }) => internal === undefined);
+  const internal = entries.filter((entry) => !shown.includes(entry));
+  const described = new Map(shown.map((entry) => [JSON.stringify(fieldRows(entry)), linkTo(entry)]));
+  const sections = shown.map((entry) => section(entry, described));
+  return [INTRODUCTION, ...sections, ...(internal.length === 0 ? [] : [internalSection(internal)])].join(
+    '\n',
+  );
 }
 
 /** The path, type and description of every field of a record. */
@@ -430,9 +453,52 @@ export function fieldRows({ record }: RecordEntry): readonly Row[] {
   return fieldsOf(z.toJSONSchema(record.schema, { io: 'input', unrepresentable: 'any' }) as Schema, '');
 }
 
-function section(entry: RecordEntry): string {
+function linkTo({ title }: RecordEntry): string {
+  return `[${title}](#${title.toLowerCase().replaceAll(',', '').replaceAll(' ', '-')})`;
+}
+
+function internalSection(entries: readonly RecordEntry[]): string {
+  const rows = entries.map(({ title, where, about, internal = '' }) => [
+    `[${title}](../../src/adapters/etcd/stores/${internal})`,
+    code(where),
+    about,
+  ]);
+  const about =
+    "With these keys, pgcm's hosts coordinate their work. Each link leads to the schema, which explains every field.";
+  return `## Internal records\n\n${about}\n\n${table([['record', 'key', 'description'], ...rows])}`;
+}
+
+/** Up to this many fields are quicker to read again than to look up. */
+const FEW_FIELDS = 2;
+
+/**
+ * The rows of a record, with a link in place of the fields of each object that the page describes elsewhere.
+ * @param described the link for each list of fields. This function adds the objects that it describes.
+ */
+function rowsOnce(entry: RecordEntry, described: Map<string, string>): readonly Row[] {
+  const all = fieldRows(entry);
+  const leftOut = new Set<Row>();
+  return all.flatMap((row) => {
+    if (leftOut.has(row)) return [];
+    const prefix = row.type.startsWith('list') ? `${row.path}[].` : `${row.path}.`;
+    const fields = all.filter(({ path }) => path.startsWith(prefix));
+    if (fields.length <= FEW_FIELDS) return [row];
+    const shape = JSON.stringify(
+      fields.map((field) => ({ ...field, path: field.path.slice(prefix.length) })),
+    );
+    const link = described.get(shape);
+    if (link === undefined) {
+      described.set(shape, `${code(row.path)} in ${linkTo(entry)}`);
+      return [row];
+    }
+    for (const field of fields) leftOut.add(field);
+    return [{ ...row, about: `${row.about} Fields: see ${link}.` }];
+  });
+}
+
+function section(entry: RecordEntry, described: Map<string, string>): string {
   const { title, where, about } = entry;
-  const rows = fieldRows(entry).map(({ path, type, about: text }) => [
+  const rows = rowsOnce(entry, described).map(({ path, type, about: text }) => [
     code(path),
     escapeBars(type),
     escapeBars(text),

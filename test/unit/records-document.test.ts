@@ -3,8 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { z } from 'zod';
-import { allRecords } from '../../scripts/docs/records.js';
-import { recordsDocument } from '../../scripts/docs/records.js';
+import { allRecords, fieldRows, recordsDocument } from '../../scripts/docs/records.js';
 
 const document = fileURLToPath(new URL('../../../docs/reference/records.md', import.meta.url));
 
@@ -19,13 +18,25 @@ describe('docs/reference/records.md, which describes the JSON documents of pgcm'
 
   it('explains every field', () => {
     for (const entry of allRecords) {
-      const rows = recordsDocument([entry])
-        .split('\n')
-        .filter((line) => line.startsWith('| `'));
+      const rows = fieldRows(entry);
       assert.ok(rows.length > 0, `docs/reference/records.md has no fields for "${entry.title}"`);
-      for (const row of rows)
-        assert.doesNotMatch(row, /\| +\|$/, `a field of "${entry.title}" has no description: ${row}`);
+      for (const { path, about } of rows)
+        assert.notEqual(about, '', `"${entry.title}" does not describe ${path}`);
     }
+  });
+
+  it('describes an object once, but repeats one that differs', () => {
+    const inner = z.object({ a: z.string(), b: z.string(), c: z.string() });
+    const outer = z.object({ same: z.array(inner), other: inner.extend({ c: z.number() }) });
+    const text = recordsDocument(
+      Object.entries({ outer, inner }).map(([title, schema]) => ({
+        title,
+        where: '/',
+        about: '',
+        record: { schema },
+      })),
+    );
+    assert.match(text, /`same` .* see \[inner\]\(#inner\)\. \|\n\| `other` .*\n\| `other\.a` /);
   });
 
   it('marks lists, optional fields, and fields that depend on the value of `kind`', () => {

@@ -17,6 +17,7 @@ import type {
   WalFetch,
 } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { SpareConnection, withConnection, type Session } from './client/connection.js';
@@ -312,9 +313,12 @@ export class PostgresServer implements Server {
     shutdown?: Milliseconds,
     lowersLimits?: boolean,
   ): Promise<bigint> {
+    const began = monotonic();
     const position = await this.archive.during(() =>
       promote(this.#options, { timeline, shutdown, lowersLimits }, this.#log, signal, this.#spare.take()),
     );
+    // The first commits still wait for the disk, but for fewer flushes than the promotion has.
+    this.archive.rest(monotonic() - began);
     this.#finishing.abort();
     this.#finishing = new AbortController();
     void this.#finish(shutdown !== undefined, this.#finishing.signal);

@@ -19,6 +19,7 @@ import { untilBeat } from '../../../util/time/beat.js';
 
 type Standing = () => ArchiveStanding | undefined;
 
+const LONGEST_REST: Milliseconds = 1_500;
 const RETRY: Backoff = { min: 500, max: 10_000 };
 const HISTORY_RETRY: Backoff = { min: 1_000, max: 600_000 };
 
@@ -33,6 +34,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
   #operations = 0;
+  #restsUntil: Milliseconds = 0;
   /** The timeline for which this primary has kept the forks. */
   #forksOf: number | undefined;
   #histories = { timeline: 0, attempts: 0, dueAt: 0 };
@@ -82,6 +84,11 @@ export class ArchiveKeeper implements ArchiveKeeping {
     }
   }
 
+  /** Leaves the disk to the clients for this long, but at most for `LONGEST_REST`. */
+  rest(span: Milliseconds): void {
+    this.#restsUntil = monotonic() + Math.min(span, LONGEST_REST);
+  }
+
   async #upkeep(spool: WalSpool, standing: Standing, stuck: Stuck, signal: AbortSignal): Promise<void> {
     const now = standing();
     if (now === undefined || now.isClaiming || now.managedSystem !== spool.systemIdentifier) return;
@@ -105,7 +112,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
     work: (spool: WalSpool, signal: AbortSignal) => Promise<void>,
     signal: AbortSignal,
   ): Promise<false> {
-    if (this.#operations > 0) return false;
+    if (this.#operations > 0 || monotonic() < this.#restsUntil) return false;
     const abort = new AbortController();
     const done = withEither(signal, abort.signal, async (on) => {
       const spool = await WalSpool.of(this.#options);

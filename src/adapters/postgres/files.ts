@@ -42,6 +42,25 @@ export async function replaceDurably(path: string, content: string | Buffer, mod
   await syncFolder(dirname(path));
 }
 
+/**
+ * Like `replaceDurably`, but with one flush instead of four if the file keeps its length and fits into a sector.
+ * PostgreSQL writes its control file in the same way.
+ */
+export async function overwriteDurably(path: string, content: string): Promise<void> {
+  const bytes = Buffer.from(content);
+  const file = await open(path, constants.O_RDWR | constants.O_NOFOLLOW).catch(() => undefined);
+  try {
+    if (file === undefined || bytes.length > SECTOR_BYTES || (await file.stat()).size !== bytes.length) {
+      await replaceDurably(path, bytes);
+      return;
+    }
+    await file.writeFile(bytes);
+    await file.datasync();
+  } finally {
+    await file?.close();
+  }
+}
+
 /** Changes a file of the site. It keeps its owner and mode, and a link stays a link. */
 export async function rewrite(file: string, content: Buffer): Promise<void> {
   const path = await realpath(file);

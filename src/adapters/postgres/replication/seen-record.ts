@@ -5,7 +5,7 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { setBy } from '../../../util/time/limits.js';
-import { makeFolder, replaceDurably } from '../files.js';
+import { makeFolder, overwriteDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
 /**
@@ -31,7 +31,7 @@ export async function storeSeenRecord(
   { system, timeline, counter }: SeenRecord,
 ): Promise<void> {
   await makeFolder(stateDirectory);
-  await replaceDurably(statePath(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
+  await overwriteDurably(statePath(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
 }
 
 async function read(

@@ -22,6 +22,7 @@ import { isAlive, sendSignal } from '../process/processes.js';
 import { promoteByFile } from './promote-file.js';
 import { checkFork, guardPromotion } from './promotion-guards.js';
 import { isRestoreCommandPaused, isStartupIdle, pauseForPromotion } from './restore-command.js';
+import { keepingStandbySignal } from './standby-signal.js';
 import { recoveryProcesses, untilStreamEnds, type RecoveryProcesses } from './stream-end.js';
 import { whileAdvancing } from '../../../util/time/advancing.js';
 import { watchWork } from '../process/work-watch.js';
@@ -106,17 +107,13 @@ export async function promote(
       await disableRestoreCommand(options, connection, log, on);
       const processes = await recoveryProcesses(connection);
       if (shutdown !== undefined) await untilStreamEnds(processes, shutdown + SHUTDOWN_MARGIN, on);
-      await connection.query('SELECT pg_promote(false)');
-      if (!(await untilRecoveryEnds(processes, on))) await connection.query(END_BLOCKERS);
-      await waitUntil(isPrimary, connection, Infinity, on);
-    }
-    // The promotion has removed standby.signal. Recreate the file, so that PostgreSQL always restarts as a standby.
-    const signalFile = replaceDurably(join(dataDirectory, 'standby.signal'), '');
-    const [position] = await Promise.all([
-      flushed(options, connection, { timeline, received }, on),
-      signalFile,
-    ]);
-    return position;
+      await keepingStandbySignal(dataDirectory, async () => {
+        await connection.query('SELECT pg_promote(false)');
+        if (!(await untilRecoveryEnds(processes, on))) await connection.query(END_BLOCKERS);
+        await waitUntil(isPrimary, connection, Infinity, on);
+      });
+    } else await replaceDurably(join(dataDirectory, 'standby.signal'), '');
+    return flushed(options, connection, { timeline, received }, on);
   };
   try {
     if (lowersLimits !== true || !(await canLowerLimits(options, log)))

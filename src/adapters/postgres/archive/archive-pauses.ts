@@ -1,6 +1,6 @@
 import { FOREIGN_BYTE } from '../../../util/files/editable-text.js';
 import type { Session } from '../client/connection.js';
-import { PAUSED_COMMAND, quoteText, readSettings, writeSettings } from '../settings/settings.js';
+import { addSettings, PAUSED_COMMAND, quoteText, readSettings, writeSettings } from '../settings/settings.js';
 
 /**
  * The values that pgcm puts in place of the user's for a short time. An empty archive_command or archive_library makes
@@ -17,12 +17,17 @@ export const PAUSABLE = ['restore_command', 'wal_keep_size', ...ARCHIVING] as co
 const OWN = 'was: ';
 const NOT_OWN = 'was not in this file';
 
+/** Such a session may have read the file already, and then replaces it. Without track_activities, any session may. */
+const OTHER_WRITERS = `
+  SELECT FROM pg_stat_get_activity(NULL)
+  WHERE pid <> pg_backend_pid() AND (state = 'disabled' OR state = 'active' AND query ILIKE '%alter%system%')`;
+
 /**
  * Pauses and resumes settings in postgresql.auto.conf. The file itself says what is paused, and holds the user's value,
  * so any later pgcm process can put that value back. For restore_command, the value becomes a shell comment:
  * `false # ... <value>`. The other settings get a note in the custom setting `pgcm.paused_<name>`.
  *
- * `pause` and `resume` only collect changes. `write` or `alter` carries them out.
+ * `pause` and `resume` only collect changes. `write`, `alter` or `append` carries them out.
  */
 export class Pauses {
   readonly #dataDirectory: string;
@@ -88,6 +93,19 @@ export class Pauses {
   async write(): Promise<boolean> {
     if (this.#changes.size > 0) await writeSettings(this.#dataDirectory, Object.fromEntries(this.#changes));
     return this.#changes.size > 0;
+  }
+
+  /** Like `alter`, but usually with one sync in all. For the time in which clients wait. */
+  async append(connection: Session): Promise<void> {
+    const changes = [...this.#changes].filter(
+      (change): change is [string, string] => change[1] !== undefined,
+    );
+    if (changes.length === 0) return this.alter(connection);
+    const isAdded = await addSettings(this.#dataDirectory, Object.fromEntries(changes)).then(() => true, () => false); // oxfmt-ignore
+    if (!isAdded || (await connection.query(OTHER_WRITERS)).length > 0) return this.alter(connection);
+    const written = await readSettings(this.#dataDirectory);
+    if ([...this.#changes].some(([name, value]) => written[name] !== value)) return this.alter(connection);
+    await connection.query('SELECT pg_reload_conf()');
   }
 
   /** Runs ALTER SYSTEM, and requests a reload. */

@@ -34,7 +34,7 @@ export async function pauseForPromotion(
   for (const name of names) pauses.pause(name);
   let why: string;
   try {
-    await pauses.alter(connection);
+    await pauses.append(connection);
     const applied = await connection.query('SELECT 1 FROM pg_file_settings WHERE applied LIMIT 1');
     if (applied.length > 0) return names.includes('restore_command');
     why = 'PostgreSQL ignores reloads, because a configuration file has an error';

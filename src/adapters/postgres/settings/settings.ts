@@ -1,3 +1,4 @@
+import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Upstream } from '../../../domain/server.js';
@@ -123,6 +124,27 @@ const AUTO_CONF = 'postgresql.auto.conf';
 
 /** How the comment begins that stands before appended lines. */
 export const APPENDED = '# pgcm has added the next lines';
+
+/**
+ * Adds settings to postgresql.auto.conf with one sync, where ALTER SYSTEM needs five for each. This cannot undo another
+ * session's ALTER SYSTEM, but that can undo this. So the caller has to check the result.
+ */
+export async function addSettings(data: string, settings: Settings): Promise<void> {
+  const lines = Object.entries(settings).map(([name, value]) => `${name} = ${quoteSetting(value)}\n`);
+  const file = await open(join(data, AUTO_CONF), 'a', 0o600);
+  try {
+    const { size } = await file.stat();
+    await file
+      .appendFile(encodeExactly(`\n${APPENDED}.\n${lines.join('')}`))
+      .catch(async (error: unknown) => {
+        await file.truncate(size);
+        throw error;
+      });
+    await file.datasync();
+  } finally {
+    await file.close();
+  }
+}
 
 /**
  * A power loss can leave zeros in the place of appended lines, or end them with a sector. PostgreSQL would not start

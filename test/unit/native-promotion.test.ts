@@ -336,12 +336,14 @@ describe('the promotion of a member', () => {
     assert.equal(did.at(-1), 'confirm');
   });
 
-  it('a slow promotion lifts the barrier without ALTER SYSTEM, and only while it has the lock', async () => {
-    for (const [takes, ended, last] of [
-      [1_000, false, 'names '],
-      [1_001, false, 'lift'],
-      [1_001, true, 'confirm'],
+  it('a takeover or a slow promotion lifts the barrier without ALTER SYSTEM, and only while it has the lock', async () => {
+    for (const [primary, takes, ended, last] of [
+      ['pg01', 1, false, 'lift'],
+      ['pg02', 1_000, false, 'names '],
+      ['pg02', 1_001, false, 'lift'],
+      ['pg02', 1_001, true, 'confirm'],
     ] as const) {
+      store.put({ ...record, primary });
       const session = sessionWith({ liftBarrier: async () => did.push(await setTimeout(1, 'lift')) });
       onPromote = async () => (session.ended = await setTimeout(takes, ended));
       await promote();

@@ -114,7 +114,9 @@ export async function becomePrimary(
     // Remove the barrier (step 4). This needs the advisory lock that `session` took. If the session has ended, the lock
     // is gone. In that case, `pgcm supervise` removes the barrier at its next update of synchronous_standby_names.
     if (!strict && session?.ended === false) {
-      const lifting = promotedAt - claimedAt > SLOW_PROMOTION ? session.liftBarrier?.(signal) : undefined;
+      // ALTER SYSTEM costs six flushes. After a takeover, clients would wait for them.
+      const isUrgent = claimed.record.primary !== member || promotedAt - claimedAt > SLOW_PROMOTION;
+      const lifting = isUrgent ? session.liftBarrier?.(signal) : undefined;
       await (lifting ?? session.setNames('', signal)).catch(() => undefined);
     }
     return {

@@ -4,7 +4,7 @@ import { APPENDED, quoteSetting, quoteText, type Settings } from '../settings/se
 
 const FILE = 'postgresql.auto.conf';
 
-const MARK = `${APPENDED}, because the disk was full or slow. The last value counts.\n`;
+const MARK = `${APPENDED}, to save time or room on the disk. The last value counts.\n`;
 
 /** Whether ALTER SYSTEM has failed because it could not write its temporary file. */
 export function isUnwritable(error: unknown): boolean {

@@ -74,6 +74,7 @@ export const events = {
   holdBegin: 'hold.begin',
   holdEnd: 'hold.end',
   holdFailed: 'hold.failed',
+  holdLate: 'hold.late',
   routeApplied: 'route.applied',
   routeRefused: 'route.refused',
   routeKept: 'route.kept',

@@ -111,7 +111,7 @@ describe('a proxy that watches for the loss of the primary', () => {
         },
       },
       isLost: () => lost,
-      isHostSilent: (_, signal) => sleep(700, signal).then(() => isHostSilent),
+      isHostSilent: (_, signal, within = 700) => sleep(within, signal).then(() => isHostSilent),
       cut: (address) => Promise.resolve(void cuts.push(address)),
       interval,
       timeout,
@@ -149,6 +149,33 @@ describe('a proxy that watches for the loss of the primary', () => {
     watch.onHangUp(old);
     await eventually(() => asked.length > 0);
     assert.deepEqual([asked[0], isHeld()], [next, false]);
+  });
+
+  it('holds and cuts as soon as a silent primary is being replaced, and lets go if it stays', async () => {
+    findings.set(old, 'hangs');
+    await asksAgain(1);
+    let answer: (finding: ProbeFinding) => void = () => undefined;
+    findings.set(old, new Promise((resolve) => (answer = resolve)));
+    await watch.onClaim(old, 'pg02', stop.signal);
+    await sleep(1, stop.signal);
+    const seen = [isHeld(), [...cuts]];
+    answer({ kind: 'writes' });
+    assert.deepEqual(seen, [true, [old]]);
+    await eventually(() => !isHeld());
+  });
+
+  it('leaves clients alone in a promotion if their host answers, is another one, or has never answered', async () => {
+    await asksAgain();
+    await watch.onClaim(next, 'pg03', stop.signal);
+    isHostSilent = false;
+    await watch.onClaim(old, 'pg02', stop.signal);
+    await asksAgain();
+    isHostSilent = true;
+    findings.set(old, 'hangs');
+    await restart(60_000);
+    await watch.onClaim(old, 'pg02', stop.signal);
+    await sleep(100, stop.signal);
+    assert.deepEqual([pauses.orders, cuts], [[], []]);
   });
 
   it('holds no clients while the primary accepts writes or logins', async () => {

@@ -16,7 +16,11 @@ export const etcdRights = {
     // Only the checks of health read the last two.
     read: ['lock', 'history', 'repositories', 'upkeep', 'proxies', 'proxiesSeen', 'request'],
   },
-  proxy: { readwrite: ['proxies'], write: ['proxiesSeen'], read: ['route', 'topology', 'request'] },
+  proxy: {
+    readwrite: ['proxies'],
+    write: ['proxiesSeen'],
+    read: ['route', 'topology', 'request', 'entitlement'],
+  },
   failover: {
     readwrite: ['lock', 'request', 'history'],
     read: ['route', 'topology', 'proxies', 'proxiesSeen', 'coordination'],

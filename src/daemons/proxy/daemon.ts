@@ -18,6 +18,8 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { ClientList, type ClientListOptions } from '../../proxy/pools/client-list.js';
 import { ProxyControl } from '../../proxy/control.js';
 import { endpoints, type EndpointParts } from '../../proxy/endpoints/endpoints.js';
+import { isDenied } from '../../adapters/etcd/client/failure.js';
+import { ClaimWatch, type ClaimWatchOptions } from '../../proxy/holding/claim-watch.js';
 import { HoldWatch, type HoldWatchOptions } from '../../proxy/holding/hold-watch.js';
 import { Outage } from '../../proxy/holding/outage.js';
 import { OutputUpdater, type OutputState } from '../../proxy/outputs/output-updater.js';
@@ -42,6 +44,7 @@ export interface ProxyParts {
   readonly routes: RouteStore;
   readonly detours?: DetourFeed;
   readonly topologies: Pick<TopologyStore, 'follow'>;
+  readonly record?: ClaimWatchOptions['record'];
   readonly requests: PauseRequests;
   readonly registration: Registration<ProxyState>;
   readonly bouncers: readonly Bouncer[];
@@ -122,6 +125,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     OutputUpdater        writes each new route to the config file of another program, and reloads that program
  *     PauseRequestHandler  pauses the clients when a switchover asks for it
  *     HoldWatch            probes the primary, and pauses the clients while the primary is lost
+ *     ClaimWatch           tells HoldWatch when a promotion begins
  *     OverdueClients       gives waiting clients their error when hold-timeout has expired
  *     TroubleWatch         makes HoldWatch probe immediately when there are signs of a lost primary
  *     ProxyControl         pauses the clients when `pgcm supervise` on this host asks for it
@@ -233,6 +237,15 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     isLost: () => isLost(topologies.latest.value),
     log,
   });
+  const claims =
+    parts.record &&
+    new ClaimWatch({
+      record: parts.record,
+      isDenied,
+      topology: topologies.latest,
+      onClaim: (...claim) => void hold.onClaim(...claim),
+      log,
+    });
   const overdue = new OverdueClients({
     hold: hold.state,
     pausing: pauses.pausing,
@@ -306,7 +319,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pausing: pauses.pausing,
     outage: outage.isOn,
   });
-  const holding = parts.hold.timeout === 0 ? [] : [hold, overdue, trouble];
+  const holding = parts.hold.timeout === 0 ? [] : [hold, ...(claims ? [claims] : []), overdue, trouble];
   const outputs = parts.outputs.map(
     (output) => new OutputUpdater({ output, states: proxy.states, views, log }),
   );

@@ -12,8 +12,8 @@ import { sleep } from '../../util/time/deadline.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
-import { pauseRequests, routeStore, topologyStore } from '../parts.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { entitlementStore, pauseRequests, routeStore, topologyStore } from '../parts.js';
 
 /** For the probe that decides whether an abandoned pause may end. */
 const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
@@ -75,6 +75,7 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
     // and the primary may be on that host too.
     routes: routeStore(etcd, config, log, () => daemon.hold.probeNow()),
     topologies: topologyStore(etcd, config, log),
+    record: entitlementStore(etcd, config, log),
     requests: pauseRequests(etcd, config, log),
     registration: proxyRegistration(etcd, { id, host, member: config['member-name'] || undefined }, log),
     replicas: {
@@ -87,7 +88,7 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
       probeHost({ host: standby, ports: [config['probe-port']] }, Math.max(STANDBY_SILENCE, silence()), on),
     hold: {
       probe: patient,
-      isHostSilent: (address, on) => patient.isHostSilent(address, on),
+      isHostSilent: (address, on, within) => patient.isHostSilent(address, on, within),
       interval: config['probe-interval'],
       timeout: config['hold-timeout'],
       cut,

@@ -33,7 +33,7 @@ export interface HoldWatchOptions {
    * Whether nothing on this host answers, not even its kernel. The promise never rejects. Without this function,
    * connections are closed only when the primary has been replaced.
    */
-  readonly isHostSilent?: (address: Address, signal: AbortSignal) => Promise<boolean>;
+  readonly isHostSilent?: (address: Address, signal: AbortSignal, within?: Milliseconds) => Promise<boolean>;
   /** The option probe-interval. */
   readonly interval: Milliseconds;
   /** The option hold-timeout. If it is 0, clients are never held. */
@@ -59,14 +59,17 @@ const FIRST_PROBE_DELAY: Milliseconds = 500;
 /** If the primary needs longer at the end of a pause, its clients wait on in a hold until it answers. */
 const LAST_PROBE_TIMEOUT: Milliseconds = 1_000;
 
+/** The cluster has waited for silence-timeout already. This is enough for two more attempts to connect. */
+const LAST_CALL: Milliseconds = 60;
+
 const RELEASE_BACKOFF: Backoff = { min: 100, max: 100 };
 
 /**
  * Probes the primary. While the primary accepts no clients, this class pauses PgBouncer, so that clients wait instead
  * of getting errors. This pause is called a hold. Without a hold, PgBouncer's login to PostgreSQL would fail. Clients
  * would then get errors until server_login_retry has passed, even if there is a new primary by then. A hold starts when
- * a probe fails, or when the primary closes the probe's connection. Other signs of trouble only trigger an extra probe,
- * so a false alarm does not pause anybody.
+ * a probe fails, when the primary closes the probe's connection, or when its host is silent while it is being replaced.
+ * Other signs of trouble only trigger an extra probe, so a false alarm does not pause anybody.
  */
 export class HoldWatch implements Service {
   readonly name = 'hold';
@@ -100,8 +103,10 @@ export class HoldWatch implements Service {
    * PostgreSQL or a new route aborts and clears it.
    */
   #closing: AbortController | undefined;
-  /** True if the primary has closed the probe connection, and run() has not handled that yet. */
-  readonly #hasHungUp = new Latest(false);
+  /** A reason to hold without a probe, until run() has handled it. */
+  readonly #alarm = new Latest<{ readonly why: string; readonly cuts: boolean } | undefined>(undefined);
+  /** The quickest successful probe of the followed route. The network's round trip is shorter. */
+  #quickest: Milliseconds | undefined;
 
   constructor(options: HoldWatchOptions) {
     this.#options = options;
@@ -123,7 +128,20 @@ export class HoldWatch implements Service {
   onHangUp(address: Address): void {
     // Only the current primary matters. After a switchover, it is normal that the old primary closes its connections.
     if (address !== this.#followed?.address) return;
-    this.#hasHungUp.set(true);
+    this.#alarm.set({ why: 'PostgreSQL has closed the connection of the probe', cuts: false });
+    this.#trouble.now();
+  }
+
+  /**
+   * Call this when a promotion has begun. It goes on even if the old primary returns. So if that host is silent here
+   * too, its clients get their errors now, and reconnect during the promotion. The promise never rejects.
+   */
+  async onClaim(primary: string, successor: string, signal: AbortSignal): Promise<void> {
+    const route = this.#followed;
+    if (route?.address !== primary || this.#quickest === undefined || this.#isPausedByOthers()) return;
+    const isSilent = await this.#options.isHostSilent?.(route.address, signal, LAST_CALL + this.#quickest);
+    if (isSilent !== true || route !== this.#followed) return;
+    this.#alarm.set({ why: `its host is silent, and ${successor} is being promoted`, cuts: true });
     this.#trouble.now();
   }
 
@@ -148,16 +166,17 @@ export class HoldWatch implements Service {
     const { verified, pauses, pause } = this.#options;
     while (!signal.aborted) {
       this.#trouble.clear();
-      const hasHungUp = this.#hasHungUp.value;
-      this.#hasHungUp.set(false);
+      const alarm = this.#alarm.value;
+      this.#alarm.set(undefined);
       const route = verified.value?.route;
       if (route === undefined || this.#isPausedByOthers()) {
         if (route !== undefined) this.#notePause(this.#followed ?? route);
         await anyChanged([verified, pauses.status, pause], signal);
         continue;
       }
-      if (hasHungUp && route.revision === this.#followed?.revision) {
-        await this.#onFailure(route, 'PostgreSQL has closed the connection of the probe', signal);
+      if (alarm !== undefined && route.revision === this.#followed?.revision) {
+        await this.#onFailure(route, alarm.why, signal);
+        if (alarm.cuts) void this.#options.cut(route.address, signal);
       }
       await this.#checkPrimary(route, signal);
       // A new route or a pause may have arrived during `#checkPrimary`. Check for both here, because `anyChanged` below
@@ -213,9 +232,7 @@ export class HoldWatch implements Service {
     // The route or the pause may have changed while PgBouncer was being paused or resumed.
     if (verified.value?.route.revision !== revision || this.#isPausedByOthers()) return undefined;
     const changed = new AbortController();
-    const unsubscribe = [verified, pause, this.#hasHungUp].map((latest) =>
-      latest.onNext(() => changed.abort()),
-    );
+    const unsubscribe = [verified, pause, this.#alarm].map((latest) => latest.onNext(() => changed.abort()));
     const { value: state } = this.state;
     const left = state.kind === 'held' ? state.since + this.#timeout - monotonic() : undefined;
     const timer =
@@ -223,7 +240,10 @@ export class HoldWatch implements Service {
     try {
       return await withEither(signal, changed.signal, async (on) => {
         if (delay > 0) await sleep(delay, on);
-        return probe.find(address, on);
+        const began = monotonic();
+        const finding = await probe.find(address, on);
+        if (!('why' in finding)) this.#quickest = Math.min(this.#quickest ?? Infinity, monotonic() - began);
+        return finding;
       });
     } catch (error) {
       if (hasCode(error, 'aborted') || signal.aborted) return undefined;
@@ -308,6 +328,7 @@ export class HoldWatch implements Service {
     const wasLost = this.#lost !== undefined;
     const isPlanned = !wasLost && this.#pausedByOthers?.revision === old?.revision;
     this.#followed = route;
+    this.#quickest = undefined;
     this.#stopClosing();
     if (this.state.value.kind === 'held') await this.#release(signal);
     if (wasLost) this.#end('route', route.address);

@@ -78,9 +78,9 @@ export class PatientProbe implements PrimaryProbe {
   }
 
   /** PostgreSQL's port alone proves nothing: it is also silent if its queue is full, or behind a firewall. */
-  async isHostSilent(host: Address, signal: AbortSignal): Promise<boolean> {
+  async isHostSilent(host: Address, signal: AbortSignal, within: Milliseconds = SILENCE): Promise<boolean> {
     const { host: probe, port, otherPorts } = this.#options;
-    return (await probe({ host, ports: [...new Set([port, ...otherPorts])] }, SILENCE, signal)) === 'silent';
+    return (await probe({ host, ports: [...new Set([port, ...otherPorts])] }, within, signal)) === 'silent';
   }
 
   async #untilPortFails(host: Address, signal: AbortSignal): Promise<ProbeFinding | 'port-silent'> {

@@ -52,7 +52,7 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['before', ['switchover']],
   ['after', ['switchover']],
   ['gigabytes', ['size']],
-  ['flush', ['switchover', 'loss', 'idle']],
+  ['flush', ['switchover', 'loss', 'idle', 'peers']],
   ['against', ['switchover', 'loss', 'idle']],
   ['backups', ['switchover', 'loss', 'idle']],
 ];

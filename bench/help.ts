@@ -86,6 +86,7 @@ Options of \`loss\`
 
 Options of \`peers\`
   --fault power       measure a power loss of the primary's host instead of a planned switchover
+  --flush TIME        each flush takes this long in every cluster, but not in the repairs between the runs
   --only NAME,...     measure only the clusters with these names: ${contenders.map(({ name }) => name).join(', ')}
 
 Options of \`routes\`

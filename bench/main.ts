@@ -92,7 +92,8 @@ const status = await runProgram('bench', async (signal) => {
     const event = values.fault === undefined ? 'switchover' : 'loss';
     const clients = wholeNumber('clients', values.clients ?? '9', 1);
     const { name = 'bench', release } = values;
-    const options = { runs, clients, event, only, name, release, print, signal } as const;
+    const flushMs = values.flush === undefined ? undefined : milliseconds('flush', values.flush);
+    const options = { runs, clients, flushMs, event, only, name, release, print, signal } as const;
     console.log(JSON.stringify(await (bench === 'peers' ? benchPeers : benchRestart)(options)));
     return 0;
   }

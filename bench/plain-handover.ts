@@ -1,6 +1,7 @@
 /** How long PostgreSQL alone needs for a clean handover. No switchover that hands over cleanly can be much faster. */
 import type { Playground } from '../playground/client.js';
 import { InsideProgram } from './inside-program.js';
+import { flushOf } from './patience.js';
 import type { HandoverConfig, HandoverRecord } from './records.js';
 import type { SwitchoverOptions } from './switchover-run.js';
 
@@ -22,7 +23,9 @@ export async function plainHandovers(
   runs: number,
   { print, signal }: Pick<SwitchoverOptions, 'print' | 'signal'>,
 ): Promise<number[]> {
-  const config: HandoverConfig = { programs: playground.postgres.programs, runs };
+  // Both servers share the slow disk, but they take turns with their flushes.
+  const parent = flushOf(playground) === 0 ? '/tmp' : '/var/lib/postgresql';
+  const config: HandoverConfig = { programs: playground.postgres.programs, runs, parent };
   const program = await InsideProgram.start<HandoverRecord>(playground, 'handover-main', config, { through });
   try {
     await program.reached('ended', signal);

@@ -88,6 +88,8 @@ export interface HandoverConfig {
   /** The folder with the programs of PostgreSQL. */
   readonly programs: string;
   readonly runs: number;
+  /** Where the servers keep their data. The default is /tmp. */
+  readonly parent?: string;
 }
 
 /** `ms`: the time from the request for a fast shutdown until the former standby has acknowledged a write. */

@@ -4,7 +4,6 @@ import { native } from '../playground/clusters/native.js';
 import { inTurn, runNumbers, type Benchmark } from './benchmark.js';
 import { repairCluster, type Roles } from './cluster.js';
 import { spread, type Spread } from './measure.js';
-import { flushOf } from './patience.js';
 import { addCounts, initialise, Pgbench, type PgbenchCounts, type PgbenchOptions } from './pgbench.js';
 import { plainHandovers } from './plain-handover.js';
 import { withProxies } from './proxies.js';
@@ -53,8 +52,7 @@ export function switchoverBenchmark(options: SwitchoverOptions): Benchmark<IdleR
       await repairCluster(playground, options.signal);
       const runs = await inTurn(numbers, (number) => measureSwitchover(playground, options, String(number)));
       // The hosts see only the build that they run, and another build may lack the measuring program.
-      // Its servers would not be on the slow disks.
-      const isWanted = playground.cluster === native && !isOtherBuild && flushOf(playground) === 0;
+      const isWanted = playground.cluster === native && !isOtherBuild;
       const handovers = isWanted ? await plainHandovers(playground, runs.length, options) : [];
       return runs.map((run, index) => ({ ...run, handover: handovers[index] }));
     },

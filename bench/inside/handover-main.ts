@@ -2,6 +2,7 @@
  * Runs on the client host, as the user postgres. Two plain PostgreSQL servers swap their roles again and again.
  * Usage: handover-main.js CONFIG (HandoverConfig as JSON)
  */
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
@@ -13,15 +14,16 @@ import { PlainServer } from './plain-server.js';
 const longestSecondsPerRun = 60;
 const rowsPerRun = 1_000;
 
-const { programs, runs } = JSON.parse(process.argv[2] ?? '') as HandoverConfig;
+const { programs, runs, parent = '/tmp' } = JSON.parse(process.argv[2] ?? '') as HandoverConfig;
 const signal = stopSignal(runs * longestSecondsPerRun);
 const emitter = new Emitter();
-const folder = mkdtempSync('/tmp/handover-');
+const folder = mkdtempSync(`${parent}/handover-`);
 let [primary, standby] = [new PlainServer(programs, folder, 5441), new PlainServer(programs, folder, 5442)];
 try {
   primary.create();
   primary.start();
   standby.copy(primary);
+  execFileSync('sync', ['--file-system', folder]);
   for (let run = 0; run < runs; run++) {
     await until(() => !standby.isRunning, 20);
     standby.start(primary);

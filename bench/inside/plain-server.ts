@@ -26,7 +26,17 @@ export class PlainServer {
   }
 
   copy({ port }: PlainServer): void {
-    this.#run('pg_basebackup', '-h', '127.0.0.1', '-p', String(port), '-U', 'postgres', '--checkpoint=fast');
+    this.#run(
+      'pg_basebackup',
+      '-h',
+      '127.0.0.1',
+      '-p',
+      String(port),
+      '-U',
+      'postgres',
+      '--checkpoint=fast',
+      '--no-sync',
+    );
   }
 
   /** With `upstream`, the server starts as a standby. */
@@ -38,6 +48,7 @@ export class PlainServer {
       "unix_socket_directories = ''",
       'max_connections = 200',
       'shared_buffers = 64MB',
+      'recovery_init_sync_method = syncfs',
       'wal_keep_size = 256MB',
       // With TLS, the comparison is with an installed cluster. That has archive_mode on, too.
       ...(ssl ? ['ssl = on', 'archive_mode = on', "archive_command = 'true'"] : []),

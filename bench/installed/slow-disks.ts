@@ -1,8 +1,15 @@
-/** `--flush`: runs a benchmark on installed hosts whose disks are slow. */
+/** `--flush`: runs a benchmark on hosts whose disks are slow. */
 import type { Playground } from '../../playground/client.js';
 import { waitUntilHealthy } from '../cluster.js';
 import { UsageError } from '../program.js';
 import { InstalledCluster } from './cluster.js';
+
+/** Hosts that are not installed must have booted with losing disks. Only their database hosts have any. */
+export async function setFlush(playground: Playground, flushMs: number): Promise<void> {
+  if (playground instanceof InstalledCluster) return playground.setFlush(flushMs);
+  for (const { name } of await playground.hosts('postgres'))
+    await playground.setDisks(name, { kind: 'slow', flushMs });
+}
 
 /** For a repair that is not measured. After a crash, PostgreSQL syncs each of its files, which would take minutes. */
 export async function atFullSpeed(playground: Playground, repair: () => Promise<void>): Promise<void> {

@@ -35,6 +35,8 @@ export interface ConnectionMethod {
   readonly title: string;
   /** Changes the settings of the cluster for this method. */
   prepare?(playground: Playground, signal: AbortSignal): Promise<void>;
+  /** Replaces the contender's own `move`. Such a method follows only this move, so it is measured in nothing else. */
+  readonly move?: Contender['move'];
   /** Returns the addresses to which the clients connect, chosen from `hosts`. */
   targets(hosts: readonly HostStatus[], clients: number): readonly Target[];
   /** Whether the clients know all Postgres nodes, and use the node that accepts writes. */

@@ -55,7 +55,8 @@ export async function observe(
     await delay(leadMs, undefined, { signal });
     const eventTime = machineClock();
     if (event === 'loss') await playground.kill(from.name);
-    else if (event === 'switchover') await contender.move(playground, from, signal);
+    else if (event === 'switchover')
+      await (method.move?.(playground, from, signal) ?? contender.move(playground, from, signal));
     else if (contender.restart === undefined)
       throw new Error(`${contender.name} has no command for a restart`);
     else await contender.restart(playground, from);

@@ -11,6 +11,7 @@ import {
   type Contender,
   type ConnectionMethod,
 } from './contender.js';
+import { behindPausedBouncer } from './paused-bouncer.js';
 import { missingReplication, primaryOf } from './replication.js';
 import { CLIENT_RULE, requireSecured, secure } from './secure.js';
 
@@ -40,7 +41,7 @@ type Times = keyof typeof times;
 export const patroni: Contender = {
   name: 'patroni',
   up: { cluster: 'patroni', apps: 1, until: 'hosts' },
-  packages: ['patroni', 'haproxy', 'etcd-server'],
+  packages: ['patroni', 'haproxy', 'pgbouncer', 'etcd-server'],
   methods: [
     throughHaproxy('patroni_haproxy', 'Patroni, HAProxy', 'documented'),
     throughHaproxy('patroni_haproxy_tuned', 'Patroni, HAProxy, shorter timeouts', 'tuned'),
@@ -54,6 +55,7 @@ export const patroni: Contender = {
       choosesHost: true,
       targets: (hosts, clients) => multiHost(ofKind(hosts, 'postgres'), clients),
     },
+    behindPausedBouncer((playground, signal) => setTimes(playground, 'tuned', signal)),
   ],
   begin: async (playground, signal) => {
     await waitUntilNothingMissing(() => missingServices(playground), beginsWithinMs, signal);

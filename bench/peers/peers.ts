@@ -4,7 +4,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import { version } from '../../src/util/version.js';
+import { waitUntilHealthy } from '../cluster.js';
 import { distinctFailures } from '../figures.js';
+import { setFlush } from '../installed/slow-disks.js';
 import { rateWarnings } from '../under-load.js';
 import { withPlayground } from '../with-playground.js';
 import { Refused, type Contender, type PeerEvent, type ConnectionMethod } from './contender.js';
@@ -17,6 +19,8 @@ export interface PeersOptions {
   readonly event: PeerEvent;
   readonly runs: number;
   readonly clients: number;
+  /** How long each flush takes during a run. Without it, the disks are in memory. */
+  readonly flushMs?: number | undefined;
   /** Names of the cluster managers to measure. An empty list selects all of them. */
   readonly only: readonly string[];
   /** The name of the playground (test cluster). Each cluster manager gets a new playground with this name. */
@@ -31,6 +35,7 @@ export interface PeersReport {
   readonly bench: 'peers';
   readonly event: PeerEvent;
   readonly clients: number;
+  readonly flush_ms?: number;
   readonly versions: Readonly<Record<string, string>>;
   readonly contenders: Readonly<Record<string, PeerFigures>>;
 }
@@ -73,6 +78,7 @@ export async function benchPeers(options: PeersOptions): Promise<PeersReport> {
   return {
     bench: 'peers',
     ...{ event, clients },
+    ...(options.flushMs !== undefined && { flush_ms: options.flushMs }),
     versions,
     contenders: Object.fromEntries(series.map(({ key, figures }) => [key, figures])),
   };
@@ -81,10 +87,15 @@ export async function benchPeers(options: PeersOptions): Promise<PeersReport> {
 async function measureContender(contender: Contender, options: PeersOptions): Promise<Results> {
   const { name, release, print, signal } = options;
   print(`== ${contender.name}`);
-  const up = { ...contender.up, release };
+  const up = { ...contender.up, release, ...(options.flushMs !== undefined && { disks: 'losing' as const }) };
   const installed = up.cluster === 'native' ? {} : undefined;
   const choice = { name, up, installed, running: false, keep: false, log: print, signal };
   return withPlayground<Results>(choice, async (playground) => {
+    if (installed !== undefined && options.flushMs !== undefined) {
+      // This reboots the hosts.
+      await setFlush(playground, 0);
+      await waitUntilHealthy(playground, signal);
+    }
     await contender.begin(playground, signal);
     const series: Series[] = [];
     // The methods differ in how fast they notice a new primary, which a restart in place does not bring.
@@ -100,7 +111,8 @@ async function measureMethod(
   method: ConnectionMethod,
   options: PeersOptions,
 ): Promise<readonly Series[]> {
-  const { event, runs, print, signal } = options;
+  const { event, runs, flushMs, print, signal } = options;
+  if (method.move !== undefined && event !== 'switchover') return [];
   await method.prepare?.(playground, signal);
   // A restart alternates with a switchover, so that both meet the same noise.
   const beside = {
@@ -112,10 +124,12 @@ async function measureMethod(
   const found = kinds.map((kind) => ({ ...kind, runs: [] as PeerRun[] }));
   for (let number = 1; number <= runs; number++) {
     for (const kind of found) {
+      if (flushMs !== undefined) await setFlush(playground, flushMs);
       const seen = await observeWithRetries(playground, contender, method, { ...options, event: kind.event });
+      if (flushMs !== undefined) await setFlush(playground, 0);
       const run = peerRun(seen);
       print(`${kind.title}, run ${number}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
-      for (const line of [...distinctFailures(seen), ...rateWarnings(run.rate)]) print(`  ${line}`);
+      for (const line of [...distinctFailures(seen), ...rateWarnings(run.rate, flushMs)]) print(`  ${line}`);
       if (event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
       else await contender.settle(playground, signal);
       kind.runs.push(run);

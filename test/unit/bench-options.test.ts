@@ -18,6 +18,7 @@ describe('the options of the benchmarks', () => {
     for (const line of [
       'switchover --busy --against x --block 2',
       'loss --flush 5ms --against x',
+      'peers --flush 5ms',
       'switchover --report --delay 2ms',
       'switchover --pgbench --proxies 0',
     ])
@@ -30,7 +31,7 @@ describe('the options of the benchmarks', () => {
       'switchover --pgbench --proxies 3': /--pgbench and --proxies cannot be combined/,
       'switchover --busy --delay 2ms': /--busy and --delay cannot be combined/,
       'idle --against x --name y': /--against and --name cannot be combined/,
-      'peers --flush 5ms': /--flush is not an option of 'peers'/,
+      'routes --flush 5ms': /--flush is not an option of 'routes'/,
       'loss --flush 5ms --cluster patroni': /--flush needs a native cluster/,
       'switchover --flush 5ms --delay 2ms': /--flush and --delay cannot be combined/,
       'loss --block 2': /--block needs --against/,

@@ -43,6 +43,7 @@ What \`switchover\` and \`loss\` report
   lost          writes that were acknowledged, but are missing on the new primary
   doubt         writes that were reported as failed, but exist on the new primary
   errors_per_client_max  only with \`loss\`: errors that the most affected client saw in one run
+  command_ms             only with \`switchover\`: how long the whole \`pgcm failover\` took
   postgres_handover_ms   only with \`switchover\` in a native cluster: how long PostgreSQL needs for a clean handover
                          without pgcm, with the same TLS and archive_mode
 

@@ -13,7 +13,7 @@ import {
   type Figures,
   type RunFigures,
 } from './figures.js';
-import type { Spread } from './measure.js';
+import { spread, type Spread } from './measure.js';
 import { flushOf } from './patience.js';
 import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
 import { rateWarnings } from './under-load.js';
@@ -31,6 +31,7 @@ export interface SwitchoverOptions {
 
 /** The results of several runs of the same kind. */
 export interface Series extends Figures {
+  readonly command_ms: Spread;
   /** With `--breakdown`: how long each phase of a switchover took. */
   readonly breakdown?: Readonly<Record<string, Spread>>;
 }
@@ -54,7 +55,10 @@ const retryMs = 5_000;
 const rejoinMs = 20_000;
 
 export function seriesOf(runs: readonly Run[], { breakdown }: SwitchoverOptions): Series {
-  const figures = summarise(runs.map((run) => run.figures));
+  const figures = {
+    ...summarise(runs.map((run) => run.figures)),
+    command_ms: spread(runs.map(({ result: { command } }) => command.ended - command.started)),
+  };
   if (!breakdown) return figures;
   return { ...figures, breakdown: summariseIntervals(runs.map(({ milestones }) => milestones)) };
 }

@@ -95,11 +95,12 @@ describe('the flushes that pgcm adds to a promotion', () => {
     assert.deepEqual([synced, await seenRecord(stateDirectory, 5_000)(never)], [['highest'], seen]);
   });
 
-  it('the pause of the archive takes its turn behind a session that may be in ALTER SYSTEM', async () => {
+  it('the pause of the archive and the end of the barrier take their turn behind a session that may be in ALTER SYSTEM', async () => {
     void one.member.ask('SELECT pg_sleep(600) -- alter system').catch(() => undefined);
     await eventually(() => logged('pg_sleep') > 0);
     await takeOver();
     assert.equal(logged('ALTER SYSTEM SET archive_command'), 1);
+    assert.equal(logged("ALTER SYSTEM SET synchronous_standby_names = E''"), 1);
   });
 
   it("the site's archive_command comes back after the pause", async () => {

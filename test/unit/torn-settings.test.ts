@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { APPENDED, dropTornLines } from '../../src/adapters/postgres/settings/settings.js';
+import { APPENDED, dropTornLines, writeSettings } from '../../src/adapters/postgres/settings/settings.js';
 
 describe('postgresql.auto.conf after a power loss', () => {
   const data = mkdtempSync(join(tmpdir(), 'pgcm-torn-'));
@@ -21,6 +21,12 @@ describe('postgresql.auto.conf after a power loss', () => {
     assert.equal(await mended(`${marked}synchronous_sta\0\0\0`), marked);
     assert.equal(await mended(`${site}\0\0\0file'\narchive_command = ''\n`), site);
     assert.equal(await mended(`${marked}restore_command = '`.padEnd(4_096, 'x')), marked);
+  });
+
+  it('loses them also if a rebuild adds its settings before any start', async () => {
+    writeFileSync(join(data, 'postgresql.auto.conf'), `${site}\0\0\0`);
+    await writeSettings(data, { fsync: 'on' });
+    assert.equal(readFileSync(join(data, 'postgresql.auto.conf'), 'utf8'), `${site}fsync = 'on'\n`);
   });
 
   it("keeps an administrator's lines", async () => {

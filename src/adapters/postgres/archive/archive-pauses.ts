@@ -1,6 +1,13 @@
 import { FOREIGN_BYTE } from '../../../util/files/editable-text.js';
 import type { Session } from '../client/connection.js';
-import { addSettings, PAUSED_COMMAND, quoteText, readSettings, writeSettings } from '../settings/settings.js';
+import {
+  addSettings,
+  PAUSED_COMMAND,
+  quoteText,
+  readSettings,
+  willStay,
+  writeSettings,
+} from '../settings/settings.js';
 
 /**
  * The values that pgcm puts in place of the user's for a short time. An empty archive_command or archive_library makes
@@ -16,11 +23,6 @@ export const PAUSABLE = ['restore_command', 'wal_keep_size', ...ARCHIVING] as co
 /** How a note begins if the user's value was in postgresql.auto.conf. The value follows. */
 const OWN = 'was: ';
 const NOT_OWN = 'was not in this file';
-
-/** Such a session may have read the file already, and then replaces it. Without track_activities, any session may. */
-const OTHER_WRITERS = `
-  SELECT FROM pg_stat_get_activity(NULL)
-  WHERE pid <> pg_backend_pid() AND (state = 'disabled' OR state = 'active' AND query ILIKE '%alter%system%')`;
 
 /**
  * Pauses and resumes settings in postgresql.auto.conf. The file itself says what is paused, and holds the user's value,
@@ -101,10 +103,12 @@ export class Pauses {
       (change): change is [string, string] => change[1] !== undefined,
     );
     if (changes.length === 0) return this.alter(connection);
-    const isAdded = await addSettings(this.#dataDirectory, Object.fromEntries(changes)).then(() => true, () => false); // oxfmt-ignore
-    if (!isAdded || (await connection.query(OTHER_WRITERS)).length > 0) return this.alter(connection);
-    const written = await readSettings(this.#dataDirectory);
-    if ([...this.#changes].some(([name, value]) => written[name] !== value)) return this.alter(connection);
+    const isAdded = await addSettings(this.#dataDirectory, Object.fromEntries(changes)).then(
+      () => true,
+      () => false,
+    );
+    if (!isAdded || !(await willStay(connection, Object.fromEntries(this.#changes))))
+      return this.alter(connection);
     await connection.query('SELECT pg_reload_conf()');
   }
 

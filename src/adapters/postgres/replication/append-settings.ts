@@ -1,6 +1,6 @@
 import { describeError } from '../../../domain/errors.js';
-import { textOf, type Connection } from '../client/connection.js';
-import { APPENDED, quoteSetting, quoteText, type Settings } from '../settings/settings.js';
+import type { Connection } from '../client/connection.js';
+import { APPENDED, fetchAutoConf, quoteSetting, quoteText, type Settings } from '../settings/settings.js';
 
 const FILE = 'postgresql.auto.conf';
 
@@ -25,8 +25,7 @@ export async function appendSettings(
   settings: Settings,
   safe: Settings,
 ): Promise<void> {
-  const [row] = await connection.query(`SELECT encode(pg_read_binary_file('${FILE}'), 'hex') AS content`);
-  const content = Buffer.from(textOf(row?.['content']), 'hex').toString('latin1');
+  const content = (await fetchAutoConf(connection)).toString('latin1');
   const base = `\n${MARK}${linesOf(safe)}`;
   const at = content.lastIndexOf(base);
   const following = content.slice(at + base.length).split('\n');

@@ -22,7 +22,7 @@ import {
   type Row,
 } from '../client/connection.js';
 import { CAN_COPY } from '../client/slot-conditions.js';
-import { quoteText, type Settings } from '../settings/settings.js';
+import { quoteText, willStay, type Settings } from '../settings/settings.js';
 import { appendSettings, isUnwritable } from './append-settings.js';
 import { isHolderWriting, takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
@@ -132,8 +132,14 @@ export class LockedSession implements ReplicationSession {
   }
 
   liftBarrier(signal: AbortSignal): Promise<void> {
-    // Only a superuser may append.
-    return this.#change('', signal, () => this.#appendNames('').catch(() => this.#writeNames('')));
+    return this.#change('', signal, async () => {
+      const isLifted = await this.#appendNames('').then(
+        () => willStay(this.#connection, this.#settingsFor('')),
+        // Only a superuser may append.
+        () => false,
+      );
+      if (!isLifted) await this.#writeNames('');
+    });
   }
 
   async #change(names: string, signal: AbortSignal, write: () => Promise<void>): Promise<void> {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import type { Upstream } from '../../../domain/server.js';
 import { barrierAround } from '../../../domain/replication/synchronous-names.js';
-import type { Session } from '../client/connection.js';
+import { textOf, type Session } from '../client/connection.js';
 import {
   decodeExactly,
   editable,
@@ -110,6 +110,7 @@ function unescaped(quoted: string): string {
  * other lines keep their bytes.
  */
 export async function writeSettings(data: string, settings: Partial<Settings>): Promise<void> {
+  await dropTornLines(data);
   const file = await readAutoConf(data);
   const kept = file.text.split(/(?<=\n)/).filter((line) => !Object.hasOwn(settings, nameIn(line)));
   const ours = Object.entries(settings).flatMap(([name, value]) =>
@@ -127,7 +128,7 @@ export const APPENDED = '# pgcm has added the next lines';
 
 /**
  * Adds settings to postgresql.auto.conf with one sync, where ALTER SYSTEM needs five for each. This cannot undo another
- * session's ALTER SYSTEM, but that can undo this. So the caller has to check the result.
+ * session's ALTER SYSTEM, but that can undo this. So the caller has to ask `willStay`.
  */
 export async function addSettings(data: string, settings: Settings): Promise<void> {
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${quoteSetting(value)}\n`);
@@ -146,9 +147,29 @@ export async function addSettings(data: string, settings: Settings): Promise<voi
   }
 }
 
+/** Such a session may have read the file already, and then replaces it. Without track_activities, any session may. */
+const OTHER_WRITERS = `
+  SELECT FROM pg_stat_get_activity(NULL)
+  WHERE pid <> pg_backend_pid() AND (state = 'disabled' OR state = 'active' AND query ILIKE '%alter%system%')`;
+
+/** Whether appended settings are in the file, and no ALTER SYSTEM that has missed them can still replace it. */
+export async function willStay(connection: Session, settings: Partial<Settings>): Promise<boolean> {
+  if ((await connection.query(OTHER_WRITERS)).length > 0) return false;
+  const written = settingsIn(decodeExactly(await fetchAutoConf(connection)));
+  return Object.entries(settings).every(([name, value]) => written[name] === value);
+}
+
+/** Reads postgresql.auto.conf through a superuser's session. */
+export async function fetchAutoConf(connection: Session): Promise<Buffer> {
+  const [row] = await connection.query(
+    `SELECT encode(pg_read_binary_file('${AUTO_CONF}'), 'hex') AS content`,
+  );
+  return Buffer.from(textOf(row?.['content']), 'hex');
+}
+
 /**
  * A power loss can leave zeros in the place of appended lines, or end them with a sector. PostgreSQL would not start
- * with such a file. The lines before them are complete. Call this only while PostgreSQL is stopped.
+ * with such a file. The lines before them are complete. Nobody may run ALTER SYSTEM meanwhile.
  */
 export async function dropTornLines(data: string): Promise<void> {
   const file = await readAutoConf(data);

@@ -103,6 +103,19 @@ for (const version of ['new', 'old'] as const) {
       await eventually(isGateGone);
     });
 
+    it('a hold behind an open transaction is in force without a fixed wait', async () => {
+      await start(0, { delaysPackets: false });
+      await (await connect()).query('BEGIN');
+      const spans: number[] = [];
+      for (let round = 0; round < 10; round++) {
+        const began = performance.now();
+        await bouncer.hold(round % 2 === 0 ? 'all' : ['app'], never);
+        spans.push(performance.now() - began);
+        assert.equal(await bouncer.resume(never), 'resumed');
+      }
+      assert.ok(Math.min(...spans) < 90, spans.join());
+    });
+
     it('resumes without nftables, and warns once', async (context) => {
       await start(0);
       const path = process.env['PATH'];

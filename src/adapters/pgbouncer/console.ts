@@ -43,6 +43,9 @@ const LOGIN_WAIT = 250;
  */
 const RECEIVED_AFTER = 100;
 
+/** After this time (in ms), pgcm asks on another connection to find that out sooner. */
+const ASK_AFTER = 10;
+
 /**
  * The maximum number of `PAUSE <database>` commands that run at the same time. Each command needs its own admin
  * connection, because PAUSE blocks until the open transactions have ended.
@@ -161,7 +164,17 @@ export class PgBouncer implements Bouncer {
   async #pauseWithoutWaiting(command: string, signal: AbortSignal): Promise<void> {
     const enough = new AbortController();
     let timer: NodeJS.Timeout | undefined;
-    const onSent = (): void => void (timer ??= setTimeout(() => enough.abort(), RECEIVED_AFTER));
+    // PgBouncer serves all ready connections in each round. So two later answers show that it has handled the PAUSE.
+    const overtake = async (): Promise<void> => {
+      if ((await sleep(ASK_AFTER, enough.signal)) === 'aborted') return;
+      await this.#console.ask('SHOW VERSION', signal);
+      await this.#console.ask('SHOW VERSION', signal);
+      enough.abort();
+    };
+    const onSent = (): void => {
+      timer ??= setTimeout(() => enough.abort(), RECEIVED_AFTER);
+      overtake().catch(() => undefined);
+    };
     try {
       await withEither(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
     } catch (error) {
@@ -169,6 +182,7 @@ export class PgBouncer implements Bouncer {
       if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
     } finally {
       clearTimeout(timer);
+      enough.abort();
     }
   }
 

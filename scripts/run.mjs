@@ -32,7 +32,7 @@ Commands (add -- --help for their options)
   mutate         measures the tests: puts small bugs into the code, and prints those that no quick test finds
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
-  package        builds the Debian package
+  package        builds the Debian package, or a signed apt repository
   test           runs tests. Without arguments: lint, the unit tests, the model, the simulation, each adapter against its
                  real program, the README's installation on Debian hosts, and a switchover with Pacemaker
 

@@ -1,7 +1,7 @@
 // `npm run package`: builds the Debian package of pgcm. The folder package/ contains the Debian control file and the
 // maintainer scripts.
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { compiled, filesBelow, giveToOwner, hashOf, inRepository, withLock } from '../lib/checkout.mjs';
 import { Problem } from '../lib/problem.mjs';
@@ -9,12 +9,14 @@ import { say, timed } from '../lib/say.mjs';
 import { prepare } from '../lib/setup.mjs';
 import { architectures, ownArchitecture } from './architectures.mjs';
 import { addControl, addDocuments, addProgram, addSystemFiles, setModes } from './files.mjs';
-import { chooseNode } from './node.mjs';
+import { chooseNode, supportWarning } from './node.mjs';
 import { providePgbouncer } from './pgbouncer/backport.mjs';
+import { addToRepository, signingKey } from './repository.mjs';
 import { run } from './run.mjs';
 import { dateOfCheckout, packageVersion } from './version.mjs';
 
 export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}] [--local-node] [--no-pgbouncer]
+                          [--repository FOLDER --key KEY [FILE.deb]...]
 
 Builds dist/pgcm_VERSION_ARCH.deb, and prints the path of this file. If nothing has changed since the last run, the
 package is not built again.
@@ -30,6 +32,10 @@ command says why, and its exit status is still 0.
                   gets no PgBouncer
   --local-node    use the Node.js that runs this command, even if micromamba is installed
   --no-pgbouncer  build only pgcm's package
+  --repository FOLDER
+                  add the packages to the signed apt repository in FOLDER, or create it, and print its path. This looks
+                  for a newer Node.js, and fails without PgBouncer. With FILE.deb, it adds these files, and builds nothing
+  --key KEY       the fingerprint or name of the key that signs the repository, as in gpg --list-secret-keys
 `;
 
 /** Where the package installs pgcm. */
@@ -52,39 +58,65 @@ const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'README.md', 'package.json', 'pa
 
 /** @returns the exit status */
 export async function buildPackage(args) {
-  const { architecture, isLocal, withPgbouncer } = optionsOf(args);
+  const options = optionsOf(args);
+  const path = options.repository === undefined ? await buildFiles(options) : await buildRepository(options);
+  process.stdout.write(`${path}\n`);
+  return 0;
+}
+
+async function buildFiles(options) {
+  const deb = await buildPgcm(options);
+  if (options.withPgbouncer) tryPgbouncer(options.architecture);
+  return deb;
+}
+
+async function buildRepository(options) {
+  const { repository, files, architecture, withPgbouncer } = options;
+  const key = signingKey(options.key);
+  const debs =
+    files.length > 0
+      ? files
+      : [...(withPgbouncer ? [buildPgbouncer(architecture)] : []), await buildPgcm(options)];
+  addToRepository(repository, debs, key);
+  say(`the repository is signed with the key ${key}. Next, see "Use it on a host" in docs/apt.md`);
+  return repository;
+}
+
+async function buildPgcm({ architecture, isLocal, repository }) {
   prepare(false);
   const { version } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const cache = inRepository('dist', 'package');
   const { nodeVersion } = await import(compiled('playground/host-node'));
-  const node = chooseNode({ architecture, isLocal, version: nodeVersion, cache, home });
-  say(`the package ${node.description}`);
-  const request = {
-    architecture,
-    version,
-    cache,
-    node,
-    // The functions that generate the help, the manual page and the shell completions.
-    texts: await import(compiled('scripts/package/texts')),
-  };
+  // The functions that generate the help, the manual page and the shell completions.
+  const texts = await import(compiled('scripts/package/texts'));
   const deb = inRepository('dist', `pgcm_${version}_${architecture}.deb`);
   withLock(
     () => say('waiting until another command has finished preparing this checkout'),
-    () => buildIfChanged(deb, request),
+    () => {
+      const looksForUpdate = repository !== undefined;
+      const node = chooseNode({ architecture, isLocal, version: nodeVersion, cache, home, looksForUpdate });
+      say(`the package ${node.description}`);
+      const warning = node.version && supportWarning(node.version, new Date());
+      if (warning) say(warning);
+      buildIfChanged(deb, { architecture, version, cache, node, texts });
+    },
   );
-  if (withPgbouncer) addPgbouncer(architecture);
-  process.stdout.write(`${deb}\n`);
-  return 0;
+  return deb;
+}
+
+function buildPgbouncer(architecture) {
+  if (architecture !== ownArchitecture) {
+    throw new Problem(`PgBouncer for Debian 12 on ${architecture} can be built only on such a machine.`);
+  }
+  const deb = providePgbouncer({ looksForUpdate: true });
+  say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
+  return deb;
 }
 
 /** A failure is only reported, because pgcm's package is complete without PgBouncer's. */
-function addPgbouncer(architecture) {
+function tryPgbouncer(architecture) {
   try {
-    if (architecture !== ownArchitecture) {
-      throw new Problem(`PgBouncer for Debian 12 on ${architecture} can be built only on such a machine.`);
-    }
-    const deb = providePgbouncer({ looksForUpdate: true });
-    say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
+    buildPgbouncer(architecture);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
     for (const line of error.lines) say(line);
@@ -100,13 +132,23 @@ function optionsOf(args) {
     arch: { type: 'string', default: ownArchitecture },
     'local-node': { type: 'boolean', default: false },
     'no-pgbouncer': { type: 'boolean', default: false },
+    repository: { type: 'string' },
+    key: { type: 'string' },
   };
+  // npm runs this script in the root of the checkout.
+  const asTyped = (path) => resolve(process.env.INIT_CWD ?? '', path);
   try {
-    const { values } = parseArgs({ args, options });
+    const { values, positionals } = parseArgs({ args, options, allowPositionals: true });
+    const { repository, key } = values;
     const architecture = String(values.arch);
-    if (Object.hasOwn(architectures, architecture))
-      return { architecture, isLocal: values['local-node'], withPgbouncer: !values['no-pgbouncer'] };
-    throw new Error(`--arch: '${architecture}' is not ${Object.keys(architectures).join(' or ')}`);
+    if (!Object.hasOwn(architectures, architecture))
+      throw new Error(`--arch: '${architecture}' is not ${Object.keys(architectures).join(' or ')}`);
+    if ((repository ?? key ?? positionals[0]) !== undefined && !(repository && key))
+      throw new Error('a repository needs both --repository FOLDER and --key KEY');
+    return {
+      ...{ architecture, isLocal: values['local-node'], withPgbouncer: !values['no-pgbouncer'] },
+      ...{ repository: repository && asTyped(repository), key, files: positionals.map(asTyped) },
+    };
   } catch (error) {
     throw new Problem(`${error.message} (see: npm run package -- --help)`, 2);
   }
@@ -119,7 +161,7 @@ function buildIfChanged(deb, request) {
     ...sources.flatMap((folder) => filesBelow(inRepository(folder))),
     ...sourceFiles.map((file) => inRepository(file)),
   ];
-  const wanted = hashOf(inputs, node.description);
+  const wanted = hashOf(inputs, node.description, node.builtAt?.toISOString() ?? '');
   if (existsSync(deb) && existsSync(stamp) && readFileSync(stamp, 'utf8') === wanted) return;
   mkdirSync(cache, { recursive: true });
   rmSync(stamp, { force: true });
@@ -134,7 +176,7 @@ function build(deb, { architecture, cache, version: release, texts, node }) {
   rmSync(root, { recursive: true, force: true });
   const date = dateOfCheckout();
   const { id } = JSON.parse(readFileSync(inRepository('dist/pgcm/build.json'), 'utf8'));
-  const version = packageVersion(release, date, id);
+  const version = packageVersion(release, date, node, id);
   const { parts: partsOfNode, depends } = node.addTo(join(root, home));
   const parts = [...partsOfNode, ...addProgram(join(root, home))];
   addSystemFiles(root);

@@ -14,30 +14,45 @@ const ofDebian = /^(lib(c|m|dl|rt|pthread|resolv)\.so\.\d|ld-linux)/;
  * @param {string} request.version the major version of Node.js
  * @param {string} request.cache the folder for downloads
  * @param {string} request.home the folder into which the Debian package will install Node.js
+ * @param {boolean} request.looksForUpdate whether to replace an earlier download with the newest version
  * @returns {import('./node.mjs').NodeSource | undefined} undefined if a download is needed but micromamba is missing
  */
 export function condaNode(request) {
-  const { architecture, version, cache } = request;
-  const prefix = join(cache, `node-${version}-${architecture}`);
-  if (!existsSync(prefix) && !isInstalled('micromamba')) return undefined;
+  const { architecture, cache, looksForUpdate } = request;
+  const prefix = join(cache, `node-${request.version}-${architecture}`);
+  if (looksForUpdate || !existsSync(prefix)) {
+    if (!isInstalled('micromamba')) return undefined;
+    download(prefix, request);
+  }
+  const files = filesOfNode(prefix);
+  const packages = packagesWith(prefix, files);
+  const { version } = packages.find(({ name }) => name === 'nodejs');
   return {
     description: `contains Node.js ${version} from conda-forge`,
-    addTo: (target) => {
-      if (!existsSync(prefix)) download(prefix, request);
-      return { parts: copy(prefix, target, architecture), depends: ['libc6 (>= 2.28)'] };
-    },
+    version,
+    builtAt: new Date(Math.max(...packages.map(buildTimeOf))),
+    addTo: (target) => ({ parts: copy(prefix, files, target, architecture), depends: ['libc6 (>= 2.28)'] }),
   };
 }
 
-function copy(prefix, target, architecture) {
-  for (const folder of ['bin', 'lib']) mkdirSync(join(target, folder), { recursive: true });
-  const copied = ['bin/node'];
-  // `copied` grows during the loop, so indirect dependencies are copied too.
-  for (const file of copied) {
-    copyFileSync(join(prefix, file), join(target, file));
-    const libraries = librariesOf(join(target, file)).filter((name) => !ofDebian.test(name));
-    copied.push(...libraries.map((name) => `lib/${name}`).filter((path) => !copied.includes(path)));
+/** In milliseconds. Some versions of micromamba note seconds. */
+function buildTimeOf({ timestamp = 0 }) {
+  return timestamp < 1e11 ? timestamp * 1000 : timestamp;
+}
+
+function filesOfNode(prefix) {
+  const files = ['bin/node'];
+  // `files` grows during the loop, so indirect dependencies are found too.
+  for (const file of files) {
+    const libraries = librariesOf(join(prefix, file)).filter((name) => !ofDebian.test(name));
+    files.push(...libraries.map((name) => `lib/${name}`).filter((path) => !files.includes(path)));
   }
+  return files;
+}
+
+function copy(prefix, copied, target, architecture) {
+  for (const folder of ['bin', 'lib']) mkdirSync(join(target, folder), { recursive: true });
+  for (const file of copied) copyFileSync(join(prefix, file), join(target, file));
   run(architectures[architecture].strip, ['--strip-unneeded', ...copied.map((file) => join(target, file))]);
   return condaParts(prefix, copied);
 }
@@ -51,6 +66,7 @@ function download(folder, { architecture, version, home }) {
       ...['--platform', architectures[architecture].platform],
       ...['--prefix', unfinished, '--relocate-prefix', home, `nodejs=${version}`],
     ]);
+    rmSync(folder, { recursive: true, force: true });
     renameSync(unfinished, folder);
   });
 }
@@ -61,15 +77,19 @@ function librariesOf(file) {
 }
 
 /** The conda-forge packages that contain these files. */
-export function condaParts(prefix, files) {
+function packagesWith(prefix, files) {
   const folder = join(prefix, 'conda-meta');
   return readdirSync(folder)
     .filter((name) => name.endsWith('.json'))
     .map((name) => JSON.parse(readFileSync(join(folder, name), 'utf8')))
-    .filter((found) => found.files.some((file) => files.includes(file)))
-    .map(({ name, version, license, extracted_package_dir: source }) => ({
-      name: `${name} ${version}`,
-      licence: license,
-      texts: filesBelow(join(source, 'info/licenses')),
-    }));
+    .filter((found) => found.files.some((file) => files.includes(file)));
+}
+
+/** These packages, for the copyright file. */
+export function condaParts(prefix, files) {
+  return packagesWith(prefix, files).map(({ name, version, license, extracted_package_dir: source }) => ({
+    name: `${name} ${version}`,
+    licence: license,
+    texts: filesBelow(join(source, 'info/licenses')),
+  }));
 }

@@ -27,6 +27,7 @@ export function localNode(program) {
   }
   return {
     description: `contains Node.js ${version} from ${program}`,
+    version,
     addTo: (target) => copy(program, version, target),
   };
 }

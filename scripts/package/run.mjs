@@ -6,6 +6,7 @@ const installation = {
   'aarch64-linux-gnu-strip': 'apt install binutils-aarch64-linux-gnu',
   'x86_64-linux-gnu-strip': 'apt install binutils-x86-64-linux-gnu',
   'apt-get': 'build on Debian or Ubuntu',
+  gpg: 'apt install gnupg',
   readelf: 'apt install binutils',
 };
 

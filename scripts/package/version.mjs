@@ -4,9 +4,19 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { repository } from '../lib/checkout.mjs';
 
-/** For example 0.2.0+20261226124500.a08b58f037ad. It sorts after 0.2.0 and after earlier builds, but before 0.2.1. */
-export function packageVersion(release, date, buildId) {
-  return `${release}+${date.toISOString().replace(/\D/g, '').slice(0, 14)}.${buildId}`;
+/**
+ * For example 0.2.0+20261226124500.node24.16.0.20261018093000.a08b58f037ad. It sorts after 0.2.0, after earlier commits,
+ * and after the same commit with an older Node.js, but before 0.2.1. The id of the build has no order, so it comes last.
+ * @param {Pick<import('./node.mjs').NodeSource, 'version' | 'builtAt'>} node
+ */
+export function packageVersion(release, date, node, buildId) {
+  const ofNode = node.version === undefined ? '' : `.node${node.version}`;
+  const ofLibraries = node.builtAt === undefined ? '' : `.${digitsOf(node.builtAt)}`;
+  return `${release}+${digitsOf(date)}${ofNode}${ofLibraries}.${buildId}`;
+}
+
+function digitsOf(date) {
+  return date.toISOString().replace(/\D/g, '').slice(0, 14);
 }
 
 /** Returns the date of the last commit. If there are uncommitted changes, or there is no git, returns the current time. */

@@ -73,7 +73,7 @@ describe('the documentation', () => {
 
   it('has every page and section that a message or a comment names', () => {
     const folders =
-      'agent bench demo docker docs package playground scripts src systemd templates test'.split(' ');
+      'agent ansible bench demo docker docs package playground scripts src systemd templates test'.split(' ');
     // The templates of earlier releases stay as they were released.
     const files = folders.flatMap(filesIn).filter((name) => !name.startsWith('templates/released/'));
     const dead = files.flatMap((name) =>

@@ -7,19 +7,25 @@ import { after, describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { packageFile } from '../../src/util/files/package-root.js';
 
+interface Node {
+  readonly version?: string;
+  readonly builtAt?: Date;
+}
+
 /** The types of the scripts in scripts/package, which are plain JavaScript. */
 interface Scripts {
   readonly chooseNode: (request: { readonly architecture: string; readonly isLocal: boolean }) => {
     readonly description: string;
     readonly addTo: (target: string) => { readonly depends: readonly string[] };
   };
-  readonly packageVersion: (release: string, date: Date, buildId: string) => string;
+  readonly packageVersion: (release: string, date: Date, node: Node, buildId: string) => string;
+  readonly supportWarning: (version: string, now: Date) => string | undefined;
   readonly dateOfCheckout: (checkout: string) => Date;
 }
 
 const load = async (name: string): Promise<Scripts> =>
   (await import(pathToFileURL(packageFile('scripts/package', name)).href)) as Scripts;
-const { chooseNode } = await load('node.mjs');
+const { chooseNode, supportWarning } = await load('node.mjs');
 const { packageVersion, dateOfCheckout } = await load('version.mjs');
 
 const scratch = mkdtempSync(join(tmpdir(), 'pgcm-package-'));
@@ -46,12 +52,25 @@ describe('the Node.js of this machine in the package', () => {
   });
 });
 
+it('the build warns from the day after the security support of its Node.js has ended', () => {
+  const ends = { 20: '2026-04-30', 24: '2028-04-30', 25: '2026-06-01', 26: '2029-04-30', 27: '2030-04-30' };
+  for (const [major, end] of Object.entries(ends)) {
+    assert.equal(supportWarning(`${major}.1.0`, new Date(`${end}T23:59Z`)), undefined);
+    assert.match(supportWarning(`${major}.1.0`, new Date(`${end}T24:00Z`)) ?? '', /no security support/);
+  }
+});
+
 describe('the version of the package', () => {
-  it('sorts after its release and after earlier builds, but before the next release', () => {
+  it('sorts after its release and after earlier commits, Node.js and libraries, but before the next release', () => {
+    const commit = new Date('2026-10-01T00:00:00Z');
+    const [may, june] = [new Date('2026-05-01'), new Date('2026-06-01')];
     const rising = [
       '0.1.0',
-      packageVersion('0.1.0', new Date('2026-09-30T23:59:59Z'), 'ffffffffffff'),
-      packageVersion('0.1.0', new Date('2026-10-01T00:00:00Z'), '000000000000'),
+      '0.1.0+20260930235958.ffffffffffff',
+      packageVersion('0.1.0', new Date('2026-09-30T23:59:59Z'), { version: '26.0.0' }, 'ffffffffffff'),
+      packageVersion('0.1.0', commit, { version: '24.9.0', builtAt: june }, 'ffffffffffff'),
+      packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: may }, 'eeeeeeeeeeee'),
+      packageVersion('0.1.0', commit, { version: '24.10.0', builtAt: june }, '000000000000'),
       '0.1.1',
     ];
     for (const [index, higher] of rising.slice(1).entries()) {

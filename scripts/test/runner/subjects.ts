@@ -172,7 +172,13 @@ export const subjects: readonly Subject[] = [
     postgres('process/program-copy'),
     ['package/', 'systemd/', 'templates/released/', 'templates/policy-rc.d'],
   ),
-  subject('packages', ['package|npm-package|lintian|pgbouncer-backport'], 'package/', 'scripts/package/'),
+  subject(
+    'packages',
+    ['package|npm-package|lintian|pgbouncer-backport|apt-repository|ansible'],
+    'package/',
+    'scripts/package/',
+    'ansible/',
+  ),
   subject(
     'status',
     ['status|native-status|(native-)?notify|mistakes|many-databases|http|(monitoring|web)-.*'],

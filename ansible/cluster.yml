@@ -1,0 +1,116 @@
+# Installs pgcm, creates a cluster, and adds each host of the inventory that is not yet in it. See docs/ansible.md.
+- name: Install pgcm
+  hosts: pgcm_database:pgcm_app
+  become: true
+  gather_facts: false
+  vars:
+    answers: "{{ groups.pgcm_database | map('extract', hostvars) | selectattr('pgcm_joined.stat', 'defined') | list }}"
+    members: "{{ answers | selectattr('pgcm_joined.stat.exists') | map(attribute='inventory_hostname') | list }}"
+  tasks:
+    - name: Find the hosts that are in the cluster
+      ansible.builtin.stat:
+        # The last step of pgcm init and pgcm join enables this timer.
+        path: /etc/systemd/system/timers.target.wants/pgcm-renew.timer
+      register: pgcm_joined
+
+    - name: Copy the key of the repository
+      ansible.builtin.copy:
+        src: '{{ pgcm_key }}'
+        dest: /etc/apt/keyrings/pgcm.asc
+        mode: '0644'
+
+    - name: Add the repository
+      ansible.builtin.copy:
+        content: "deb [signed-by=/etc/apt/keyrings/pgcm.asc] {{ pgcm_repository }} stable main\n"
+        dest: /etc/apt/sources.list.d/pgcm.list
+        mode: '0644'
+
+    - name: Install the package
+      ansible.builtin.apt:
+        name: pgcm
+        update_cache: true
+        install_recommends: "{{ 'pgcm_database' in group_names }}"
+      when: not pgcm_joined.stat.exists
+
+    - name: Never create a second cluster
+      ansible.builtin.fail:
+        msg: >-
+          No cluster was created, because there may be one already: a database host has not answered, or an
+          application host belongs to a cluster. Include all database hosts in the run. If they are lost,
+          see "If all hosts are lost" in docs/backups.md.
+      when:
+        - members | length == 0
+        - answers | length < groups.pgcm_database | length or pgcm_joined.stat.exists
+      any_errors_fatal: true
+
+    - name: Choose the host that admits the others
+      ansible.builtin.set_fact:
+        pgcm_via: '{{ (members + groups.pgcm_database) | first }}'
+
+    - name: Create the cluster
+      # Its standard output has tokens. no_log would hide its errors too.
+      ansible.builtin.command:
+        cmd: sh -c 'exec pgcm init "$@" </dev/null >/dev/null' sh {{ pgcm_flags | default('') }}
+      when: inventory_hostname == pgcm_via and not pgcm_joined.stat.exists
+      any_errors_fatal: true
+
+- name: Add the other hosts
+  hosts: pgcm_database:pgcm_app
+  become: true
+  gather_facts: false
+  # Each host gets its token when its turn comes, because a copy of the data can outlast a token.
+  serial: 1
+  vars:
+    kind: "{{ '' if 'pgcm_database' in group_names else '--app' }}"
+  tasks:
+    - name: Add this host
+      when: inventory_hostname != pgcm_via and not pgcm_joined.stat.exists
+      block:
+        - name: Create a token
+          ansible.builtin.command: pgcm token --json --hosts 1 {{ kind }}
+          delegate_to: '{{ pgcm_via }}'
+          register: pgcm_token
+          failed_when: false
+          no_log: true
+
+        - name: Say why there is no token
+          ansible.builtin.fail:
+            msg: 'pgcm token has failed on {{ pgcm_via }}: {{ pgcm_token.stderr or pgcm_token.msg }}'
+          when: pgcm_token.rc != 0
+
+        - name: Put the token into a file, since every user can read a command line
+          ansible.builtin.copy:
+            content: '{{ (pgcm_token.stdout | from_json).token }}'
+            dest: /run/pgcm-token
+            mode: '0600'
+          no_log: true
+
+        - name: Join the cluster
+          ansible.builtin.command:
+            cmd: >-
+              pgcm join {{ (pgcm_token.stdout | from_json).via }} --token-file /run/pgcm-token
+              {{ kind }} {{ pgcm_flags | default('') }}
+      always:
+        - name: Delete the token
+          ansible.builtin.file:
+            path: /run/pgcm-token
+            state: absent
+
+- name: Check the cluster
+  hosts: pgcm_database
+  become: true
+  gather_facts: false
+  run_once: true
+  tasks:
+    - name: Wait until all is well
+      ansible.builtin.command: pgcm status
+      register: pgcm_status
+      until: pgcm_status.rc == 0
+      retries: 20
+      delay: 3
+      changed_when: false
+      check_mode: false
+
+    - name: Show the status
+      ansible.builtin.debug:
+        var: pgcm_status.stdout_lines

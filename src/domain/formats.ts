@@ -9,6 +9,9 @@ export const FORMAT = 1;
 /** Only two records have this format: the entitlement record after a major upgrade, and an encrypted repository. */
 export const NEWEST_FORMAT = 2;
 
+/** Only a repository with a key file has this format. */
+export const KEY_FILE_FORMAT = 3;
+
 /**
  * The error for data that a later release has stored. Such data is not damaged, so it must never be repaired or
  * replaced.

@@ -95,6 +95,18 @@ describe("the repository's keys", () => {
     assert.deepEqual(JSON.parse(await stored()), { ...repository, format: 1 });
   });
 
+  it('have a format of their own with a key file, encrypted or not', async () => {
+    const google = { ...repository, id: 'r3', options: { 'gcs-key-text': 'x'.repeat(2_000) } };
+    await reports('b', older);
+    for (const own of [[], [older]]) {
+      await store(...own).putRepository(google, forever);
+      assert.match(await stored('r3'), /"format":3/);
+      assert.equal((await stored('r3')).includes('xxxxxxxxxx'), own.length === 0);
+      assert.deepEqual(await store(...own).repository('r3', forever), google);
+    }
+    await store().keepOnly(['r1'], forever);
+  });
+
   it('are encrypted once every member has the key', async () => {
     await reports('b', older);
     await store(older).sealRepositories(forever);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { GapWatch, type Coverage } from '../../src/operations/backup/gaps.js';
-import type { Contents } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import type { Contents } from '../../src/adapters/pgbackrest/contents.js';
 import { formatPosition } from '../../src/domain/replication/wal-position.js';
 import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 

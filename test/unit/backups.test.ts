@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Inventory } from '../../src/adapters/pgbackrest/pgbackrest.js';
+import type { Inventory } from '../../src/adapters/pgbackrest/contents.js';
 import { findRoute } from '../../src/operations/restore/route.js';
 import { parseTarget } from '../../src/cli/backup/target.js';
 import {
@@ -136,9 +136,9 @@ describe('the way to a time', () => {
     history: (_: string, name: string) =>
       Promise.resolve(histories.get(Number.parseInt(name.slice(0, 8), 16))?.[1]),
   };
-  const route = async (hour: number) => {
+  const route = async (hour: number, from = source) => {
     const found = await findRoute(
-      source,
+      from,
       { kind: 'time', time: new Date(hour * HOUR) },
       new AbortController().signal,
     );
@@ -146,13 +146,20 @@ describe('the way to a time', () => {
   };
 
   it('follows the line of history that the cluster had at that time, from the newest backup on that line', async () => {
-    assert.deepEqual(await Promise.all([1, 1.9, 3.5, 5, 7].map(route)), [
+    assert.deepEqual(await Promise.all([1, 1.9, 3.5, 5, 7].map((hour) => route(hour))), [
       [2, 0],
       [2, 1.5],
       [2, 3],
       [6, 0],
       [6, 6],
     ]);
+  });
+
+  it('is found in a copy, whose files have lost their times', async () => {
+    const list = async (folder: string) =>
+      new Map([...(await source.list(folder)).keys()].map((name) => [name, new Date(DAY)]));
+    assert.deepEqual(await route(3.5, { ...source, list }), [2, 3]);
+    assert.deepEqual(await route(7, { ...source, list }), [6, 6]);
   });
 
   it('does not exist before the first backup or after the last WAL', async () => {

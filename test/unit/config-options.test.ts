@@ -87,6 +87,11 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   },
   ...{
     's3-endpoint': 's3:9000',
+    'storage-endpoint': 'blobs:9000',
+    'storage-credentials-file': '/root/key',
+    'storage-ca-file': '/root/storage-ca',
+    'instance-role': 'true',
+    repository: '/mnt/copy',
     's3-region': 'here',
     's3-credentials-file': '/root/keys',
     's3-profile': 'backups',

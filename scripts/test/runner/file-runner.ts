@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { provideAzurite } from '../../../playground/azurite.js';
 import { installFromCondaForge, type CondaPackage } from '../../../playground/conda-forge.js';
 import { PlaygroundError } from '../../../playground/errors.js';
 import { nodeVersion } from '../../../playground/host-node.js';
@@ -46,6 +47,7 @@ export class FileRunner {
       for (const [name, version] of needed)
         if ((await this.#program(name, version)) === undefined)
           return { ...noResult, skipped: [`it needs micromamba in PATH, to install ${name} ${version}`] };
+      if (file.needsAzurite) await provideAzurite();
       return await this.#start(file, environment, print);
     } catch (error) {
       if (!(error instanceof PlaygroundError)) throw error;

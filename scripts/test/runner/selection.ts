@@ -51,6 +51,7 @@ export interface TestFile {
   readonly isWhole: boolean;
   /** The path of a list of further Debian packages. */
   readonly packages: string | undefined;
+  readonly needsAzurite: boolean;
 }
 
 /**
@@ -123,6 +124,7 @@ export function select(
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only: only ?? stage.tests?.[name],
       isWhole: only === undefined,
+      needsAzurite: /^export const needsAzurite =/m.test(text),
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });

@@ -115,7 +115,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'backups|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|restore)',
+      'azure|backups|object-storage|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|restore)',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(

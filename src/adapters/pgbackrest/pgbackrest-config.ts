@@ -1,11 +1,12 @@
 import { readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
+import { KEY_FILE, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { without } from '../../domain/operations/spec.js';
 import { acknowledgementsIn } from '../postgres/archive/backup-archive.js';
 import { makeFolder, replaceDurably } from '../postgres/files.js';
 import type { ServerOptions } from '../postgres/options.js';
+import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { statePath } from '../../util/files/state-paths.js';
 
@@ -49,8 +50,11 @@ export async function writeConfig(
   const caFile = join(folder, 'pgbackrest-ca.crt');
   await makeFolder(folder);
   if (authority !== '') await replaceDurably(caFile, authority);
+  const [key, keyFile] = [options[KEY_FILE], statePath(folder, 'pgbackrest-key.json')];
+  if (key !== undefined) await replaceDurably(keyFile, key, 0o600);
   const repository = {
-    ...options,
+    ...without(options, [KEY_FILE]),
+    ...(key !== undefined && { 'gcs-key': keyFile }),
     ...(authority !== '' && { 'storage-ca-file': caFile }),
     bundle: 'y',
     'retention-full': String(Number.parseInt(keep, 10)),
@@ -87,6 +91,7 @@ export async function writeConfig(
     }),
   ];
   await replaceDurably(file, `${lines.join('\n')}\n`, 0o600);
+  if (key === undefined) await removeFile(keyFile);
 }
 
 function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {
@@ -100,3 +105,6 @@ export async function readRepositorySettings(file: string): Promise<RepositorySe
   const lines = (await readFile(file, 'utf8')).matchAll(/^repo1-([\w-]+)=(.*)$/gm);
   return Object.fromEntries([...lines].map(([, name = '', value = '']) => [name, value.trim()]));
 }
+
+export const usesInstanceRole = (settings: RepositorySettings): boolean =>
+  settings[`${settings['type'] ?? ''}-key-type`] === 'auto';

@@ -1,17 +1,22 @@
 import { env } from 'node:process';
 import { z } from 'zod';
-import type { Backup, Repository } from '../../domain/backup/backup.js';
+import type { Repository } from '../../domain/backup/backup.js';
 import { PgcmError, hasCode } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { parsePosition } from '../../domain/replication/wal-position.js';
 import type { Tablespace } from '../postgres/disk/tablespaces.js';
 import type { ServerOptions } from '../postgres/options.js';
 import { DATA_DIRECTORY_VARIABLE } from '../postgres/process/processes.js';
-import { timelineOf } from '../postgres/wal/wal-segment.js';
 import { exec, type ExecOptions, type ExecResult, WHILE_ADVANCING } from '../../util/exec.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import { decrypt, encrypt } from './cipher.js';
-import { readRepositorySettings, writeConfig, type ToolPolicy } from './pgbackrest-config.js';
+import { contentsIn, type Contents } from './contents.js';
+import {
+  readRepositorySettings,
+  usesInstanceRole,
+  writeConfig,
+  type ToolPolicy,
+} from './pgbackrest-config.js';
+import { reasonIn, UNDECRYPTABLE } from './reasons.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import { retry } from '../../util/time/retry.js';
@@ -52,31 +57,6 @@ export function despiteOutages<T>(
     [best, inVain] = reached() > best ? [reached(), 0] : [best, inVain + 1];
     return (error instanceof Outage || hasCode(error, 'timed-out')) && inVain < MOST_IN_VAIN;
   });
-}
-
-/** A backup, with the place in the WAL from which it is consistent. */
-export interface Stored extends Backup {
-  readonly timeline: number;
-  readonly end: bigint;
-}
-
-/** What the repository has of the database that it serves now. */
-export interface Inventory {
-  /** Undefined if no cluster uses the repository yet. */
-  readonly database: { readonly system: string; readonly version: string } | undefined;
-  /** The oldest comes first. */
-  readonly backups: readonly Stored[];
-  /** The folder with the WAL, and the name of its last segment. */
-  readonly archive: { readonly folder: string; readonly last: string } | undefined;
-}
-
-export interface Contents extends Inventory {
-  /** `begin` is the position at which a replay begins. */
-  readonly backups: readonly (Stored & { readonly begin: bigint })[];
-  /** All folders with WAL of this database, the oldest first. The way back from an upgrade adds one. */
-  readonly archives: readonly string[];
-  /** With those from before a major upgrade. */
-  readonly allBackups: readonly Backup[];
 }
 
 /** Where a background process keeps the WAL files that a replay needs next, and how much of them. */
@@ -126,23 +106,7 @@ export class PgBackRest {
 
   async inventory(signal: AbortSignal): Promise<Contents> {
     const { stdout } = await this.#run('read the repository', [STANZA, 'info', '--output=json'], { signal });
-    // The system identifier has more digits than a number can hold.
-    const [info] = infoSchema.parse(JSON.parse(stdout.replace(/("system-id":)(\d+)/g, '$1"$2"')));
-    const failure = info.repo.find(({ status }) => status.code === 99)?.status.message;
-    if (failure !== undefined) throw this.#error('read the repository', failure);
-    const database = info.db.at(-1);
-    const ids = info.db
-      .filter((one) => one['system-id'] === database?.['system-id'] && one.version === database.version)
-      .map(({ id }) => id);
-    const { id, max } = info.archive.findLast((one) => ids.includes(one.database.id) && one.max) ?? {};
-    return {
-      database: database && { system: database['system-id'], version: database.version },
-      archive:
-        id === undefined || !max ? undefined : { folder: `archive/pgcm/${id}`, last: max.slice(0, 24) },
-      archives: ids.map((one) => `archive/pgcm/${database?.version ?? ''}-${one}`),
-      backups: info.backup.filter((one) => ids.includes(one.database.id)).map(backupIn),
-      allBackups: info.backup.map(backupIn),
-    };
+    return contentsIn(stdout, (failure) => this.#error('read the repository', failure));
   }
 
   /** pgBackRest checks a value only for a command that uses it, and merely warns about an unknown option. */
@@ -175,9 +139,27 @@ export class PgBackRest {
     const args = ['repo-put', '--raw', name];
     const { status } = await this.#run('write to the repository', args, { signal, input }, [UNKNOWN_COMMAND]);
     if (status === 0) return;
+    const why = await this.whyNoOwnFiles(signal);
+    if (why !== '') throw new PgcmError('refused', why);
     const { writeDirectly } = await import('./direct-write.js');
     const settings = await readRepositorySettings(this.#file);
     await writeDirectly(settings, name, Buffer.from(input), this.#options.member, signal);
+  }
+
+  /** Without `repo-put`, pgcm writes by itself, but only pgBackRest gets the keys of a role. @returns '' if all is well */
+  async whyNoOwnFiles(signal: AbortSignal): Promise<string> {
+    if (!usesInstanceRole(await readRepositorySettings(this.#file))) return '';
+    const { status } = await this.#run(
+      'list its commands',
+      ['help', 'repo-put'],
+      { signal, timeout: SHORT },
+      [UNKNOWN_COMMAND],
+    );
+    if (status === 0) return '';
+    return (
+      `with an instance role and pgBackRest 2.60 or later, ${this.#options.member} cannot keep its heartbeat and the access ` +
+      'rules in the repository. Install an earlier pgBackRest, or use keys: pgcm backup setup LOCATION --storage-credentials-file FILE'
+    );
   }
 
   /** Stores a file of pgcm's own. It is encrypted if the repository is. */
@@ -357,60 +339,4 @@ export class PgBackRest {
       `pgBackRest on ${this.#options.member} could not ${what}: ${reasonIn(output)}`,
     );
   }
-}
-
-const UNDECRYPTABLE = 'its files cannot be decrypted. Was it set up with another passphrase, or without one?';
-
-const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
-  [/unable to verify certificate/, '. For a private CA, add --s3-ca-file to pgcm backup setup'],
-];
-
-/** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
-export function reasonIn(output: string): string {
-  if (/found outside of section|cipher header invalid|unable to flush/.test(output)) return UNDECRYPTABLE;
-  const [first = ''] = output.trim().split('\n');
-  const [, advice = ''] = ADVICE.find(([pattern]) => pattern.test(first)) ?? [];
-  const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];
-  return `${first
-    .replace(/^ERROR: \[\d+\]: /, '')
-    .replace(/:$/, '')
-    .slice(0, 400)}${code === undefined ? '' : ` (${code})`}${advice}`;
-}
-
-const database = z.object({ id: z.number() });
-
-const infoSchema = z.tuple([
-  z.object({
-    repo: z.array(z.object({ status: z.object({ code: z.number(), message: z.string() }) })),
-    db: z.array(z.object({ id: z.number(), 'system-id': z.string(), version: z.string() })),
-    archive: z.array(z.object({ database, id: z.string(), max: z.string().nullable() })),
-    backup: z.array(
-      z.object({
-        database,
-        label: z.string().regex(/^[\w-]+$/),
-        type: z.string(),
-        timestamp: z.object({ start: z.number(), stop: z.number() }),
-        info: z.object({ size: z.number(), repository: z.object({ delta: z.number() }) }),
-        archive: z.object({ stop: z.string() }),
-        lsn: z.object({ start: z.string(), stop: z.string() }),
-      }),
-    ),
-  }),
-]);
-
-function backupIn(found: z.output<typeof infoSchema>[0]['backup'][number]): Contents['backups'][number] {
-  const { label, type, timestamp, info, archive, lsn } = found;
-  const time = (seconds: number): string => new Date(seconds * 1_000).toISOString();
-  return {
-    label,
-    isFull: type === 'full',
-    startedAt: time(timestamp.start),
-    endedAt: time(timestamp.stop + 1),
-    size: info.size,
-    storedSize: info.repository.delta,
-    timeline: timelineOf(archive.stop),
-    begin: parsePosition(lsn.start) ?? 0n,
-    end: parsePosition(lsn.stop) ?? 0n,
-  };
 }

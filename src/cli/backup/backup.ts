@@ -12,7 +12,8 @@ import { ask } from './ask.js';
 import { kitText } from './kit.js';
 import { listJson, listText } from './list.js';
 import { scheduleOf } from './policy.js';
-import { plainLocation, repositoryOf } from './repository.js';
+import { repositoryOf } from './repository.js';
+import { plainLocation } from './storage.js';
 import type { Command, CommandContext } from '../context.js';
 import {
   flagsOf,
@@ -45,7 +46,7 @@ async function backup(context: CommandContext<'backup'>): Promise<number> {
   requireWords(
     words,
     [0, name === 'setup' ? 1 : 0],
-    `pgcm backup ${name}${name === 'setup' ? ' [FOLDER | s3://BUCKET/PATH]' : ''}`,
+    `pgcm backup ${name}${name === 'setup' ? ' [LOCATION]' : ''}`,
   );
   if (name !== 'list') await requireOperator(context.config);
   return withCluster(context, 'backup', (opened) =>
@@ -67,6 +68,16 @@ export function policyOf(spec: Spec | undefined): BackupPolicy {
   );
 }
 
+const NEED_LOCATION = [
+  'encrypt',
+  'passphrase-file',
+  's3-credentials-file',
+  'storage-credentials-file',
+  'storage-endpoint',
+  'storage-ca-file',
+  'instance-role',
+] as const;
+
 async function setup(given: Given): Promise<number> {
   const { context, etcd, spec, words } = given;
   const { config, log, signal, stdout } = context;
@@ -77,10 +88,7 @@ async function setup(given: Given): Promise<number> {
     spec.backup?.location === location
       ? await store.repository(spec.backup.repository, signal).catch(() => undefined)
       : undefined;
-  if (
-    words[0] === undefined &&
-    (config.encrypt || config['passphrase-file'] !== '' || config['s3-credentials-file'] !== '')
-  )
+  if (words[0] === undefined && NEED_LOCATION.some((name) => Boolean(config[name])))
     throw new PgcmError(
       'usage',
       `to change how pgcm reaches the repository, name it: pgcm backup setup ${location}`,
@@ -121,15 +129,22 @@ repository's keys and passphrase. Save it now, in a safe place outside these hos
   pgcm backup kit > pgcm-kit.json
 `;
 
-function off(given: Given): Promise<number> {
+async function off(given: Given): Promise<number> {
   const { context, spec } = given;
   const proposal = { ...spec, backup: { ...policyOf(spec), isOn: false } };
-  return request(context, given, {
+  const status = await request(context, given, {
     kind: 'configure',
     summary: 'backup off',
     flags: flagsOf(context.config, 'force'),
     proposal,
   });
+  if (status === 0 && !context.config['dry-run'])
+    (context.config.json ? context.stderr : context.stdout).write(`
+Backups are off, and no more WAL is archived: commits from now on cannot be restored.
+The backups in ${oneLine(proposal.backup.location)} stay, do not expire, and can still be restored.
+To turn backups on again, run: pgcm backup setup
+`);
+  return status;
 }
 
 async function now(given: Given): Promise<number> {

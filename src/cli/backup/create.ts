@@ -4,7 +4,7 @@ import type { ServerState } from '../../domain/server.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { progressLines } from './into.js';
-import { readKit } from './kit.js';
+import { sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
 
@@ -21,7 +21,7 @@ export async function restore(
   state: ServerState,
   signal: AbortSignal,
 ): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
-  const { repository, policy, secrets } = await readKit(config['from-backup']);
+  const { repository, policy, secrets } = await sourceKit(config);
   const target = parseTarget(config.to || 'latest', new Date());
   if (target.kind === 'time') say(`The target is ${targetInWords(target)}.`);
   const source = {

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
+import { KEY_FILE, type BackupPolicy, type Repository } from '../../domain/backup/backup.js';
 import { PgcmError } from '../../domain/errors.js';
 import { backupPolicy, repositoryRecord } from '../../adapters/etcd/stores/operations/backup-records.js';
 import { clusterSecrets, type ClusterSecrets } from '../../setup/certificates/cluster-secrets.js';
@@ -13,7 +13,8 @@ export interface Kit {
   readonly secrets?: ClusterSecrets | undefined;
 }
 
-const FORMAT = 1;
+/** Only a kit with a key file needs this format. Earlier releases can read all others. */
+const FORMAT = 2;
 
 const kit = z.object({
   repository: repositoryRecord.schema,
@@ -22,7 +23,7 @@ const kit = z.object({
 });
 
 export const kitText = (value: Kit): string =>
-  `${JSON.stringify({ pgcm_recovery_kit: FORMAT, ...z.encode(kit, value) }, undefined, 2)}\n`;
+  `${JSON.stringify({ pgcm_recovery_kit: KEY_FILE in value.repository.options ? FORMAT : 1, ...z.encode(kit, value) }, undefined, 2)}\n`;
 
 /** @throws PgcmError `usage`. The message quotes nothing, because the file has secrets. */
 export async function readKit(path: string): Promise<Kit> {

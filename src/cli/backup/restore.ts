@@ -8,7 +8,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { policyOf } from './backup.js';
 import { ask } from './ask.js';
 import { restoreInto, startAgain } from './into.js';
-import { readKit } from './kit.js';
+import { requireWholeSource, sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
 import { requestConfirmed } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
@@ -32,6 +32,7 @@ export const run: Command<'restore'> = (context) => unlessRefused(context, resto
 
 async function restore(context: Context): Promise<number> {
   const { config } = context;
+  requireWholeSource(config, context.flags);
   const [kit, modes] = [
     config['from-backup'],
     [config.to !== '', config.undo, config.discard].filter(Boolean),
@@ -44,7 +45,7 @@ async function restore(context: Context): Promise<number> {
     );
   const target = config.to === '' ? undefined : parseTarget(config.to, new Date());
   if (target !== undefined && kit !== '')
-    return restoreInto(context, (await readKit(kit)).repository, target);
+    return restoreInto(context, (await sourceKit(config)).repository, target);
   await requireOperator(config);
   let repository: Repository | undefined;
   let own: Own | undefined;

@@ -16,7 +16,7 @@ const wrong = (why: string): PgcmError => new PgcmError('usage', why);
  * @throws PgcmError `usage`. It never quotes a key.
  */
 export async function s3Keys(file: string, profile: string): Promise<S3Keys> {
-  if (file === '' && profile !== '') throw wrong('--s3-profile needs --s3-credentials-file');
+  if (file === '' && profile !== '') throw wrong('--s3-profile needs --storage-credentials-file');
   const lines = file === '' ? '' : profileIn(await readUserText(file, { limit: SMALL_FILE }), profile, file);
   const [key, secret, token] = ['aws_access_key_id', 'aws_secret_access_key', 'aws_session_token'].map(
     (name) => {
@@ -35,7 +35,7 @@ export async function s3Keys(file: string, profile: string): Promise<S3Keys> {
   if (key && secret) return { key, secret };
   throw wrong(
     file === ''
-      ? 'the keys for S3 are missing. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --s3-credentials-file'
+      ? 'the keys for S3 are missing. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --storage-credentials-file or --instance-role'
       : `${file} must have the lines aws_access_key_id = ... and aws_secret_access_key = ...`,
   );
 }

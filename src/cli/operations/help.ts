@@ -64,7 +64,8 @@ export const operationTexts = {
   backup: {
     summary: 'set up, make, list and verify backups',
     about: [
-      'ACTION is one of: setup [FOLDER | s3://BUCKET/PATH]; now; list; verify; kit; off. pgBackRest makes the backups.',
+      'ACTION is one of: setup [LOCATION]; now; list; verify; kit; off. pgBackRest makes the backups.',
+      'LOCATION is a shared folder, s3://BUCKET/PATH, gs://BUCKET/PATH or azure://ACCOUNT/CONTAINER/PATH.',
       '`setup` tests the repository from every member, and then starts the schedule. `verify` restores into a scratch ' +
         'folder, and checks the data. `kit` prints all that you need if every host is lost, including secrets.',
       NATIVE,

@@ -6,13 +6,15 @@ import { disableDebianService } from '../../adapters/postgres/process/debian-ser
 import { PostgresServer } from '../../adapters/postgres/server.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import { restore } from '../backup/create.js';
+import { requireWholeSource } from '../backup/source.js';
 import type { Command } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
 import { PostgresConfigurator } from '../../adapters/postgres/settings/configurator.js';
 import { configurationOf } from '../../domain/operations/spec.js';
 
-export const run: Command<'create'> = async ({ config, log, signal, stdout, stderr }) => {
+export const run: Command<'create'> = async ({ config, flags, log, signal, stdout, stderr }) => {
+  requireWholeSource(config, flags);
   const options = serverOptions(config);
   await requireKnownFormat(config['agent-state-dir']);
   const etcd = await openEtcd(config, log);

@@ -21,7 +21,8 @@ import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
 import { describeCaveats } from '../../setup/takeover/caveats.js';
 import { describeChanges } from '../../setup/takeover/changes.js';
-import { kitText, readKit } from '../backup/kit.js';
+import { kitText } from '../backup/kit.js';
+import { requireWholeSource, sourceKit } from '../backup/source.js';
 import { parseTarget, targetInWords } from '../backup/target.js';
 import type { Command, CommandOutput } from '../context.js';
 import { describeTarget } from '../../domain/backup/restore-target.js';
@@ -45,6 +46,7 @@ export const run: Command<'init'> = async (context) => {
   context.stderr.write(warning);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
+  requireWholeSource(config, flags);
   const backup = await fromBackup(config, stdout);
   const addresses =
     config.listen.length > 0 && config.vip !== ''
@@ -118,8 +120,15 @@ async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Prom
   if (target.kind === 'time') stdout.write(`The target is ${targetInWords(target)}.\n`);
   // `pgcm create` runs later, when "10 minutes ago" would be another time.
   const fixed = target.kind === 'time' ? describeTarget(target) : to;
-  const kit = await readKit(path);
-  return { kit: kitText(kit), secrets: kit.secrets, flags: [`--to=${fixed}`, `--force=${force}`] };
+  const kit = await sourceKit(config);
+  stdout.write(`The data comes from ${oneLine(kit.policy.location)}, and new backups go there.\n`);
+  if (config.repository !== '')
+    stdout.write('Afterwards, save a new recovery kit: pgcm backup kit > pgcm-kit.json\n');
+  return {
+    kit: kitText(kit),
+    secrets: kit.secrets,
+    flags: [`--to=${fixed}`, `--force=${force}`, '--repository='],
+  };
 }
 
 /** A second run keeps the configuration file of the first, so it cannot choose another cluster. */

@@ -141,7 +141,7 @@ export const clusterStatus = new JsonRecord(
       'The current activity of pgcm on each member. Only native clusters report this.',
     ),
     backups: object({
-      location: text(2_000, 'The folder, or s3://BUCKET/PATH.'),
+      location: text(2_000, 'The folder, or a URL such as s3://BUCKET/PATH.'),
       count: count('The number of backups in the repository.'),
       restorable_from: date('The earliest time that can be restored. Missing without a backup.').optional(),
       ranges: timeRanges,

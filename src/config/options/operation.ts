@@ -2,6 +2,23 @@ import { boolean, duration, list, path, size, text } from '../kinds.js';
 import { moving } from './commands.js';
 import { option } from './declare.js';
 
+/** The options that say how to reach a repository. */
+export const storageFlags = [
+  'storage-endpoint',
+  'storage-credentials-file',
+  'storage-ca-file',
+  'instance-role',
+  's3-endpoint',
+  's3-credentials-file',
+  's3-ca-file',
+  's3-region',
+  's3-profile',
+] as const;
+
+export type StorageFlag = (typeof storageFlags)[number];
+
+const withStorage = ['backup', 'init', 'create', 'restore'] as const;
+
 /** Operations: restarts, backups, restores and upgrades. */
 export const operationOptions = {
   at: option({
@@ -88,37 +105,62 @@ export const operationOptions = {
     commands: ['backup'],
     explain: 'Encrypts the repository with the passphrase in this file.',
   }),
-  's3-endpoint': option({
+  'storage-endpoint': option({
     kind: text({ empty: 'allowed' }, 'HOST:PORT'),
     default: '',
-    commands: ['backup'],
-    explain: "The address of S3-compatible storage. Without it, pgcm uses Amazon's.",
+    commands: withStorage,
+    explain: 'The address of the object storage. Without it, pgcm uses that of Amazon, Azure or Google.',
+  }),
+  'storage-credentials-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: withStorage,
+    explain:
+      'A file with the keys for S3, the access key or connection string for Azure, or the JSON key for Google. Without it, pgcm reads the usual variables of that cloud.',
+  }),
+  'storage-ca-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: withStorage,
+    explain: 'The certificate of the CA, if the storage has a private one.',
+  }),
+  'instance-role': option({
+    kind: boolean(),
+    default: false,
+    commands: withStorage,
+    explain:
+      "Uses each host's own identity in its cloud instead of keys. Untested. It needs a pgBackRest before 2.60, and in Azure at least 2.58.",
   }),
   's3-region': option({
     kind: text({ empty: 'refused' }, 'REGION'),
     default: 'us-east-1',
-    commands: ['backup'],
+    commands: withStorage,
     explain: 'The region of the bucket.',
-  }),
-  's3-credentials-file': option({
-    kind: path('allowed'),
-    default: '',
-    commands: ['backup'],
-    explain:
-      'A file with aws_access_key_id and aws_secret_access_key. Without it, pgcm reads the variables with these names in upper case.',
   }),
   's3-profile': option({
     kind: text({ empty: 'allowed' }, 'PROFILE'),
     default: '',
-    commands: ['backup'],
+    commands: withStorage,
     explain:
-      'The profile to read from s3-credentials-file. Without it, pgcm takes the only one, or `default`.',
+      'The profile to read from storage-credentials-file. Without it, pgcm takes the only one, or `default`.',
+  }),
+  's3-endpoint': option({
+    kind: text({ empty: 'allowed' }, 'HOST:PORT'),
+    default: '',
+    commands: withStorage,
+    explain: 'The earlier name of storage-endpoint.',
+  }),
+  's3-credentials-file': option({
+    kind: path('allowed'),
+    default: '',
+    commands: withStorage,
+    explain: 'The earlier name of storage-credentials-file.',
   }),
   's3-ca-file': option({
     kind: path('allowed'),
     default: '',
-    commands: ['backup'],
-    explain: 'The certificate of the CA, if the storage has a private one.',
+    commands: withStorage,
+    explain: 'The earlier name of storage-ca-file.',
   }),
   full: option({
     kind: boolean(),
@@ -203,6 +245,13 @@ export const operationOptions = {
     default: '',
     commands: ['init', 'create', 'restore'],
     explain: 'A file with the output of pgcm backup kit. The data comes from the repository that it names.',
+  }),
+  repository: option({
+    kind: text({ empty: 'allowed' }, 'LOCATION'),
+    default: '',
+    commands: ['init', 'create', 'restore'],
+    explain:
+      'With from-backup: uses the copy of the repository at this location, and never the original. Give its keys as for pgcm backup setup.',
   }),
   'use-backup': option({
     kind: boolean(),

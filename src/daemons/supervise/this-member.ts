@@ -5,6 +5,7 @@ import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
 import { configFileInUse } from '../../adapters/postgres/settings/moved-file.js';
 import type { ConfigOf } from '../../config/options.js';
+import type { StorageFlag } from '../../config/options/operation.js';
 import { HomeFile } from '../identity/home.js';
 import { replicationOptions } from '../local-postgres.js';
 import { parseAddress, type Address } from '../../domain/address.js';
@@ -20,7 +21,7 @@ import { statePath } from '../../util/files/state-paths.js';
 export function serverOptions(
   config: Omit<
     ConfigOf<'create'>,
-    'standby-password' | 'standby-password-file' | 'force' | 'from-backup' | 'to'
+    'standby-password' | 'standby-password-file' | 'force' | 'from-backup' | 'repository' | StorageFlag | 'to'
   > & {
     readonly 'standby-password'?: string;
   },

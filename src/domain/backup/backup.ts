@@ -8,7 +8,7 @@ export const DAY: Milliseconds = 86_400_000;
 export interface BackupPolicy {
   /** The id of the `Repository`. */
   readonly repository: string;
-  /** The folder, or s3://BUCKET/PATH. */
+  /** The folder, or a URL such as s3://BUCKET/PATH. */
   readonly location: string;
   /** False after `pgcm backup off`. The old backups can then still be restored. */
   readonly isOn: boolean;
@@ -31,6 +31,9 @@ export interface BackupPolicy {
   /** The administrator's options for pgBackRest. They replace pgcm's defaults. */
   readonly toolOptions?: ToolOptions | undefined;
 }
+
+/** Among the options of a `Repository`: the text of the key file for Google. pgBackRest takes only its path. */
+export const KEY_FILE = 'gcs-key-text';
 
 /** How to reach the backups. Only database hosts may read this. */
 export interface Repository {

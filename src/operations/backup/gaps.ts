@@ -18,7 +18,8 @@ import {
 } from '../../adapters/postgres/wal/timeline-history.js';
 import { monotonic } from '../../util/time/clock.js';
 import { ArchiveIndex } from '../../adapters/pgbackrest/archive-index.js';
-import type { Contents, PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import type { Contents } from '../../adapters/pgbackrest/contents.js';
+import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 
 /** A former primary archives the WAL that it has left. It gets this long for each segment. */
 const PREDECESSOR_TIME: Milliseconds = 30_000;

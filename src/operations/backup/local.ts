@@ -32,7 +32,8 @@ import { expire } from './expiry.js';
 import { GapWatch } from './gaps.js';
 import { labelZone } from '../../adapters/pgbackrest/labels.js';
 import { MemberData } from '../restore/member-data.js';
-import { PgBackRest, type Contents, type OnPercent } from '../../adapters/pgbackrest/pgbackrest.js';
+import type { Contents } from '../../adapters/pgbackrest/contents.js';
+import { PgBackRest, type OnPercent } from '../../adapters/pgbackrest/pgbackrest.js';
 import type { OnProgress } from '../restore/recover.js';
 import { untilDelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
@@ -89,13 +90,13 @@ export class LocalBackups {
     return this.#tool.inventory(signal);
   }
 
-  /** @returns a warning if the repository will soon be full, or '' */
-  async roomProblem(
+  /** @returns a warning if the repository will soon be full, or cannot get pgcm's own files, or '' */
+  async warning(
     { location }: BackupPolicy,
     backups: readonly Backup[],
     signal: AbortSignal,
   ): Promise<string> {
-    if (!location.startsWith('/')) return '';
+    if (!location.startsWith('/')) return this.#tool.whyNoOwnFiles(signal);
     const { bavail, bsize } = await this.#read(location, (path) => statfs(path), signal);
     if (bavail * bsize >= 2 * (backups.findLast(({ isFull }) => isFull)?.storedSize ?? 0)) return '';
     return `${location} has only ${roundedSize(bavail * bsize)} free, which is less than two full backups. It needs more room, or a lower retention (pgcm backup setup --keep-backups)`;

@@ -130,7 +130,7 @@ export class Term {
         log.warn(events.backupError, { error: `${gap} is missing` }, 'the WAL archive has a gap');
       const problems = [
         archiver.problem,
-        await local.roomProblem(policy, contents.backups, signal),
+        await local.warning(policy, contents.backups, signal),
         coverage.problem,
         this.#failedExpiry?.problem,
         archiver.backlog > LONGEST_BACKLOG ? BACKLOG_PROBLEM : '',

@@ -17,6 +17,7 @@ import { rememberNew, unfinishedWork } from '../../adapters/postgres/data/state-
 import { ifExists } from '../../util/files/if-exists.js';
 import { configureFirst, type OldRules } from './first-rules.js';
 import { mayStillRun, requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
+import { isConfiguredFor } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import type { OnProgress } from './recover.js';
@@ -62,7 +63,10 @@ export async function restoreFirstMember(
     const route = await findRoute(tool, source.target, signal);
     if (!source.isForced) {
       if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
-        throw mayStillRun(options.member, `has archived WAL at ${route.lastAt.toISOString()}`);
+        throw mayStillRun(
+          options.member,
+          `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`,
+        );
       source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
       await requireSilence(tool, options.member, signal);
     }
@@ -86,6 +90,13 @@ export async function restoreFirstMember(
       { server: (server) => prepareRoles(options, server, signal), data },
       source.onProgress,
       signal,
+    );
+  } else if (!(await isConfiguredFor(options, source.repository.id))) {
+    // Nobody has checked that this repository is free, and the first WAL would go to the other one.
+    throw new PgcmError(
+      'refused',
+      `${dataDirectory} on ${options.member} has the data of an earlier attempt, which is not from this repository. ` +
+        'Repeat that command, with the same --from-backup and --repository, or move the data away',
     );
   }
   const stored = await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'));

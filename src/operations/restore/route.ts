@@ -4,7 +4,8 @@ import { describeTarget, type Target } from '../../domain/backup/restore-target.
 import { parentIn } from '../../adapters/postgres/wal/histories.js';
 import { historyName, parseTimelineHistory } from '../../adapters/postgres/wal/timeline-history.js';
 import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
-import type { Contents, Inventory, PgBackRest, Stored } from '../../adapters/pgbackrest/pgbackrest.js';
+import type { Contents, Inventory, Stored } from '../../adapters/pgbackrest/contents.js';
+import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 
 /** The way from a backup to the target of a restore. */
 export interface RestoreRoute {
@@ -47,7 +48,10 @@ export async function findRoute(
   const { database, backups, archive, archives } = await source.inventory(signal);
   const [oldest] = backups;
   if (oldest === undefined || archive === undefined) {
-    throw new PgcmError('refused', 'the repository has no backup yet. To make one, run: pgcm backup now');
+    throw new PgcmError(
+      'refused',
+      'the repository has no backup yet. If it should, check its location. To make one, run: pgcm backup now',
+    );
   }
   const isSame = own !== undefined && own.system === database?.system;
   if (own !== undefined && !isSame && own.takesFormer !== true) {
@@ -61,7 +65,7 @@ export async function findRoute(
   const lastAt = [...files].find(([name]) => name.startsWith(archive.last))?.[1] ?? new Date(0);
   const { timeline, history, highest } = await chooseTimeline(
     source,
-    archives,
+    { archives, backups },
     target,
     isSame ? own.timeline : Infinity,
     signal,
@@ -111,7 +115,7 @@ function leadsTo(
  */
 async function chooseTimeline(
   source: Source,
-  archives: readonly string[],
+  { archives, backups }: Pick<Contents, 'archives'> & Pick<Inventory, 'backups'>,
   target: Target,
   latest: number,
   signal: AbortSignal,
@@ -140,6 +144,9 @@ async function chooseTimeline(
   let line = (await newest(latest + 1)) ?? first;
   for (let at = line; target.kind === 'time' && at.timeline > 1;) {
     if ((files.get(historyName(at.timeline))?.storedAt ?? 0) <= target.time) break;
+    // In a copy of the repository, a file may have the time of the copying. Backups keep their times.
+    const { timeline } = at;
+    if (backups.some((one) => one.timeline === timeline && new Date(one.endedAt) <= target.time)) break;
     const before = (await newest(at.timeline)) ?? first;
     const isFailover = at.history.trimEnd().endsWith('no recovery target specified');
     if (!isFailover || parentIn(at.history) !== before.timeline) line = before;

@@ -23,6 +23,7 @@ export type StateEntry =
   | 'exchange.json' // the plan of a replacement of the data that has begun
   | 'wal-spool' // WAL that pgcm has taken over from PostgreSQL, and has yet to archive
   | 'pgbackrest.conf' // the configuration of pgBackRest
+  | 'pgbackrest-key.json' // its key for Google Cloud Storage
   | 'pgbackrest-spool' // pgBackRest's notes about archived files
   | 'pgbackrest-zone' // the time zone in which pgBackRest names the next backup
   | 'proposed-repository' // the configuration of a repository that is being tried

@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { z } from 'zod';
 import { quote } from '../../../domain/address.js';
 import type { PgcmError } from '../../../domain/errors.js';
-import { FORMAT, NEWEST_FORMAT, newerFormatError } from '../../../domain/formats.js';
+import { FORMAT, KEY_FILE_FORMAT, NEWEST_FORMAT, newerFormatError } from '../../../domain/formats.js';
 import type { KeyValue } from '../client/kv.js';
 import { hidingStatements, JsonRecord } from './json-record.js';
 import { keys } from './keys.js';
@@ -38,12 +38,17 @@ export class StoredRecord<T, Json = unknown> extends JsonRecord<T, Json> {
   }
 }
 
+function knownFormat(key: string): number {
+  if (key.startsWith(keys.repositories)) return KEY_FILE_FORMAT;
+  return key === keys.entitlement ? NEWEST_FORMAT : FORMAT;
+}
+
 /** Returns an error that asks for an upgrade if the value has a newer format than this build knows. */
 export function whyNewer(kv: Stored | undefined): PgcmError | undefined {
   if (kv === undefined) return undefined;
   const found = fieldsOf(kv.value)?.['format'];
   const format = typeof found === 'number' || typeof found === 'string' ? Number(found) : FORMAT;
-  const known = kv.key === keys.entitlement || kv.key.startsWith(keys.repositories) ? NEWEST_FORMAT : FORMAT;
+  const known = knownFormat(kv.key);
   return format > known
     ? newerFormatError(`the etcd key ${quote(kv.key, 200)}`, format, hostname(), known)
     : undefined;

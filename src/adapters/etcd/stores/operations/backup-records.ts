@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { jobKinds, requestKinds } from '../../../../domain/backup/backup.js';
+import { jobKinds, KEY_FILE, requestKinds } from '../../../../domain/backup/backup.js';
 import type {
   BackupRequest,
   BackupState,
@@ -21,20 +21,18 @@ import {
   text,
 } from '../json-record.js';
 import { StoredRecord } from '../stored-record.js';
-import { FORMAT, NEWEST_FORMAT } from '../../../../domain/formats.js';
+import { FORMAT, KEY_FILE_FORMAT, NEWEST_FORMAT } from '../../../../domain/formats.js';
 
-const line = (description: string): z.ZodString =>
-  z
-    .string()
-    .regex(/^[^\0\n\r]{0,1000}$/)
-    .meta({ description });
+const LINE = /^[^\0\n\r]{0,1000}$/;
+
+const line = (description: string): z.ZodString => z.string().regex(LINE).meta({ description });
 
 /** A longer list loses entries from its middle. */
 export const MOST_BACKUPS = 100;
 
 const policyFields = object({
   repository: id('The id of the repository.'),
-  location: line('The folder, or s3://BUCKET/PATH.'),
+  location: line('The folder, or a URL such as s3://BUCKET/PATH.'),
   is_on: flag('False after `pgcm backup off`.'),
   every_ms: duration('The time between two backups.').min(1_000),
   offset_ms: duration('The time of a backup after midnight, UTC.'),
@@ -79,16 +77,26 @@ export const job = object({
   percent: count('The progress of this step.'),
 });
 
-export const repositoryOptions = z.record(z.string().regex(/^[a-z0-9-]+$/), line(''));
+export const repositoryOptions = z
+  .record(z.string().regex(/^[a-z0-9-]+$/), z.string())
+  .refine((options) =>
+    Object.entries(options).every(([name, value]) => name === KEY_FILE || LINE.test(value)),
+  );
 
 export interface StoredRepository extends Repository {
   /** If this is set, `options` is empty. */
   readonly sealed?: { readonly key: string; readonly options: string } | undefined;
+  readonly sealsKeyFile?: boolean | undefined;
 }
 
-/** An earlier release would take an encrypted record for one without options. Its format keeps that release away. */
+/** An earlier release would take an encrypted record for one without options, and knows no key file. The format keeps it away. */
 class RepositoryRecord extends StoredRecord<StoredRepository> {
-  protected override versionOf({ sealed }: StoredRepository): Readonly<Record<string, unknown>> {
+  protected override versionOf({
+    options,
+    sealed,
+    sealsKeyFile,
+  }: StoredRepository): Readonly<Record<string, unknown>> {
+    if (sealsKeyFile === true || KEY_FILE in options) return { format: KEY_FILE_FORMAT };
     return { format: sealed === undefined ? FORMAT : NEWEST_FORMAT };
   }
 }
@@ -101,7 +109,7 @@ export const repositoryRecord = new RepositoryRecord(
       id: id('The id of the repository.'),
       options: repositoryOptions.meta({
         description:
-          "pgBackRest's options, without `repo1-`. They include secrets. Empty if they are encrypted.",
+          "pgBackRest's options, without `repo1-`. They include secrets. Empty if they are encrypted. `gcs-key-text` is the text of a key file. With it, the record has format 3.",
       }),
       sealed: object({
         key: id('The id of the key.'),
@@ -111,12 +119,14 @@ export const repositoryRecord = new RepositoryRecord(
       })
         .optional()
         .meta({ description: 'Omitted until all members have a key. With it, the record has format 2.' }),
+      seals_key_file: flag('True if the encrypted options have a key file. Otherwise omitted.').optional(),
       authority: z
         .string()
         .max(90_000)
         .meta({ description: "The certificate of the storage's CA. Empty for the system's CAs." }),
     }),
     'sealed',
+    'sealsKeyFile',
   ),
 );
 

@@ -5,6 +5,7 @@ import type {
   Repository,
   VerifyState,
 } from '../../../../domain/backup/backup.js';
+import { KEY_FILE } from '../../../../domain/backup/backup.js';
 import { PgcmError } from '../../../../domain/errors.js';
 import type { Spec } from '../../../../domain/operations/spec.js';
 import type { Etcd } from '../../client/client.js';
@@ -114,10 +115,16 @@ export class EtcdBackupStore implements BackupStore {
 function sealedWith(key: Buffer | undefined, repository: Repository): StoredRepository {
   if (key === undefined) return repository;
   const options = seal(JSON.stringify(repositoryOptions.parse(repository.options)), key);
-  return { ...repository, options: {}, sealed: { key: keyId(key), options } };
+  return {
+    ...repository,
+    options: {},
+    sealed: { key: keyId(key), options },
+    ...(KEY_FILE in repository.options && { sealsKeyFile: true }),
+  };
 }
 
-function opened({ sealed, ...repository }: StoredRepository, own: readonly Buffer[]): Repository {
+function opened({ sealed, id, options, authority }: StoredRepository, own: readonly Buffer[]): Repository {
+  const repository = { id, options, authority };
   if (sealed === undefined) return repository;
   const [text] = own.flatMap((key) => unseal(sealed.options, key) ?? []);
   if (text !== undefined) return { ...repository, options: repositoryOptions.parse(JSON.parse(text)) };

@@ -107,16 +107,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm backup setup s3://backups/shop --s3-region eu-west-1 --encrypt',
       'pgcm backup list',
     ],
-    options: [
-      'encrypt',
-      'storage-endpoint',
-      'storage-credentials-file',
-      's3-region',
-      'backup-time',
-      'keep-backups',
-      'full',
-      'json',
-    ],
+    options: ['encrypt', 'storage-endpoint', 's3-region', 'backup-time', 'keep-backups', 'full', 'json'],
   },
   restore: {
     examples: [

@@ -45,6 +45,7 @@ describe('the subjects', () => {
 
   it('let a change to backups run their tests, and no upgrade of Debian', () => {
     assert.deepEqual(ids(slowAfter('src/operations/backup/new.ts')), [
+      'acceptance: azure',
       'acceptance: backups',
       'acceptance: disk-layouts',
     ]);

@@ -54,4 +54,15 @@ describe('backups of an installed host in Azurite', () => {
     assert.equal(await sql(hosts, 'pg02', 'select sum(id) from marks'), '3');
     await on('pg02', 'pgcm backup now && pgcm backup verify');
   });
+
+  it('can be reached with a new key, if that in the kit is outdated', async () => {
+    await hosts.kill('pg02');
+    await hosts.check('app1', 'cat >pgcm-kit.json', { input: kit.replace(AZURE_KEY, 'b2xk') });
+    const place = `${AZURE_CONTAINER}/shop --storage-endpoint app1:10000 --storage-ca-file azurite/storage.crt`;
+    await on(
+      'app1',
+      `AZURE_STORAGE_KEY=${AZURE_KEY} pgcm init --from-backup pgcm-kit.json --force --repository ${place}`,
+    );
+    assert.equal(await sql(hosts, 'app1', 'select sum(id) from marks'), '3');
+  });
 });

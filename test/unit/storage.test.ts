@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
@@ -9,6 +9,7 @@ import {
   usesInstanceRole,
   writeConfig,
 } from '../../src/adapters/pgbackrest/pgbackrest-config.js';
+import { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
 import { kitText, readKit } from '../../src/cli/backup/kit.js';
 import { requireWholeSource, sourceKit } from '../../src/cli/backup/source.js';
 import { storageAt, type StorageConfig } from '../../src/cli/backup/storage.js';
@@ -17,7 +18,7 @@ import type { ServerState } from '../../src/domain/server.js';
 import { restoreFirstMember } from '../../src/operations/restore/first-member.js';
 import { memberIn, newServiceKey, noStorageFlags } from '../support/storage.js';
 
-// These tests only write configuration files. They never start pgBackRest, which would ask a cloud.
+// These tests only write configuration files. They never start the real pgBackRest, which would ask a cloud.
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -139,6 +140,21 @@ it('an instance role is configured without any key', async () => {
     assert.ok(usesInstanceRole(found));
   }
   assert.ok(!usesInstanceRole(await written(await repositoryAt(AZURE, KEY))));
+});
+
+it('an instance role is refused only with a pgBackRest that lacks repo-put', async (t) => {
+  const [tool, { signal }, path] = [new PgBackRest(memberIn(folder)), t, process.env['PATH']];
+  // The real program is not in this PATH.
+  symlinkSync('/usr/bin/env', join(folder, 'env'));
+  process.env['PATH'] = folder;
+  t.after(() => (process.env['PATH'] = path));
+  const exitWith = (status: number): void =>
+    writeFileSync(join(folder, 'pgbackrest'), `#!/bin/sh\nexit ${status}`, { mode: 0o700 });
+  await written({ id: 'r', options: { type: 's3', 's3-key-type': 'auto' }, authority: '' });
+  exitWith(0);
+  assert.equal(await tool.whyNoOwnFiles(signal), '');
+  exitWith(48);
+  assert.match(await tool.whyNoOwnFiles(signal), /pg01 cannot keep its heartbeat/);
 });
 
 describe('a copy of the repository', () => {

@@ -14,6 +14,8 @@ import type { Service } from '../util/tasks/service-group.js';
 import { monotonic } from '../util/time/clock.js';
 import { Episodes, FAILOVER, keyOf } from './episodes.js';
 import { messageOf, type MessageOrigin, type Notification } from './message.js';
+import { superviseRounds } from '../util/tasks/rounds.js';
+import { onBeat } from '../util/time/beat.js';
 
 export interface KnownReceivers extends Receivers {
   readonly id: string;
@@ -35,9 +37,7 @@ export interface NotifierOptions extends MessageOrigin {
 
 type Change = (state: NotifyState) => NotifyState;
 
-const INTERVAL: Milliseconds = 2_000;
 const RETRY: Milliseconds = 30_000;
-const HEARTBEAT: Milliseconds = 60_000;
 
 /**
  * Every host follows the cluster's health, and one of them sends. It records a message in etcd only after the receiver
@@ -64,7 +64,7 @@ export class Notifier {
   }
 
   get services(): readonly Service[] {
-    const schedule = { interval: INTERVAL, first: 'at once' } as const;
+    const schedule = { interval: onBeat(superviseRounds.notifications), first: 'at once' } as const;
     return [
       { name: 'notifications', run: (signal) => periodically(schedule, signal, () => this.#turn(signal)) },
       { name: 'heartbeat', run: (signal) => periodically(schedule, signal, () => this.#beat(signal)) },
@@ -166,7 +166,8 @@ export class Notifier {
   async #beat(signal: AbortSignal): Promise<void> {
     const [state, url, { host, call }] = [this.#state, this.#receivers?.heartbeat, this.#options];
     // Each call needs a new verdict, so checks that hang stop the heartbeat too.
-    if (!state || !url || !this.#isSender(state) || this.#wellAt <= this.#beatAt + HEARTBEAT) return;
+    if (!state || !url || !this.#isSender(state) || this.#wellAt <= this.#beatAt + superviseRounds.heartbeat)
+      return;
     this.#beatAt = this.#wellAt;
     const heartbeatFailure = await call(url, undefined, signal).then(
       () => '',

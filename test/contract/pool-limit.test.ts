@@ -10,6 +10,7 @@ import { eventually } from '../support/eventually.js';
 import type { PgBouncerVersion } from './binaries.js';
 import { startPgBouncer, type PgBouncerServer } from './pgbouncer-server.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { poolRound } from '../../src/proxy/pools/pool-round.js';
 
 const TENANTS = Array.from({ length: 60 }, (_, at) => `t${at}`);
 const template = settingsOf(readFileSync(packageFile('templates', 'pgbouncer.ini.template'), 'utf8'));
@@ -48,9 +49,8 @@ describe("the limit for all pools, with the values of pgcm's template", () => {
       bouncer,
       reader: bouncer.poolReader,
       isPaused: () => false,
-      interval: 200,
     });
-    const running = keeper.run(stop.signal);
+    const running = poolRound([keeper], 200).run(stop.signal);
     t.after(async () => {
       stop.abort();
       await running;

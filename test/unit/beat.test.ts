@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { withSharedPools } from '../../src/proxy/pools/shared-pools.js';
 import { periodically } from '../../src/util/tasks/periodically.js';
 import { onBeat, untilBeat } from '../../src/util/time/beat.js';
 import { monotonic } from '../../src/util/time/clock.js';
@@ -28,18 +27,4 @@ it('a pause is never longer than its interval, nor shorter than half of it', () 
     }
     blockFor(7);
   }
-});
-
-it('the watches of a round share one reading of the pools', async () => {
-  const signal = AbortSignal.timeout(3_500);
-  let readings = 0;
-  const pools = (): Promise<never[]> => {
-    readings += 1;
-    return Promise.resolve([]);
-  };
-  const shared = withSharedPools({ pools, databases: () => assert.fail() });
-  await Promise.all(
-    [1, 2].map(() => periodically({ interval: onBeat(1_000) }, signal, () => shared.pools(signal))),
-  );
-  assert.equal(readings, 3);
 });

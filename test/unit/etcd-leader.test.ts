@@ -53,14 +53,15 @@ describe('moving the leader of etcd', () => {
   it('supervise warns once about the missing right, and not about other failures', async () => {
     const [log, stop] = [new FakeLog(), new AbortController()];
     const failures = ['no answer', DENIED, DENIED];
-    await new EtcdLeader({
+    const leader = new EtcdLeader({
       ...{ member: 'pg01', primary: () => ({ name: 'pg01', address: undefined }), needed: () => [] },
-      ...{ chooseEtcdMember: () => Promise.resolve(), log, interval: 1 },
+      ...{ chooseEtcdMember: () => Promise.resolve(), log },
       moveLeader: () => {
         if (failures.length === 1) stop.abort();
         return Promise.reject(new Error(failures.shift()));
       },
-    }).run(stop.signal);
+    });
+    while (!stop.signal.aborted) await leader.look(stop.signal);
     assert.deepEqual(
       log.lines.map(({ event, error }) => [event, error]),
       [[events.configWarning, DENIED]],

@@ -15,6 +15,7 @@ import { releasedTemplates } from '../../src/setup/update/released-template.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { poolRound } from '../../src/proxy/pools/pool-round.js';
 
 useVirtualTime();
 
@@ -76,16 +77,23 @@ describe('the keeper of the limit', () => {
       return state.losesAnswers ? Promise.reject(new PgcmError('timed-out', 'SET')) : Promise.resolve();
     };
     const keeper = new PoolKeeper({
-      bouncer: { name: 'fake', set },
-      reader: {
-        countServers: () => Promise.resolve(state.pools.reduce((sum, one) => sum + one.active + one.idle, 0)),
-        read: () => Promise.resolve(state),
+      bouncer: {
+        name: 'fake',
+        set,
+        pools: () =>
+          Promise.resolve(
+            state.pools.map(({ active, idle, waiting }) => ({
+              ...{ database: 'app', user: 'app', longestWait: 0, poolMode: undefined },
+              servers: active + idle,
+              clientsWaiting: waiting,
+            })),
+          ),
       },
+      reader: { read: () => Promise.resolve(state) },
       isPaused: () => state.isPaused,
-      interval: 100,
     });
     const stop = new AbortController();
-    const running = keeper.run(stop.signal);
+    const running = poolRound([keeper], 100).run(stop.signal);
     await work(state).finally(() => stop.abort());
     await running;
     return state;

@@ -11,6 +11,8 @@ import { FakeLog } from '../fakes/log.js';
 import { inspection } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { Latest } from '../../src/util/tasks/latest.js';
+import type { PostgresSnapshot } from '../../src/domain/replication/local-role.js';
 
 useVirtualTime();
 
@@ -115,7 +117,11 @@ describe('the PostgreSQL monitor', () => {
   it("uses the control loop's reading while it shows no change, and otherwise asks", async () => {
     const own = new FakePostgres();
     own.now = standby(1);
-    let [inRecovery, age, turns] = [true, 0, 0];
+    let [inRecovery, turns] = [true, 0];
+    const snapshot = new Latest<PostgresSnapshot | undefined>(undefined);
+    const look = (): void => snapshot.set({ inRecovery, receives: true, lag: 9, at: monotonic() });
+    look();
+    const loop = setInterval(look, 500).unref();
     const sharing = new PostgresMonitor({
       ...{
         postgres: own,
@@ -124,14 +130,22 @@ describe('the PostgreSQL monitor', () => {
         log,
       },
       ...{ onChange: () => undefined, onTurn: () => (turns += 1) },
-      observed: () => ({ inRecovery, at: monotonic() - age }),
+      snapshot,
     });
     running = Promise.all([running, sharing.run(stop.signal)]).then(() => undefined);
     await eventually(() => turns > 2);
     assert.equal(own.asked, 1);
+    assert.deepEqual(sharing.replication, {
+      kind: 'known',
+      replication: { receiving: true, lag: 9 },
+      at: snapshot.value?.at,
+    });
+    sharing.now();
+    await eventually(() => own.asked === 2);
     [own.now, inRecovery] = [primary(2), false];
     await eventually(() => sharing.timeline === 2);
-    [own.now, age] = ['down', 1_000];
+    clearInterval(loop);
+    own.now = 'down';
     await eventually(() => sharing.role.kind === 'silent');
   });
 

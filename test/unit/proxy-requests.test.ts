@@ -654,7 +654,18 @@ describe('a proxy during a switchover', () => {
       };
       for (const one of [bouncer, second]) {
         const read = look(one.name, { settings: limits, pools: [] });
-        Object.assign(one, { poolReader: { read, countServers: look(one.name, 0) } });
+        Object.assign(one, { poolReader: { read } });
+        // At the limit, each look reads the settings.
+        one.waiting = [
+          {
+            database: 'app',
+            user: 'app',
+            servers: 40,
+            clientsWaiting: 0,
+            longestWait: 0,
+            poolMode: undefined,
+          },
+        ];
       }
       const server = { pid: 7, user: 'app', database: 'app', application: '', isLinked: false };
       const unused = (): Promise<never> => Promise.reject(new Error('not used'));

@@ -9,6 +9,7 @@ import { sleep } from '../../src/util/time/deadline.js';
 import { memberReport } from '../fakes/checkup.js';
 import { FakeLog } from '../fakes/log.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { round } from '../../src/util/tasks/chores.js';
 
 useVirtualTime({ limit: 1_000_000 });
 
@@ -57,7 +58,7 @@ describe('the rehearsal of a member', () => {
       onChange: (now) => (standing = now),
     });
     const end = new AbortController();
-    const running = rehearsal.run(end.signal);
+    const running = round('test', 1_000, () => undefined, [rehearsal]).run(end.signal);
     stop = () => {
       end.abort();
       return running;

@@ -10,6 +10,7 @@ import { FakeLog } from '../fakes/log.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { poolRound } from '../../src/proxy/pools/pool-round.js';
 
 useVirtualTime();
 
@@ -35,14 +36,15 @@ describe('a standby whose host goes silent', () => {
       databases: () => Promise.resolve([{ name: 'app', host: replicas() }]),
       pools: () => Promise.resolve([{ database: 'app', servers, clientsWaiting: 0 }]),
     } as unknown as Bouncer;
-    running = new StandbyWatch({
-      ...{ views, bouncers: [bouncer], primary: () => PRIMARY, log: new FakeLog(), interval: 2 },
+    const watch = new StandbyWatch({
+      ...{ views, bouncers: [bouncer], primary: () => PRIMARY, log: new FakeLog() },
       probe: (address) => {
         probed.push(address);
         return Promise.resolve(silent.includes(address) ? 'silent' : 'answers');
       },
       cut: (address) => Promise.resolve(void cut.push(address)),
-    }).run(stop.signal);
+    });
+    running = poolRound([watch], 2).run(stop.signal);
   });
   afterEach(async () => {
     stop.abort();

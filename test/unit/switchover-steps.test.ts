@@ -105,7 +105,7 @@ describe('the step `lock`', () => {
     });
   }
 
-  it('has the members rehearse while it waits for a proxy', async () => {
+  it('has the members rehearse while it waits for a proxy, and again after a slow one', async () => {
     stage.proxyFailures = () => [];
     stage.join('app01');
     await stage.afterCheck();
@@ -122,7 +122,7 @@ describe('the step `lock`', () => {
     };
     stage.proxyFailures = () => [{ part: 'clients', member: 'pg02', about: '', why: 'closed' }];
     await stage.outcome(lock);
-    assert.deepEqual(order.slice(0, 4), [...stage.names, 'proxy']);
+    assert.deepEqual(order.slice(0, 7), [...stage.names, 'proxy', ...stage.names]);
     assert.ok(stage.state.findings.some(({ text }) => text.includes('closed')));
   });
 

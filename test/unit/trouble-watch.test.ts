@@ -8,6 +8,7 @@ import { FakeBouncer } from '../fakes/bouncer.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { poolRound } from '../../src/proxy/pools/pool-round.js';
 
 useVirtualTime();
 
@@ -25,7 +26,7 @@ describe('signs of trouble with the primary', () => {
   let isPaused: boolean;
   let suspicions: number;
   let stop: AbortController;
-  let running: Promise<void>;
+  let running: Promise<unknown>;
 
   beforeEach(() => {
     bouncers = [new FakeBouncer([], 'one'), new FakeBouncer([], 'two')];
@@ -34,14 +35,14 @@ describe('signs of trouble with the primary', () => {
     isPaused = false;
     suspicions = 0;
     stop = new AbortController();
-    running = new TroubleWatch({
+    const watch = new TroubleWatch({
       topology,
       bouncers,
       follows: () => follows,
       isPaused: () => isPaused,
       onTrouble: () => (suspicions += 1),
-      interval: 5,
-    }).run(stop.signal);
+    });
+    running = Promise.all([watch.run(stop.signal), poolRound([watch], 5).run(stop.signal)]);
   });
   afterEach(async () => {
     stop.abort();

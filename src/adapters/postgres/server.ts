@@ -1,5 +1,4 @@
-import { readFile } from 'node:fs/promises';
-import { open, type FileHandle } from 'node:fs/promises';
+import { open, readFile, type FileHandle } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../domain/errors.js';

@@ -36,7 +36,7 @@ import { isLost, TroubleWatch } from '../../proxy/holding/trouble-watch.js';
 import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.js';
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
-import { withSharedPools } from '../../proxy/pools/shared-pools.js';
+import { poolRound } from '../../proxy/pools/pool-round.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -199,17 +199,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       // After hold-timeout, only OverdueClients may change query_wait_timeout.
       isPaused: (): boolean => pauses.pausing.value || hold.state.value.kind === 'over',
     });
-  const watched = bouncers.map(withSharedPools);
   const standbys =
     parts.probeStandby &&
-    new StandbyWatch({
-      views,
-      primary,
-      bouncers: [...watched, ...others.bouncers],
-      probe: parts.probeStandby,
-      cut: parts.hold.cut,
-      log,
-    });
+    new StandbyWatch({ views, primary, bouncers: all, probe: parts.probeStandby, cut: parts.hold.cut, log });
   const requests: PauseRequestHandler = new PauseRequestHandler({
     id: parts.identity.id,
     requests: parts.requests,
@@ -256,7 +248,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   });
   const trouble = new TroubleWatch({
     topology: topologies.latest,
-    bouncers: watched,
+    bouncers,
     follows,
     isPaused: () => pauses.paused,
     onTrouble: () => hold.probeNow(),
@@ -334,12 +326,15 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ...holding,
       registrar,
       ...others.services,
-      ...(pooled ? [pooled] : []),
-      ...keepers,
-      ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+      poolRound([
+        holding.length > 0 ? trouble : undefined,
+        standbys,
+        pooled,
+        ...keepers,
+        ...keeperOf(parts.endpoints?.readOnly?.bouncer),
+      ]),
       ...outputs,
       ...(clients ? [clients] : []),
-      ...(standbys ? [standbys] : []),
       ...(rehearsal ? [rehearsal] : []),
     ],
     control,

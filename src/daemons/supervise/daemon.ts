@@ -210,7 +210,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     manager,
     dataDirectory,
     log,
-    observed: member && (() => member.observing.observer.role),
+    snapshot: member?.observing.observer.snapshot,
     // A native member's views show its promotion, so nothing remains for the monitor to track.
     onChange: () => (native === undefined ? publisher.hurry() : monitor.settle()),
     onLost: () => {

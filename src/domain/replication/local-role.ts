@@ -16,6 +16,8 @@ export type LocalRole =
       readonly position: bigint;
       /** How far a standby has replayed WAL. */
       readonly replayed?: bigint | undefined;
+      /** See `Replication`. */
+      readonly lag?: number | undefined;
       /** Whether this PostgreSQL is a standby that receives WAL. */
       readonly receives: boolean;
       /** The timeline of the WAL that it receives. */
@@ -32,6 +34,12 @@ export type LocalRole =
   | { readonly kind: 'full' }
   /** PostgreSQL does not answer, or returns any other error. */
   | { readonly kind: 'silent'; readonly error: unknown };
+
+/** What the control loop shares of PostgreSQL's last answer. `at` is the time of the query. */
+export type PostgresSnapshot = Pick<
+  Extract<LocalRole, { kind: 'answered' }>,
+  'inRecovery' | 'receives' | 'lag'
+> & { readonly at: Milliseconds };
 
 /** Asks the PostgreSQL of this member about its role, and checks its disk. */
 export interface LocalRoles {

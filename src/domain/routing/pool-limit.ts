@@ -29,8 +29,6 @@ export interface PoolUse {
 
 /** The methods throw like those of `Bouncer`. */
 export interface PoolReader {
-  /** The number of connections to PostgreSQL. This is cheap, however many pools there are. */
-  countServers(signal: AbortSignal): Promise<number>;
   read(signal: AbortSignal): Promise<{ readonly settings: PoolSettings; readonly pools: readonly PoolUse[] }>;
 }
 

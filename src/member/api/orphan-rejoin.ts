@@ -13,6 +13,7 @@ import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 export interface OrphanRejoinOptions {
   readonly lock: Pick<LockView, 'owner'>;
@@ -32,7 +33,6 @@ export interface OrphanRejoinOptions {
   readonly interval?: Milliseconds;
 }
 
-const INTERVAL: Milliseconds = 5_000;
 /** The maximum age of the cached cluster state that is used to find the new primary. */
 const MAX_VIEW_AGE: Milliseconds = 5_000;
 /** How long PostgreSQL may take to start as a standby. */
@@ -73,7 +73,7 @@ export class OrphanRejoin implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = INTERVAL, log } = this.#options;
+    const { interval = superviseRounds.orphanedPrimary, log } = this.#options;
     const report = (error: string): void =>
       log.warn(events.rejoinEnd, { error }, 'could not start PostgreSQL on this node as a standby yet');
     await periodically({ interval }, signal, async () => {

@@ -2,11 +2,8 @@ import type { Address } from '../../domain/address.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Milliseconds } from '../../domain/time.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
 
 export interface EtcdLeaderOptions {
   /** The name of this node in the PostgreSQL cluster. */
@@ -23,7 +20,6 @@ export interface EtcdLeaderOptions {
     wish: { readonly avoid: readonly Address[]; readonly onlyIfBetter: boolean },
   ) => Promise<string | undefined>;
   readonly log: Log;
-  readonly interval?: Milliseconds;
 }
 
 /**
@@ -32,8 +28,9 @@ export interface EtcdLeaderOptions {
  * host, because that etcd member would go down with the primary. If there is a further host, the leader also stays off
  * the synchronous standbys, because commits wait until etcd has recorded the loss of one.
  */
-export class EtcdLeader implements Service {
+export class EtcdLeader implements Chore {
   readonly name = 'preparing etcd for the loss of the primary';
+  readonly every = superviseRounds.etcdLeader;
   readonly #options: EtcdLeaderOptions;
   #hasWarned = false;
 
@@ -41,19 +38,16 @@ export class EtcdLeader implements Service {
     this.#options = options;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
+  async look(signal: AbortSignal): Promise<void> {
     const { member, primary: currentPrimary, chooseEtcdMember, moveLeader, log } = this.#options;
-    const interval = onBeat(this.#options.interval ?? superviseRounds.etcdLeader);
-    await periodically({ interval }, signal, async () => {
-      const primary = currentPrimary();
-      await chooseEtcdMember(primary?.address, signal);
-      const needed = this.#options.needed();
-      const isPrimary = primary?.name === member;
-      if (!isPrimary && !needed.some(({ name }) => name === member)) return;
-      const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
-      const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
-      if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
-    });
+    const primary = currentPrimary();
+    await chooseEtcdMember(primary?.address, signal);
+    const needed = this.#options.needed();
+    const isPrimary = primary?.name === member;
+    if (!isPrimary && !needed.some(({ name }) => name === member)) return;
+    const wish = { avoid: needed.map(({ address }) => address), onlyIfBetter: !isPrimary };
+    const leader = await moveLeader(signal, wish).catch((error: unknown) => this.#onFailure(error));
+    if (leader !== undefined) log.info(events.nativeEtcdLeader, { leader });
   }
 
   /** Only a missing right is worth a warning. Other failures pass, and an outage of etcd is reported elsewhere. */

@@ -13,8 +13,6 @@ export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
   /** How long to wait for each PgBouncer to answer (the pgbouncer-timeout option). */
   readonly timeout: Milliseconds;
-  /** The time between two checks. By default 5 s. */
-  readonly interval?: Milliseconds;
 }
 
 export type BouncerReading =
@@ -43,8 +41,8 @@ export class BouncerWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { bouncers, interval = superviseRounds.bouncers } = this.#options;
-    await periodically({ interval: onBeat(interval), first: 'at once' }, signal, async () => {
+    const { bouncers } = this.#options;
+    await periodically({ interval: onBeat(superviseRounds.bouncers), first: 'at once' }, signal, async () => {
       const at = monotonic();
       const answers = await Promise.all(bouncers.map((bouncer) => this.#ask(bouncer, signal)));
       const problems = answers.filter((problem) => problem !== undefined);

@@ -2,12 +2,10 @@ import { describeError } from '../../domain/errors.js';
 import type { LayoutLimit } from '../../domain/checks/layout.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
 import type { HostSize } from '../../domain/operations/sizing.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
 
 export interface Disks {
   /** What the member's disks and host rule out. */
@@ -22,8 +20,9 @@ export type HostLimits = Pick<MemberReport, 'limits' | 'size'>;
 const LIMIT: Milliseconds = 10_000;
 
 /** Reports the limits long before a command needs to know them. */
-export class LayoutWatch implements Service {
+export class LayoutWatch implements Chore {
   readonly name = 'looking at the disks';
+  readonly every = superviseRounds.layout;
   readonly #disks: Disks;
   readonly #onLimits: (found: HostLimits) => void;
 
@@ -32,10 +31,8 @@ export class LayoutWatch implements Service {
     this.#onLimits = onLimits;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: onBeat(superviseRounds.layout), first: 'at once' }, signal, () =>
-      this.look(signal),
-    );
+  begin(signal: AbortSignal): Promise<void> {
+    return this.look(signal);
   }
 
   async look(signal: AbortSignal): Promise<void> {

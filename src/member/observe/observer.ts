@@ -3,7 +3,7 @@ import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { LocalRole, LocalRoles } from '../../domain/replication/local-role.js';
+import type { LocalRole, LocalRoles, PostgresSnapshot } from '../../domain/replication/local-role.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Backlog } from '../decide/backlog.js';
@@ -18,6 +18,7 @@ import type { SharedState } from '../shared.js';
 import { tryPort } from '../../util/net/listens.js';
 import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
+import { Latest } from '../../util/tasks/latest.js';
 
 export interface ObserverOptions {
   readonly member: string;
@@ -95,8 +96,8 @@ export class Observer {
    * has. A full copy from the primary would destroy those changes.
    */
   hasOwnChanges = false;
-  /** PostgreSQL's answer to the last query, and the time of that query. */
-  role: { readonly inRecovery: boolean; readonly at: Milliseconds } | undefined;
+  /** Undefined if PostgreSQL has not answered the last query. */
+  readonly snapshot = new Latest<PostgresSnapshot | undefined>(undefined);
   /** Whether PostgreSQL answered the last query. */
   get acceptsQueries(): boolean {
     return this.#answered !== undefined && this.unansweredSince === undefined;
@@ -240,14 +241,11 @@ export class Observer {
     const state = await server.look(signal);
     this.hasOwnChanges = state.kind === 'unfinished' && state.isIntact;
     if (state.kind !== 'running') {
-      [this.#answered, this.role] = [undefined, undefined];
-      this.unansweredSince = undefined;
-      this.stream.forget();
-      return { ...nothing, local: this.#withoutPostmaster(state) };
+      return { ...this.#withoutLook(), local: this.#withoutPostmaster(state) };
     }
     const at = monotonic();
     const role = await local.read(signal);
-    this.role = role.kind === 'answered' ? { inRecovery: role.inRecovery, at } : undefined;
+    this.snapshot.set(role.kind === 'answered' ? { ...role, at } : undefined);
     if (role.kind === 'starting') {
       const starting = { ...this.#withoutAnswer(role), recovery: await server.recovery() };
       return { ...nothing, local: starting, isGuarded: state.isGuarded };
@@ -269,7 +267,8 @@ export class Observer {
   }
 
   #withoutLook(): typeof nothing & { readonly local: LocalView } {
-    [this.#answered, this.role, this.unansweredSince] = [undefined, undefined, undefined];
+    [this.#answered, this.unansweredSince] = [undefined, undefined];
+    this.snapshot.set(undefined);
     this.stream.forget();
     return { ...nothing, local: only('stopped') };
   }

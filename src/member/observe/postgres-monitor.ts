@@ -5,21 +5,20 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Postgres, Replication } from '../../domain/postgres.js';
 import type { Milliseconds } from '../../domain/time.js';
-import type { Observer } from './observer.js';
-import { Latest } from '../../util/tasks/latest.js';
+import type { PostgresSnapshot } from '../../domain/replication/local-role.js';
+import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { retryForever, type Backoff } from '../../util/time/retry.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
-import { untilBeat } from '../../util/time/beat.js';
 
 export interface PostgresMonitorOptions {
   readonly postgres: Pick<Postgres, 'state' | 'probe' | 'replication' | 'inspect' | 'dataDirectory'>;
   readonly manager?: Pick<ClusterManager, 'dataDirectory'> | undefined;
   /** The control loop's last reading, if pgcm runs PostgreSQL. */
-  readonly observed?: (() => Observer['role']) | undefined;
+  readonly snapshot?: Latest<PostgresSnapshot | undefined> | undefined;
   /** The option postgres-data-dir, or an empty string if it is not set. */
   readonly dataDirectory: string;
   readonly log: Log;
@@ -43,9 +42,8 @@ export type ReplicaReading =
 
 const INTERVAL: Milliseconds = 250;
 
-/** The control loop of a healthy member reads the role twice a second. */
-const OBSERVED_MAX_AGE: Milliseconds = 600;
-const OBSERVED_INTERVAL: Milliseconds = superviseRounds.control;
+/** The control loop of a healthy member has replaced its snapshot by then. */
+const SNAPSHOT_MAX_AGE: Milliseconds = superviseRounds.control + 100;
 
 /** The monitor polls faster while it expects a promotion, because clients are waiting for the new primary. */
 const FAST_POLLING: { readonly interval: Milliseconds; readonly span: Milliseconds } = {
@@ -86,6 +84,8 @@ export class PostgresMonitor implements Service {
   #timeline: number | undefined;
   #expectingUntil: Milliseconds = 0;
   #isLost = false;
+  /** A snapshot cannot answer a call of `now()`, because its query may have begun earlier. */
+  #mustAsk = true;
   #systemIdentifier: string | undefined;
   #dataDirectory: string | undefined;
 
@@ -160,6 +160,7 @@ export class PostgresMonitor implements Service {
 
   /** Triggers an immediate check. Called when PostgreSQL may have stopped or been promoted. */
   now(): void {
+    this.#mustAsk = true;
     this.#checkNow.now();
   }
 
@@ -178,11 +179,13 @@ export class PostgresMonitor implements Service {
   }
 
   async #check(signal: AbortSignal): Promise<void> {
-    for (let isRoutine = false; !signal.aborted;) {
+    while (!signal.aborted) {
+      if ((await this.#followSnapshots(signal)) === 'aborted') return;
+      this.#mustAsk = false;
+      this.#checkNow.clear();
       const began = monotonic();
-      const isObserved: boolean = isRoutine && this.#takeObserved();
       try {
-        if (!isObserved) await this.#checkRole(signal);
+        await this.#checkRole(signal);
         this.#isLost = false;
       } catch (error) {
         this.#onSilence(error);
@@ -196,9 +199,7 @@ export class PostgresMonitor implements Service {
       // Discard that trigger, or this loop would repeat the failing check without a pause.
       if (this.#role.kind === 'silent') await this.#checkNow.wait(0, signal);
       const isExpecting = monotonic() < this.#expectingUntil;
-      const usual: Milliseconds = isObserved ? untilBeat(OBSERVED_INTERVAL) : INTERVAL;
-      isRoutine =
-        (await this.#checkNow.wait(isExpecting ? often : usual, signal)) === 'timed-out' && !isExpecting;
+      await this.#checkNow.wait(isExpecting ? often : INTERVAL, signal);
     }
   }
 
@@ -206,12 +207,21 @@ export class PostgresMonitor implements Service {
    * While nothing changes, the control loop's reading serves both. The monitor asks by itself in any doubt, and while
    * the loop is busy, for example with a promotion.
    */
-  #takeObserved(): boolean {
-    const seen = this.#options.observed?.();
-    if (seen === undefined || monotonic() - seen.at > OBSERVED_MAX_AGE) return false;
-    if (this.#role.kind !== 'answered' || !this.#isKnown(seen.inRecovery)) return false;
-    if (seen.at > this.#role.at) this.#noteAnswer(seen.inRecovery, seen.at);
-    return true;
+  async #followSnapshots(signal: AbortSignal): Promise<'aborted' | undefined> {
+    const { snapshot, onTurn } = this.#options;
+    while (snapshot?.value !== undefined && !this.#mustAsk && monotonic() >= this.#expectingUntil) {
+      const { inRecovery, receives, lag, at } = snapshot.value;
+      const left = at + SNAPSHOT_MAX_AGE - monotonic();
+      if (left <= 0 || this.#role.kind !== 'answered' || !this.#isKnown(inRecovery)) break;
+      if (at > this.#role.at) {
+        this.#noteAnswer(inRecovery, at);
+        if (inRecovery) this.#replication = { kind: 'known', replication: { receiving: receives, lag }, at };
+      }
+      onTurn?.();
+      if ((await anyChanged([snapshot, this.#checkNow], signal, Math.ceil(left))) === 'aborted')
+        return 'aborted';
+    }
+    return undefined;
   }
 
   #noteAnswer(inRecovery: boolean, at: Milliseconds): void {

@@ -14,13 +14,12 @@ import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { Evidence } from '../../util/net/evidence.js';
 import { logRehearsal } from '../../util/rehearsal-log.js';
-import type { Service } from '../../util/tasks/service-group.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
-import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { isPromotable } from '../../domain/operations/spec.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
-import { nextBeat, onBeat } from '../../util/time/beat.js';
+import { nextBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
 
 export interface MemberRehearserOptions {
   readonly member: string;
@@ -43,8 +42,9 @@ const proxiesInterval = (proxies: number): Milliseconds => Math.max(10_000, prox
 const NOTHING: MemberRehearsal = { failures: [], untried: 0 };
 
 /** The member's share of the rehearsal. It also counts what all hosts have found about this member. */
-export class MemberRehearser implements Service {
+export class MemberRehearser implements Chore {
   readonly name = 'rehearsing a failover';
+  readonly every = superviseRounds.standing;
   readonly #options: MemberRehearserOptions;
   readonly #questions = new SharedQuestions();
   readonly #evidence = new Evidence();
@@ -53,29 +53,26 @@ export class MemberRehearser implements Service {
   #extent: Extent = 'some';
   #ofProxies = 0;
   #standing: RehearsalStanding | undefined;
+  #proxiesDueAt: Milliseconds = 0;
 
   constructor(options: MemberRehearserOptions) {
     this.#options = options;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
+  async look(signal: AbortSignal): Promise<void> {
     const { member, shared, trials } = this.#options;
-    let proxiesDueAt: Milliseconds = 0;
-    await periodically({ interval: onBeat(superviseRounds.standing) }, signal, async () => {
-      // Clients wait during a move.
-      if ((shared.coordination?.moves ?? []).length > 0) return;
-      if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
-      else if (this.#isDue)
-        // A round that hangs proves nothing. Other checks report a hanging disk or server.
-        await this.#ask(signal).catch(() => undefined);
-      if (monotonic() >= proxiesDueAt && shared.report(member)?.state === 'standby') {
-        const found = await trials.ofProxies(signal);
-        if (found !== undefined)
-          this.#ofProxies = found.failures.filter((one) => one.member === member).length;
-        proxiesDueAt = nextBeat(proxiesInterval(found?.proxies ?? 0));
-      }
-      this.#count();
-    });
+    // Clients wait during a move.
+    if ((shared.coordination?.moves ?? []).length > 0) return;
+    if (!this.#runs(member)) [this.#result, this.#triedAt] = [NOTHING, Number.NEGATIVE_INFINITY];
+    else if (this.#isDue)
+      // A round that hangs proves nothing. Other checks report a hanging disk or server.
+      await this.#ask(signal).catch(() => undefined);
+    if (monotonic() >= this.#proxiesDueAt && shared.report(member)?.state === 'standby') {
+      const found = await trials.ofProxies(signal);
+      if (found !== undefined) this.#ofProxies = found.failures.filter((one) => one.member === member).length;
+      this.#proxiesDueAt = nextBeat(proxiesInterval(found?.proxies ?? 0));
+    }
+    this.#count();
   }
 
   /** True in the turn that is nearest to the end of the interval. */

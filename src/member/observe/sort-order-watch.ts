@@ -6,11 +6,10 @@ import type { SortVerdict, SortVersions } from '../../domain/checks/sort-order.j
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
 import type { SharedState } from '../shared.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
-import { nextBeat, onBeat } from '../../util/time/beat.js';
+import { nextBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
 
 export interface SortOrderWatchOptions {
   readonly member: string;
@@ -23,8 +22,9 @@ export interface SortOrderWatchOptions {
 }
 
 /** The primary stores how it sorts text, and every member compares its own libraries with that. */
-export class SortOrderWatch implements Service {
+export class SortOrderWatch implements Chore {
   readonly name = 'comparing the sort order';
+  readonly every = superviseRounds.sortOrder;
   readonly #options: SortOrderWatchOptions;
   readonly #problems = new LogOnce();
   #own: readonly SortVersions[] = [];
@@ -52,12 +52,10 @@ export class SortOrderWatch implements Service {
     });
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: onBeat(superviseRounds.sortOrder) }, signal, async () => {
-      await this.measure(signal);
-      if (!this.#isSettledPrimary) this.#dueAt = 0;
-      else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
-    });
+  async look(signal: AbortSignal): Promise<void> {
+    await this.measure(signal);
+    if (!this.#isSettledPrimary) this.#dueAt = 0;
+    else if (monotonic() >= this.#dueAt) await this.#attempt('survey', signal, () => this.#survey(signal));
   }
 
   get #isSettledPrimary(): boolean {

@@ -18,6 +18,7 @@ export interface Acting {
   readonly upgrading: Upgrading;
   readonly orders: Orders | undefined;
   readonly chronicle: Chronicle | undefined;
+  readonly layout: LayoutWatch | undefined;
   readonly services: readonly (Service | undefined)[];
 }
 
@@ -61,6 +62,7 @@ export function actingParts({ options, member, shared, news, log, isNative }: Co
     upgrading,
     orders,
     chronicle,
-    services: [readers, longOrders, layout, chronicle],
+    layout,
+    services: [readers, longOrders, chronicle],
   };
 }

@@ -10,6 +10,8 @@ import { Presence } from '../../operations/backup/presence.js';
 import { ImportKeeper } from '../../operations/import/keeper.js';
 import { OperationRunner } from '../../operations/runner.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { round } from '../../util/tasks/chores.js';
+import { superviseRounds } from '../../util/tasks/rounds.js';
 
 /** The work of a member that does not depend on a decision of its control loop. */
 export interface Duties {
@@ -38,8 +40,10 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
     name: 'keeping the WAL archive',
     run: (signal) => server.archive.run(() => archiveStanding(shared, member), signal),
   };
+  const chores = [observing.rehearsal, observing.sorting, etcdLeader, acting.layout];
+  const slowRound = round('the slow round', superviseRounds.slow, () => undefined, chores);
   const native = isNative ? nativeDuties(common, observing) : [];
-  return { lastKnown, services: [options.removals, etcdLeader, lastKnown, archive, ...native] };
+  return { lastKnown, services: [options.removals, slowRound, lastKnown, archive, ...native] };
 }
 
 /** Operations and backups. With an external cluster manager, pgcm offers neither. */

@@ -143,7 +143,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     sorting,
     admission,
     serving,
-    services: [watching, peers, disk, logins, rehearsal, sorting, admission, serving],
+    services: [watching, peers, disk, logins, admission, serving],
   };
 }
 

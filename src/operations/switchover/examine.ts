@@ -32,6 +32,9 @@ export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Mi
   return healthCheckTimeout + 3_000;
 }
 
+/** If the proxies take this much longer than the members, the members are asked again. */
+const STILL_FRESH: Milliseconds = 200;
+
 /**
  * Reads the state of the cluster once. Sets `context.facts` (that state), `context.findings` (any problems), and
  * `context.plan` (the old and the new primary).
@@ -63,7 +66,9 @@ export async function examine(
   const listing = atProxies?.().then(() =>
     ask((on) => proxies.list(on), 'etcd', options.etcdTimeout, signal),
   );
-  const [facts, listed] = await Promise.all([observing, listing]);
+  const [facts, observedAt, listed] = await Promise.all([observing, observing.then(monotonic), listing]);
+  if (listed !== undefined && monotonic() - observedAt > STILL_FRESH)
+    return examine(context, signal, rehearsalAge);
   context.facts = { ...facts, proxies: listed ?? facts.proxies };
   context.findings = [...switchoverFindings(context.facts, options, context.holder.id), ...ofCaller];
   context.plan = planFrom(context);

@@ -19,6 +19,7 @@ import { Tally } from '../../util/tally.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { ProbeCheck } from './probe-check.js';
 import type { VerifiedRoute } from '../routing/route-applier.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 export interface HoldWatchOptions {
   readonly verified: Latest<VerifiedRoute | undefined>;
@@ -182,7 +183,8 @@ export class HoldWatch implements Service {
       // A new route or a pause may have arrived during `#checkPrimary`. Check for both here, because `anyChanged` below
       // notices only future changes.
       if (verified.value?.route !== route || this.#isPausedByOthers()) continue;
-      const delay = this.state.value.kind === 'held' ? PROBE_INTERVAL_IN_HOLD : this.#options.interval;
+      const delay =
+        this.state.value.kind === 'held' ? PROBE_INTERVAL_IN_HOLD : untilBeat(this.#options.interval);
       await anyChanged([this.#trouble, verified, pauses.status, pause], signal, delay);
     }
   }

@@ -1,11 +1,9 @@
 import type { Bouncer, BouncerPool, PauseScope } from '../../domain/routing/bouncer.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
-import type { Milliseconds } from '../../domain/time.js';
 import type { Latest } from '../../util/tasks/latest.js';
-import { runServices, type Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Service } from '../../util/tasks/service-group.js';
+import type { Chore } from '../../util/tasks/chores.js';
+import type { PoolSnapshot } from '../pools/pool-round.js';
 
 export interface TroubleWatchOptions {
   readonly topology: Latest<PublishedTopology | undefined>;
@@ -14,8 +12,6 @@ export interface TroubleWatchOptions {
   /** Whether clients are paused. During a pause, waiting clients are not a sign of trouble. */
   readonly isPaused: () => boolean;
   readonly onTrouble: () => void;
-  /** The time between two checks of the PgBouncers; by default 1 s. */
-  readonly interval?: Milliseconds;
 }
 
 /**
@@ -23,7 +19,7 @@ export interface TroubleWatchOptions {
  * - `pgcm supervise` has reported in etcd that the primary is lost.
  * - Clients are waiting, and PgBouncer has no connection to PostgreSQL.
  */
-export class TroubleWatch implements Service {
+export class TroubleWatch implements Service, Chore<PoolSnapshot> {
   readonly name = 'trouble-watch';
   readonly #options: TroubleWatchOptions;
 
@@ -32,17 +28,6 @@ export class TroubleWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const [failure] = await runServices(
-      [
-        { name: 'watching for a lost primary', run: (on) => this.#watchTopology(on) },
-        { name: 'watching for clients without a server', run: (on) => this.#watchPools(on) },
-      ],
-      signal,
-    );
-    if (failure !== undefined) throw failure.error;
-  }
-
-  async #watchTopology(signal: AbortSignal): Promise<void> {
     const { topology, onTrouble } = this.#options;
     while (!signal.aborted) {
       if (isLost(topology.value)) onTrouble();
@@ -50,17 +35,11 @@ export class TroubleWatch implements Service {
     }
   }
 
-  /**
-   * Polls the pools of each PgBouncer. A PgBouncer that does not answer is skipped silently, because RouteApplier
-   * already logs the error.
-   */
-  async #watchPools(signal: AbortSignal): Promise<void> {
-    const { bouncers, isPaused, onTrouble, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval: onBeat(interval) }, signal, async () => {
-      if (isPaused()) return;
-      const pools = await Promise.all(bouncers.map((bouncer) => bouncer.pools(signal).catch(() => [])));
-      if (pools.flat().some((pool) => this.#hasNoServer(pool))) onTrouble();
-    });
+  async look(_signal: AbortSignal, poolsOf: PoolSnapshot): Promise<void> {
+    const { bouncers, isPaused, onTrouble } = this.#options;
+    if (isPaused()) return;
+    const pools = await Promise.all(bouncers.map(poolsOf));
+    if (pools.flat().some((pool) => this.#hasNoServer(pool))) onTrouble();
   }
 
   /**

@@ -1,4 +1,4 @@
-import type { Bouncer } from '../../domain/routing/bouncer.js';
+import type { Bouncer, BouncerPool } from '../../domain/routing/bouncer.js';
 import {
   mostConnections,
   totalLimit,
@@ -11,20 +11,16 @@ import {
 import type { Milliseconds } from '../../domain/time.js';
 import { withTimeout } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
+import type { PoolSnapshot } from './pool-round.js';
 
 export interface PoolKeeperOptions {
-  readonly bouncer: Pick<Bouncer, 'name' | 'set'>;
+  readonly bouncer: Pick<Bouncer, 'name' | 'set' | 'pools'>;
   readonly reader: PoolReader;
   readonly isPaused: () => boolean;
-  /** The time between two looks; by default 1 s. */
-  readonly interval?: Milliseconds;
 }
 
-/** Below the limit, only every tenth look reads the pools. A lowered setting stays for as many looks, to bridge a lull. */
+/** Below the limit, only every tenth look reads the settings. A lowered setting stays for as many looks, to bridge a lull. */
 const LOOKS = 10;
 
 const RESTORE_TIMEOUT: Milliseconds = 1_000;
@@ -40,7 +36,7 @@ interface Lowered {
  * Keeps the pools of one PgBouncer at their common limit, with SET. A RELOAD undoes these changes, and the proxy sends
  * one when it starts. So they do not outlive a crash.
  */
-export class PoolKeeper implements Service {
+export class PoolKeeper implements Chore<PoolSnapshot> {
   readonly name: string;
   /** How many connections to PostgreSQL the pools can take. Undefined until PgBouncer has answered. */
   readonly most = new Latest<number | undefined>(undefined);
@@ -48,30 +44,31 @@ export class PoolKeeper implements Service {
   readonly #lowered = new Map<TunedSetting, Lowered>();
   #recent: readonly Partial<PoolSettings>[] = [];
   #limit = Infinity;
+  #looks = 0;
 
   constructor(options: PoolKeeperOptions) {
     this.name = `limit of the pools of ${options.bouncer.name}`;
     this.#options = options;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    const { isPaused, interval = proxyRounds.pools } = this.#options;
-    let look = 0;
-    await periodically({ interval: onBeat(interval) }, signal, async () => {
+  async look(signal: AbortSignal, poolsOf: PoolSnapshot): Promise<void> {
+    const { bouncer, isPaused } = this.#options;
+    const isDue = this.#looks % LOOKS === 0 || this.#lowered.size > 0;
+    this.#looks += 1;
+    if (isPaused()) return;
+    if (isDue || (this.#limit < Infinity && mostServers(await poolsOf(bouncer)) >= this.#limit))
       // `RouteApplier` reports a PgBouncer that does not answer.
-      if (!isPaused()) await this.#look(look % LOOKS === 0, signal).catch(() => undefined);
-      look += 1;
-    });
+      await this.#tune(signal).catch(() => undefined);
+  }
+
+  async end(): Promise<void> {
     const last = withTimeout(new AbortController().signal, RESTORE_TIMEOUT);
     for (const [name, { usual }] of this.#lowered)
       await this.#options.bouncer.set(name, String(usual), last).catch(() => undefined);
   }
 
-  async #look(isDue: boolean, signal: AbortSignal): Promise<void> {
+  async #tune(signal: AbortSignal): Promise<void> {
     const { reader, bouncer } = this.#options;
-    const isAtLimit = async (): Promise<boolean> =>
-      this.#limit < Infinity && (await reader.countServers(signal)) >= this.#limit;
-    if (!isDue && this.#lowered.size === 0 && !(await isAtLimit())) return;
     const { settings, pools } = await reader.read(signal);
     const usual = this.#usualSettings(settings);
     this.#limit = totalLimit(usual);
@@ -96,4 +93,9 @@ export class PoolKeeper implements Service {
     const own = [...this.#lowered].filter(([name, { values }]) => values.includes(settings[name]));
     return { ...settings, ...Object.fromEntries(own.map(([name, { usual }]) => [name, usual])) };
   }
+}
+
+/** A pool with waiting clients may have one more connection, which is still logging in. */
+function mostServers(pools: readonly BouncerPool[]): number {
+  return pools.reduce((sum, { servers, clientsWaiting }) => sum + servers + Math.min(1, clientsWaiting), 0);
 }

@@ -7,18 +7,13 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
 
 export interface PooledWatchOptions {
   /** One for each pooled PgBouncer. */
   readonly connections: readonly ServerConnections[];
   readonly isPaused: () => boolean;
   readonly log: Log;
-  /** The time between two looks; by default 1 s. */
-  readonly interval?: Milliseconds;
 }
 
 /** pg_dump changes its settings, and then begins one long transaction. This is ample time for the first part. */
@@ -34,7 +29,7 @@ const MOST_REMEMBERED = 10;
  * pg_dump and pg_restore empty the search_path of the connections that they touch, and the next client then finds no
  * table. So when this class sees one of them, it replaces the connections to that database. No client is interrupted.
  */
-export class PooledWatch implements Service {
+export class PooledWatch implements Chore {
   readonly name = 'pooled connections';
   /** The process ids of the backends. */
   readonly backends = new Latest<readonly number[]>([]);
@@ -49,21 +44,19 @@ export class PooledWatch implements Service {
     this.#options = options;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    const { connections, isPaused, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval: onBeat(interval) }, signal, async () => {
-      if (isPaused()) return;
-      // `RouteApplier` reports a PgBouncer that does not answer.
-      const servers = await Promise.all(connections.map((one) => this.#look(one, signal).catch(() => [])));
-      const pids = servers.flat().map(({ pid }) => pid);
-      this.#handled = new Set(pids.filter((pid) => this.#handled.has(pid)));
-      this.backends.set(pids);
-      this.#seen = this.#seen.filter(({ at }) => monotonic() - at < REMEMBERED_FOR);
-      this.tools.set(this.#seen.map(({ tool }) => tool));
-    });
+  async look(signal: AbortSignal): Promise<void> {
+    const { connections, isPaused } = this.#options;
+    if (isPaused()) return;
+    // `RouteApplier` reports a PgBouncer that does not answer.
+    const servers = await Promise.all(connections.map((one) => this.#check(one, signal).catch(() => [])));
+    const pids = servers.flat().map(({ pid }) => pid);
+    this.#handled = new Set(pids.filter((pid) => this.#handled.has(pid)));
+    this.backends.set(pids);
+    this.#seen = this.#seen.filter(({ at }) => monotonic() - at < REMEMBERED_FOR);
+    this.tools.set(this.#seen.map(({ tool }) => tool));
   }
 
-  async #look(connections: ServerConnections, signal: AbortSignal): Promise<readonly ServerConnection[]> {
+  async #check(connections: ServerConnections, signal: AbortSignal): Promise<readonly ServerConnection[]> {
     const servers = await connections.servers(signal);
     const used = servers.filter(
       ({ application, pid }) => DUMP_TOOLS.includes(application) && !this.#handled.has(pid),

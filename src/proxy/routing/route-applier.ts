@@ -19,6 +19,7 @@ import { BouncerReloader, type AfterReload, type WrittenRoute } from './bouncer-
 import { PublishedRoute } from './published-route.js';
 import { logStaleTemplate, type RouteViews } from './route-views.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
+import { untilBeat } from '../../util/time/beat.js';
 
 /** A route is the published address of the primary. It is verified once every PgBouncer on this host uses it. */
 export interface VerifiedRoute {
@@ -183,7 +184,7 @@ export class RouteApplier implements Service {
         attempt = 0;
         continue;
       }
-      const delay = succeeded ? lookInterval : backoffDelay(attempt - 1, this.#backoff);
+      const delay = succeeded ? untilBeat(lookInterval) : backoffDelay(attempt - 1, this.#backoff);
       if ((await latest.changed(delay, signal)) === 'changed') attempt = 0;
     }
   }

@@ -1,33 +1,28 @@
 import type { Address } from '../../domain/address.js';
-import type { WatchedBouncer } from '../pools/shared-pools.js';
+import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { events } from '../../domain/events.js';
 import type { HostAnswer } from '../../domain/cluster/host-probe.js';
 import type { Log } from '../../domain/log.js';
-import type { Milliseconds } from '../../domain/time.js';
-import type { Service } from '../../util/tasks/service-group.js';
-import { periodically } from '../../util/tasks/periodically.js';
 import type { RouteViews } from './route-views.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
-import { onBeat } from '../../util/time/beat.js';
+import type { Chore } from '../../util/tasks/chores.js';
+import type { PoolSnapshot } from '../pools/pool-round.js';
 
 export interface StandbyWatchOptions {
   readonly views: Pick<RouteViews, 'of' | 'unreachable'>;
   readonly primary: () => Address | undefined;
   /** Every PgBouncer of this host that can have readers. */
-  readonly bouncers: readonly WatchedBouncer[];
+  readonly bouncers: readonly Bouncer[];
   readonly probe: (address: Address, signal: AbortSignal) => Promise<HostAnswer>;
   /** Closes this host's connections to a standby. The promise never rejects. */
   readonly cut: (address: Address, signal: AbortSignal) => Promise<void>;
   readonly log: Log;
-  /** The time between two probes; by default 1 s. */
-  readonly interval?: Milliseconds;
 }
 
 /**
  * Notices a standby that has lost its power or its network. Such a host does not close its connections, so its readers
  * would hang for many minutes. Standbys are probed only while this host has readers.
  */
-export class StandbyWatch implements Service {
+export class StandbyWatch implements Chore<PoolSnapshot> {
   readonly name = 'watching the standbys of readers';
   readonly #options: StandbyWatchOptions;
   /** A wrong port or a firewall must not look like a lost standby, so only silence after an answer counts. */
@@ -37,22 +32,23 @@ export class StandbyWatch implements Service {
     this.#options = options;
   }
 
-  async run(signal: AbortSignal): Promise<void> {
-    const { views, primary, interval = proxyRounds.pools } = this.#options;
-    await periodically({ interval: onBeat(interval) }, signal, async () => {
-      const host = primary();
-      if (host === undefined) return;
-      const others = views.of(host).members.flatMap(({ address }) => (address === host ? [] : [address]));
-      for (const address of views.unreachable)
-        if (!others.includes(address)) views.unreachable.delete(address);
-      const probed = (await this.#hasReaders(others, signal)) ? others : [...views.unreachable];
-      await Promise.all(probed.map((address) => this.#check(address, signal)));
-    });
+  async look(signal: AbortSignal, poolsOf: PoolSnapshot): Promise<void> {
+    const { views, primary } = this.#options;
+    const host = primary();
+    if (host === undefined) return;
+    const others = views.of(host).members.flatMap(({ address }) => (address === host ? [] : [address]));
+    for (const address of views.unreachable) if (!others.includes(address)) views.unreachable.delete(address);
+    const probed = (await this.#hasReaders(others, poolsOf, signal)) ? others : [...views.unreachable];
+    await Promise.all(probed.map((address) => this.#check(address, signal)));
   }
 
-  async #hasReaders(standbys: readonly string[], signal: AbortSignal): Promise<boolean> {
-    const hasReaders = async (bouncer: WatchedBouncer): Promise<boolean> => {
-      const pools = (await bouncer.pools(signal)).filter(
+  async #hasReaders(
+    standbys: readonly string[],
+    poolsOf: PoolSnapshot,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const hasReaders = async (bouncer: Bouncer): Promise<boolean> => {
+      const pools = (await poolsOf(bouncer)).filter(
         ({ servers, clientsWaiting }) => servers + clientsWaiting > 0,
       );
       if (pools.length === 0) return false;

@@ -11,9 +11,9 @@ export const superviseRounds = {
   primaryHost: 100,
   /** The primary checks its walsenders, in a session of its own. */
   walsenders: 120,
-  /** The control loop reads PostgreSQL's role. The monitor and the check of the settings share its reading. */
+  /** The control loop takes the snapshot of PostgreSQL. It also starts `settings`, `slots` and `spec`. */
   control: 500,
-  /** A standby reads its lag, in the monitor's next round. Health checks accept a value for two seconds. */
+  /** Without a recent snapshot, the monitor reads a standby's lag. Health checks accept a value for two seconds. */
   replay: 900,
   /** Tests the disk of the WAL in a session of its own, and every fifth time all disks. */
   disks: 1_000,
@@ -33,26 +33,22 @@ export const superviseRounds = {
   archiver: 2_000,
   /** A standby connects to the primary's PostgreSQL. */
   primaryPort: 2_000,
-  /** Counts what the rehearsals of all hosts have found about this member. */
-  standing: 2_000,
   /** Starts the checks for notifications and metrics, if somebody wants them. */
   health: 2_000,
+  /** With receivers: sends the notifications that are due. */
+  notifications: 2_000,
   /** Opens a new connection. That starts a process in PostgreSQL, and shows with log_connections. */
   login: 5_000,
   /** Checks that PgBouncer answers. */
   bouncers: 5_000,
-  /** Reads the versions of the libraries that sort text. */
-  sortOrder: 5_000,
-  /** Keeps etcd's leader, and this daemon's connection, away from the primary. */
-  etcdLeader: 5_000,
   /** The primary looks for removed hosts among its standbys. */
   removals: 5_000,
+  /** With another cluster manager: brings back a primary that a dead switchover has stopped. */
+  orphanedPrimary: 5_000,
   /** Keeps the replication slots. A standby starts psql for it. */
   slots: 10_000,
   /** Compares PostgreSQL's files with the spec. */
   spec: 10_000,
-  /** Looks at the mounts and the size of the host. */
-  layout: 10_000,
   /** Asks the other members for their newest record, which keeps the connections open. */
   peers: 10_000,
   /** While metrics are scraped: the checkup of PostgreSQL. */
@@ -63,19 +59,32 @@ export const superviseRounds = {
   primaryLogin: 15_000,
   /** Withdraws the requests of dead switchovers. */
   orphanedMoves: 15_000,
+  /** The primary looks for a backup, an expiry or a verification that is due. */
+  backups: 60_000,
+  /** Calls the heartbeat URL while all is well. */
+  heartbeat: 60_000,
+  /** Saves a copy of the cluster's keys, for the history, which no member watches. */
+  etcdCopy: 300_000,
+
+  /** The slow round (member/parts/duties.ts) starts what is due of the following. */
+  slow: 1_000,
+  /** Counts what the rehearsals of all hosts have found about this member. */
+  standing: 2_000,
+  /** Reads the versions of the libraries that sort text. */
+  sortOrder: 5_000,
+  /** Keeps etcd's leader, and this daemon's connection, away from the primary. */
+  etcdLeader: 5_000,
+  /** Looks at the mounts and the size of the host. */
+  layout: 10_000,
   /** Rehearses a failover, with psql for each other member. */
   rehearsal: 30_000,
   /** The primary looks for collations in its databases, unless an administrator waits for a change. */
   collations: 60_000,
-  /** The primary looks for a backup, an expiry or a verification that is due. */
-  backups: 60_000,
-  /** Saves a copy of the cluster's keys, for the history, which no member watches. */
-  etcdCopy: 300_000,
 } satisfies Rounds;
 
 /** `pgcm proxy`. It also probes the primary (probe-interval), and rehearses (`proxyPace`). */
 export const proxyRounds = {
-  /** Looks for clients without a server, readers of a lost standby, pools at their limit, and pg_dump. */
+  /** One snapshot shows clients without a server, readers of standbys, and pools at their limit. Looks for pg_dump. */
   pools: 1_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,

@@ -115,7 +115,7 @@ export function localRoles(login: Login, onEnd: () => void): LocalRoles {
           const { inRecovery, data } = server;
           return {
             ...{ kind: 'answered' as const, system: data.system, inRecovery, timeline: timelineOf(server) },
-            ...{ position: positionOf(data.last.end), receives: receives(server), clockAhead: 0 },
+            ...{ position: positionOf(data.last.end), receives: receives(server), clockAhead: 0, lag: 0 },
             received: receives(server) ? data.last.timeline : 0,
           };
         }, signal);

@@ -10,15 +10,16 @@ import {
 } from './connection.js';
 import { KeptConnection } from './kept-connection.js';
 import { WalDisk } from './wal-disk.js';
+import { LAG, lagIn, RECEIVER } from './postgres.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
          CASE WHEN pg_is_in_recovery() THEN 0 ELSE ${WRITTEN_TIMELINE} END AS timeline,
          CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
               ELSE pg_current_wal_flush_lsn() END::text AS position, pg_last_wal_replay_lsn()::text AS replayed,
-         (SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming') AS received,
-         (SELECT 1000 * extract(epoch FROM last_msg_receipt_time - last_msg_send_time)
-          FROM pg_stat_wal_receiver)::float AS clock_ahead`;
+         CASE WHEN r.status = 'streaming' THEN r.received_tli END AS received,
+         1000 * extract(epoch FROM r.last_msg_receipt_time - r.last_msg_send_time)::float AS clock_ahead, ${LAG}
+  FROM ${RECEIVER}`;
 
 const STANDBYS = `
   SELECT current_setting('synchronous_standby_names') AS names,
@@ -54,6 +55,7 @@ export class LocalRoleReader implements LocalRoles {
         replayed: parsePosition(textOf(row?.['replayed'])),
         receives: typeof row?.['received'] === 'number',
         received: Number(row?.['received'] ?? 0),
+        lag: lagIn(row),
         clockAhead: Number(row?.['clock_ahead'] ?? 0),
       };
     } catch (error) {

@@ -41,16 +41,23 @@ const EXTRA_TIME: Milliseconds = 3_000;
  * that long. If the walreceiver has been idle for a second (wait event WalReceiverMain), pgcm assumes that the standby
  * has all WAL. The query then uses flushed_lsn as the end of the WAL. Before that second is over, the lag is null.
  */
+export const LAG = `
+  pg_wal_lsn_diff(
+    CASE WHEN r.last_msg_send_time IS DISTINCT FROM r.last_msg_receipt_time THEN r.latest_end_lsn
+         WHEN clock_timestamp() - r.last_msg_receipt_time > interval '1 s' AND EXISTS (
+           SELECT FROM pg_stat_get_activity(r.pid) a WHERE a.pid = r.pid AND a.wait_event = 'WalReceiverMain')
+         THEN GREATEST(r.latest_end_lsn, r.flushed_lsn)
+    END, pg_last_wal_replay_lsn())::float8 AS lag`;
+
+/** One row, with or without a walreceiver. */
+export const RECEIVER = '(SELECT) AS one LEFT JOIN pg_stat_wal_receiver AS r ON true';
+
 const REPLICATION = `
-  SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden,
-         COALESCE(r.status = 'streaming', false) AS receiving,
-         pg_wal_lsn_diff(
-           CASE WHEN r.last_msg_send_time IS DISTINCT FROM r.last_msg_receipt_time THEN r.latest_end_lsn
-                WHEN clock_timestamp() - r.last_msg_receipt_time > interval '1 s' AND EXISTS (
-                  SELECT FROM pg_stat_activity a WHERE a.pid = r.pid AND a.wait_event = 'WalReceiverMain')
-                THEN GREATEST(r.latest_end_lsn, r.flushed_lsn)
-           END, pg_last_wal_replay_lsn())::float8 AS lag
-  FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver AS r ON true`;
+  SELECT r.pid IS NOT NULL AND r.status IS NULL AS hidden, COALESCE(r.status = 'streaming', false) AS receiving, ${LAG}
+  FROM ${RECEIVER}`;
+
+export const lagIn = ({ lag }: Row = {}): number | undefined =>
+  typeof lag === 'number' ? Math.max(0, lag) : undefined;
 
 /**
  * A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection.
@@ -108,11 +115,7 @@ export class LocalPostgres implements Postgres {
         remedy,
       );
     }
-    const lag = row?.['lag'];
-    return {
-      receiving: row?.['receiving'] === true,
-      lag: typeof lag === 'number' ? Math.max(0, lag) : undefined,
-    };
+    return { receiving: row?.['receiving'] === true, lag: lagIn(row) };
   }
 
   async senders(signal: AbortSignal): Promise<readonly WalSender[]> {

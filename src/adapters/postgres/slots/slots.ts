@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { Upstream } from '../../../domain/server.js';
-import { type Connection } from '../client/connection.js';
+import type { Connection } from '../client/connection.js';
 import { makeFolder, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
@@ -134,6 +134,11 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     const isRegistered = async (): Promise<boolean> => (await registry.list(forever)).proxies.length === 1;
     // If the proxy does not register, its log shows the reason.
     await eventually(isRegistered, { limit: 30_000 }).catch(() => assert.fail(proxy.errors));
+    // This role may not read the import. That prevents only an import.
+    const saysWhy = async (): Promise<boolean> =>
+      /must be able to read/.test((await registry.list(forever)).proxies[0]?.importError ?? '');
+    await eventually(saysWhy, { limit: 30_000 });
+    await eventually(() => existsSync(ini) && readFileSync(ini, 'utf8').includes(first));
     proxy.signal('SIGTERM');
     assert.equal(await proxy.exit(), 0, proxy.errors);
     assert.doesNotMatch(proxy.errors, denied);

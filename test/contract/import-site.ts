@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { execFile, execFileSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import type { Client } from 'pg';
 import { programFile } from '../../src/util/files/package-root.js';
 import { eventually } from '../support/eventually.js';
@@ -230,11 +229,12 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
     return client.end();
   }
 
-  async shell(script: string): Promise<void> {
-    await promisify(execFile)('bash', ['-eo', 'pipefail', '-c', script], {
-      cwd: '/',
-      env: { PATH: `${BINARIES}:/usr/bin` },
-    });
+  /** A session of the superuser that has run the statement, and stays open. */
+  async session(side: Side, database: string, statement: string): Promise<Client> {
+    const client = clientOf({ ...(await this.socketOf(side)), database });
+    await client.connect();
+    await client.query(statement);
+    return client;
   }
 
   /** An application, which is not connected yet. */
@@ -282,6 +282,28 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
     return stdout + stderr;
   }
 
+  /** Kills the command while its operation waits for `blocker`. The operation must succeed all the same. */
+  async killCommand(
+    blocker: Client,
+    args: readonly string[],
+    meanwhile?: () => Promise<unknown>,
+  ): Promise<void> {
+    const { configFile } = this.cluster.member('pg02');
+    const command = this.#run('command', process.execPath, [
+      programFile(),
+      ...args,
+      '--config-file',
+      configFile,
+    ]);
+    await untilItBlocks(blocker).catch(() => assert.fail(command.output));
+    await command.end('SIGKILL');
+    await meanwhile?.();
+    const listed = await this.pgcm(0, 'operations');
+    const [id] = /\b[0-9a-f]{8}\b/.exec(listed) ?? assert.fail(listed);
+    await blocker.end();
+    await this.pgcm(0, 'operations', id);
+  }
+
   /** @param kinds `S` includes the sequences, which are equal only right after a switch */
   async becomesEqual(database: string, kinds = '{r}'): Promise<void> {
     const both = (): Promise<unknown[]> =>
@@ -316,6 +338,11 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
     await Promise.all(Object.values(this.authorities).map((one) => one.remove()));
     this.#folder.remove();
   }
+}
+
+export async function untilItBlocks(client: Client): Promise<void> {
+  const blocked = 'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
+  await eventually(async () => (await client.query(blocked)).rows.length > 0, { limit: 90_000, every: 50 });
 }
 
 const serverSettings = (cert: string, key: string): string =>

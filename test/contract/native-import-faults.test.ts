@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { programFile } from '../../src/util/files/package-root.js';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Client } from 'pg';
 import { eventually } from '../support/eventually.js';
-import { ImportSite, Writer } from './import-site.js';
-import { clientOf } from './postgres-client.js';
-import { becomeServerUser, ServerProcess } from './server-process.js';
+import { ImportSite, untilItBlocks, Writer } from './import-site.js';
+import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
@@ -23,6 +23,9 @@ const SCHEMA = `CREATE FUNCTION passes() RETURNS bool LANGUAGE plpgsql AS $$ BEG
   CREATE TABLE still (id serial PRIMARY KEY CHECK (passes())); INSERT INTO still DEFAULT VALUES;
   CREATE TABLE wide (id int PRIMARY KEY, pad text); INSERT INTO wide SELECT generate_series(1, 400), repeat('x', 100000)`;
 
+/** Longer than a request to etcd may take, and than a lease lasts. */
+const OUTAGE = 15_000;
+
 describe('pgcm import, when something dies', () => {
   let site: ImportSite;
   let writer: Writer | undefined;
@@ -39,26 +42,16 @@ describe('pgcm import, when something dies', () => {
   const patiently = (check: () => boolean | Promise<boolean>): Promise<unknown> =>
     eventually(check, { limit: 90_000, every: 50 });
 
-  async function stopAt(
-    step: keyof typeof STOPS,
-  ): Promise<{ reached(): Promise<unknown>; end(): Promise<void> }> {
+  function stopAt(step: keyof typeof STOPS): Promise<Client> {
     const [side, database, statement] = STOPS[step];
-    const client = clientOf({ ...(await site.socketOf(side)), database });
-    await client.connect();
-    await client.query(`BEGIN; ${statement}`);
-    const blocks =
-      'SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))';
-    return {
-      reached: () => patiently(async () => (await client.query(blocks)).rows.length > 0),
-      end: () => client.end(),
-    };
+    return site.session(side, database, `BEGIN; ${statement}`);
   }
 
   /** Causes a fault while the source is closed, and the cluster is not open yet. */
   async function switchWith(
     step: 'commit' | 'opening',
-    status: number,
-    fault: () => Promise<unknown>,
+    status: number | readonly number[],
+    fault: (stop: Client) => Promise<unknown>,
   ): Promise<string> {
     const client = site.client('pooled', 'app');
     await client.connect();
@@ -69,9 +62,9 @@ describe('pgcm import, when something dies', () => {
       const stop = await stopAt(step);
       await client.query('INSERT INTO still DEFAULT VALUES; COMMIT');
       await client.end();
-      await stop.reached();
+      await untilItBlocks(stop);
       await patiently(async () => (await site.openSides('app')).length === 0);
-      await fault().finally(() => stop.end());
+      await fault(stop).finally(() => stop.end());
     };
     return (await Promise.all([site.pgcm(status, 'import', 'switch', '--max-pause=2m'), disturb()]))[0];
   }
@@ -124,6 +117,16 @@ describe('pgcm import, when something dies', () => {
     assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '0');
   });
 
+  it('does not begin a copy again because etcd was away', async () => {
+    const said = await copyWith(0, async () => {
+      await site.cluster.etcd.killAll();
+      await delay(OUTAGE);
+      await site.cluster.etcd.startAll();
+    });
+    assert.equal(said.match(/copying app/gi)?.length, 1, said);
+    await site.pgcm(0, 'cancel', 'import');
+  });
+
   it('completes a copy during which the cluster fails over', async () => {
     await copyWith(0, failOver);
     await site.becomesEqual('app');
@@ -132,22 +135,7 @@ describe('pgcm import, when something dies', () => {
   });
 
   it('completes a copy whose command and whose daemon were killed', async () => {
-    const stop = await stopAt('copy');
-    const { configFile } = site.cluster.member('pg02');
-    const command = new ServerProcess(process.execPath, [
-      programFile(),
-      'import',
-      'copy',
-      ...site.from(),
-      '--config-file',
-      configFile,
-    ]);
-    await stop.reached();
-    await command.end('SIGKILL');
-    await killPgcm();
-    const [id = ''] = /\b[0-9a-f]{8}\b/.exec(await site.pgcm(0, 'operations')) ?? [];
-    await stop.end();
-    await site.pgcm(0, 'operations', id);
+    await site.killCommand(await stopAt('copy'), ['import', 'copy', ...site.from()], killPgcm);
     writer = new Writer(site, 'app');
     await clientsUse('source');
   });
@@ -164,6 +152,23 @@ describe('pgcm import, when something dies', () => {
     assert.deepEqual(writer?.errors, []);
   });
 
+  it('opens no side while etcd is lost in the pause, and one side afterwards', async (t) => {
+    const said = await switchWith('commit', [0, 4, 5], async (stop) => {
+      await site.cluster.etcd.killAll();
+      await stop.query('COMMIT');
+      await delay(OUTAGE);
+      const open = await site.openSides('app');
+      await site.cluster.etcd.startAll();
+      assert.deepEqual(open, []);
+    });
+    t.diagnostic(said);
+    const hasSwitched = /clients use the cluster/.test(said);
+    await clientsUse(hasSwitched ? 'cluster' : 'source');
+    assert.deepEqual(writer?.errors, []);
+    await site.cluster.isComplete();
+    if (hasSwitched) await site.pgcm(0, 'import', 'back');
+  });
+
   it('undoes a switch during which the source crashes', async () => {
     const said = await switchWith('commit', 4, crashSource);
     assert.match(said, /The clients stay on the source/);
@@ -174,6 +179,8 @@ describe('pgcm import, when something dies', () => {
     assert.match(await switchWith('commit', 4, failOver), /The clients stay on the source/);
     await clientsUse('source');
     await site.cluster.isComplete();
+    const [former] = site.cluster.others(await site.cluster.primary());
+    await patiently(async () => (await former?.ask('SHOW wal_receiver_timeout')) === '5s');
   });
 
   it('completes a switch after whose commit the cluster fails over, and says that the way back is lost', async () => {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '../support/eventually.js';
-import { ImportSite, Writer } from './import-site.js';
+import { ImportSite, untilItBlocks, Writer } from './import-site.js';
 import { askOnce, clientOf } from './postgres-client.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -11,7 +12,8 @@ const HIDDEN = `CREATE TABLE hidden (id int PRIMARY KEY); INSERT INTO hidden SEL
   CREATE POLICY few ON hidden USING (id <= 10); ALTER TABLE hidden ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`;
 
 const BAD = `${HIDDEN}; CREATE TABLE keyless (n int); CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY);
-  CREATE TABLE documents (j json); ALTER TABLE documents REPLICA IDENTITY FULL; SELECT lo_create(0)`;
+  CREATE TABLE documents (j json); ALTER TABLE documents REPLICA IDENTITY FULL; SELECT lo_create(0);
+  CREATE TABLE queue (n int); RESET ROLE; ALTER EXTENSION plpgsql ADD TABLE queue`;
 
 const APP = `${HIDDEN}; CREATE TYPE mood AS ENUM ('fine'); CREATE TABLE big (id int PRIMARY KEY, m mood);
   INSERT INTO big SELECT generate_series(1, 50000), 'fine'`;
@@ -75,6 +77,7 @@ describe('pgcm import, with what logical replication cannot carry', () => {
       /unlogged .*public\.scratch/,
       /type json.*public\.documents\. Add a primary key/,
       /large objects are not replicated/,
+      /neither copied nor compared: public\.queue/,
     ])
       assert.match(said, obstacle);
     await askOnce(site.client('source', 'bad'), 'DELETE FROM keyless');
@@ -94,6 +97,39 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     assert.match(await site.pgcm(3, 'import', 'switch'), /public\.mood.*--accept-new-types/);
     assert.match(await site.pgcm(4, 'import', 'switch', '--accept-new-types'), /way back.*--one-way/);
     await staysOnSource();
+  });
+
+  it('does not finish before the switch', async () => {
+    assert.match(await site.pgcm(3, 'import', 'finish'), /still sends clients there/);
+  });
+
+  it('refuses before the pause if it could not end a session', async () => {
+    const superuser = await site.session('source', 'app', 'SELECT');
+    const said = await site.pgcm(3, ...SWITCH).finally(() => superuser.end());
+    assert.match(said, /may not end the sessions of postgres/);
+  });
+
+  it('waits longer for a silent source than for a silent member', async () => {
+    const sender = (): Promise<unknown> =>
+      site.sql('source', 'postgres', 'SELECT active_pid FROM pg_replication_slots');
+    const pid = Number((await sender()) ?? assert.fail());
+    process.kill(pid, 'SIGSTOP');
+    await delay(7_000);
+    process.kill(pid, 'SIGCONT');
+    await site.pgcm(0, ...SWITCH, '--dry-run');
+    assert.equal(await sender(), pid);
+  });
+
+  it('finds a table that is published, but not subscribed to', async () => {
+    for (const side of ['cluster', 'source'] as const)
+      await site.sql(side, 'app', 'SET ROLE app; CREATE TABLE added (id int PRIMARY KEY)');
+    await site.sql('source', 'app', 'ALTER PUBLICATION pgcm_import ADD TABLE added');
+    assert.match(await site.pgcm(3, ...SWITCH), /does not receive public\.added.*REFRESH PUBLICATION/);
+    await site.sql('source', 'app', 'INSERT INTO added VALUES (1)');
+    await site.sql('cluster', 'app', 'ALTER SUBSCRIPTION pgcm_import REFRESH PUBLICATION');
+    const isReady = `SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel`;
+    await eventually(async () => (await site.sql('cluster', 'app', isReady)) === true, { limit: 60_000 });
+    await site.pgcm(0, ...SWITCH, '--dry-run');
   });
 
   it('finds a missing, a changed and a surplus row', async () => {
@@ -166,5 +202,36 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     await site.pgcm(0, 'import', 'detach');
     await site.sql('cluster', 'postgres', 'CREATE DATABASE app');
     await eventually(async () => (await site.sideOf('pooled', 'app')) === 'cluster');
+  });
+
+  it('waits for an open transaction, and publishes no table that has appeared without a key meanwhile', async () => {
+    for (const name of ['one', 'two']) await site.createDatabase(name);
+    const open = await site.session('source', 'one', 'BEGIN; INSERT INTO hot VALUES (2, 0)');
+    const meanwhile = async (): Promise<void> => {
+      await untilItBlocks(open);
+      await askOnce(site.client('source', 'two'), 'CREATE TABLE keyless (n int)');
+      await open.query('COMMIT').finally(() => open.end());
+    };
+    const [said] = await Promise.all([
+      site.pgcm(5, 'import', 'copy', ...site.from('one', 'two')),
+      meanwhile(),
+    ]);
+    assert.match(said, /need a primary key: public\.keyless/);
+    await askOnce(site.client('source', 'two'), 'DELETE FROM keyless; DROP TABLE keyless');
+    await site.pgcm(0, 'import', 'copy', ...site.from());
+    await site.becomesEqual('one');
+  });
+
+  it('switches one way, names what stays behind, and says how to open the source', async () => {
+    writer = new Writer(site, 'one');
+    assert.match(await site.pgcm(0, ...SWITCH), /stay on the source: app, bad/);
+    await writer.goesOn();
+    assert.deepEqual([writer.errors, await writer.lostOn('cluster')], [[], []]);
+    assert.deepEqual(await site.openSides('one'), ['cluster']);
+    assert.match(await site.pgcm(3, 'import', 'back'), /no way back/);
+    const [, opening = ''] = /postgres: (.*?)\.?$/m.exec(await site.pgcm(0, 'import', 'finish')) ?? [];
+    assert.equal(await site.sql('cluster', 'postgres', 'SHOW wal_receiver_timeout'), '5s');
+    await site.sql('source', 'postgres', opening);
+    await askOnce(site.client('source', 'two'), 'DELETE FROM hot');
   });
 });

@@ -68,6 +68,12 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
     assert.equal(await stored(keys.repositories), '');
   });
 
+  it('forgets the password of a check whose command is killed', async () => {
+    const blocker = await site.session('source', 'shop-1', 'BEGIN; LOCK keyless');
+    await site.killCommand(blocker, ['import', 'check', ...site.from()]);
+    await eventually(async () => (await stored(keys.repositories)) === '');
+  });
+
   it('copies without a superuser, and sends clients to the source', async () => {
     await site.pgcm(0, 'import', 'copy', ...site.from());
     assert.deepEqual(others[0]?.errors, []);
@@ -99,13 +105,21 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
     ]);
   });
 
-  it('goes back with the writes made since', async () => {
-    await site.pgcm(0, 'import', 'back');
+  it('keeps a superuser from writing to the source', async () => {
+    await assert.rejects(site.sql('source', 'app', 'INSERT INTO hot VALUES (2, 0)'), /read-only/);
+    await askOnce(site.client('pooled', 'shop-1'), 'TRUNCATE parts RESTART IDENTITY');
+  });
+
+  it('goes back with the writes made since, although the command is killed in the pause', async () => {
+    // Without a transaction id, this blocks only the change of the database's settings.
+    const blocker = await site.session('source', 'postgres', 'BEGIN; LOCK pg_db_role_setting IN SHARE MODE');
+    await site.killCommand(blocker, ['import', 'back']);
     await clientsUse('source');
   });
 
-  it('switches again', async () => {
-    await site.pgcm(0, 'import', 'switch');
+  it('switches again without its command, and pauses nobody while the slot waits for a transaction', async () => {
+    const open = await site.session('cluster', 'postgres', 'BEGIN; SELECT pg_current_xact_id()');
+    await site.killCommand(open, ['import', 'switch'], () => clientsUse('source'));
     await clientsUse('cluster');
     await Promise.all(all().map((one) => one.stop()));
     for (const database of DATABASES) await site.becomesEqual(database);
@@ -121,10 +135,13 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
       assert.doesNotMatch(text, /ecret:4711|password=/);
   });
 
-  it('finishes without a trace, and without disconnecting a client', async () => {
+  it('finishes without its command, without a trace, and without disconnecting a client', async () => {
     pooled = [new Writer(site, 'app')];
     assert.match(await site.pgcm(3, 'cancel', 'import'), /Run pgcm import back first/);
-    await site.pgcm(0, 'import', 'finish');
+    await site.killCommand(await site.session('cluster', 'app', 'BEGIN; LOCK pgcm_import.differences'), [
+      'import',
+      'finish',
+    ]);
     await site.pgcm(0, 'failover');
     await clientsUse('cluster');
     for (const side of ['source', 'cluster'] as const)

@@ -3,7 +3,7 @@ import type { ImportedDatabase } from '../../domain/operations/import.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
-import { ident, OWN, some, type ImportServer } from './servers.js';
+import { ident, literal, OWN, some, type ImportServer } from './servers.js';
 
 /**
  * Only one side grants the privilege CONNECT. NOLOGIN would also close the other databases of the source, and would take
@@ -20,10 +20,25 @@ export async function admittedTo(server: ImportServer, name: string): Promise<Im
   return { name, admitted: roles.filter((role) => server.side === 'source' || role !== OWN) };
 }
 
-export const grantOf = ({ name, admitted }: ImportedDatabase): string =>
+const grantOf = ({ name, admitted }: ImportedDatabase): string =>
   admitted.length === 0
     ? ''
     : `GRANT CONNECT ON DATABASE ${ident(name)} TO ${admitted.map(ident).join(', ')}`;
+
+/** Superusers need no CONNECT, so a closed source is read-only too. The spelling tells pgcm's value from the site's. */
+const [READ_ONLY, OWN_TRUE] = ['default_transaction_read_only', 'tRUE'];
+
+const writableOf = (name: string): string => `ALTER DATABASE ${ident(name)} RESET ${READ_ONLY}`;
+
+/** What an administrator runs to open a database of the source. */
+export const openingOf = (database: ImportedDatabase): string =>
+  [writableOf(database.name), grantOf(database)].join('; ');
+
+const READ_ONLY_VALUE = `(SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, pg_database d, unnest(setconfig) setting
+  WHERE setrole = 0 AND setdatabase = d.oid AND datname = current_database() AND setting ~ '^${READ_ONLY}=')`;
+
+const onlyIf = (condition: string, statement: string): string =>
+  `DO ${literal(`BEGIN IF ${condition} THEN ${statement}; END IF; END`)}`;
 
 export async function admit(server: ImportServer, { name, admitted }: ImportedDatabase): Promise<void> {
   const existing = await server.list(
@@ -31,8 +46,9 @@ export async function admit(server: ImportServer, { name, admitted }: ImportedDa
     `SELECT role FROM unnest($1::text[]) role WHERE role = 'public' OR role IN (SELECT rolname FROM pg_roles)`,
     admitted,
   );
-  const own = server.side === 'source' ? `REVOKE CONNECT ON DATABASE ${ident(name)} FROM CURRENT_USER` : '';
-  await server.rows(name, `${own}; ${grantOf({ name, admitted: existing })}`);
+  const own = `REVOKE CONNECT ON DATABASE ${ident(name)} FROM CURRENT_USER;
+    ${onlyIf(`${READ_ONLY_VALUE} = '${OWN_TRUE}'`, writableOf(name))}`;
+  await server.rows(name, `${server.side === 'source' ? own : ''}; ${grantOf({ name, admitted: existing })}`);
 }
 
 /** Without privileges, the type and the state of another role's session are NULL. */
@@ -41,6 +57,14 @@ export const CLIENTS = `pg_stat_activity WHERE datname = current_database() AND 
   AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active)
   AND NOT (usename = current_user AND application_name LIKE 'pgcm%')`;
 
+/** The connected roles whose sessions `shutOut` could not end. */
+export const untouchableIn = (server: ImportServer, database: string): Promise<readonly string[]> =>
+  server.list(
+    database,
+    `SELECT rolname FROM pg_roles WHERE oid IN (SELECT usesysid FROM ${CLIENTS}) AND NOT current_setting('is_superuser')::bool
+     AND (rolsuper OR NOT (pg_has_role(oid, 'USAGE') OR pg_has_role('pg_signal_backend', 'USAGE')))`,
+  );
+
 /** A login holds this lock from before its check of CONNECT until pg_stat_activity shows it. */
 const LOGINS = `pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::regclass AND mode = 'RowExclusiveLock'
   AND objid = (SELECT oid FROM pg_database WHERE datname = current_database())`;
@@ -48,17 +72,21 @@ const LOGINS = `pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::
 /** For the open transaction of a client that is not pooled. */
 const GRACE: Milliseconds = 1_000;
 
-/** When this returns, only superusers and pgcm can commit in the database. */
+/** When this returns, only pgcm, and a superuser who insists, can commit in the database. */
 export async function shutOut(
   server: ImportServer,
   { name, admitted }: ImportedDatabase,
   signal: AbortSignal,
 ): Promise<void> {
   const own = server.side === 'source' ? server.login.user : OWN;
+  const readOnly = onlyIf(
+    `${READ_ONLY_VALUE}::bool IS NOT TRUE`,
+    `ALTER DATABASE ${ident(name)} SET ${READ_ONLY} = '${OWN_TRUE}'`,
+  );
   await server.rows(
     name,
     `REVOKE CONNECT ON DATABASE ${ident(name)} FROM ${['public', ...admitted].map(ident).join()};
-     ${grantOf({ name, admitted: [own] })}`,
+     ${grantOf({ name, admitted: [own] })}; ${server.side === 'source' ? readOnly : ''}`,
   );
   const polling = { what: `ending the sessions in ${name} on ${server.title}`, every: 3 };
   await until(async () => !(await server.has(name, LOGINS)), polling, signal);

@@ -5,7 +5,7 @@ import { roundedSize } from '../../util/text/sizes.js';
 import { CLIENTS, DATABASE_RIGHTS } from './admission.js';
 import { databaseIn, propertiesOf } from './databases.js';
 import { rolesOf } from './roles.js';
-import { FUNCTIONS, RELATIONS, renumberedTypes, TABLES, typesWarning } from './schema.js';
+import { FUNCTIONS, NO_IDENTITY, RELATIONS, renumberedTypes, TABLES, typesWarning } from './schema.js';
 import { ident, literal, OWN, some, type ImportServer } from './servers.js';
 import { namesIn, proxyObstacles, type ImportTask } from './task.js';
 
@@ -29,7 +29,7 @@ const obstacleRules = (user: string): readonly Rule[] => [
     `For each, run: GRANT OWNER TO ${user}`,
   ],
   [
-    tables(`relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL`),
+    tables(NO_IDENTITY),
     'publishing these tables would break their updates and deletes, because they have no replica identity',
     'Add a primary key that is not deferrable, or run: ALTER TABLE NAME REPLICA IDENTITY FULL',
   ],
@@ -68,6 +68,12 @@ const obstacleRules = (user: string): readonly Rule[] => [
 ];
 
 const NOTE_RULES: readonly Rule[] = [
+  [
+    `SELECT c.oid::regclass::text FROM pg_class c JOIN pg_depend ON classid = c.tableoid AND objid = c.oid AND deptype = 'e'
+     WHERE relkind = 'r' AND c.oid NOT IN (SELECT unnest(extconfig) FROM pg_extension) ORDER BY 1`,
+    'these tables belong to extensions, so their rows are neither copied nor compared',
+    'If you have data in one, run: ALTER EXTENSION NAME DROP TABLE NAME',
+  ],
   [
     `SELECT pubname FROM pg_publication WHERE pubname <> '${OWN}'`,
     'publications are not copied',
@@ -255,11 +261,7 @@ async function checkRoles(task: ImportTask, { databases, obstacles, notes }: Imp
     ),
   );
   notes.push(
-    ...about(
-      special(connected),
-      'these roles are connected, but pgcm cannot move their clients, or keep them out of the source',
-      another,
-    ),
+    ...about(special(connected), 'these roles are connected, but pgcm cannot move their clients', another),
     ...about(
       unknown.filter((name) => !connected.includes(name)),
       'these roles get no password',

@@ -33,7 +33,7 @@ const PROXIES_LIMIT: Milliseconds = 30_000;
 
 const CHANGES = [
   `On the source, the copy adds to each database: the schema ${OWN} with one row, the publication ${OWN}, and a replication slot`,
-  `On the source, a switch adds the subscription ${OWN}, revokes CONNECT on each database, and ends its sessions`,
+  `On the source, a switch adds the subscription ${OWN}, revokes CONNECT on each database, makes it read-only, and ends its sessions`,
 ];
 
 /** `pgcm import check` and `pgcm import copy`. Another copy keeps the databases that have arrived. */

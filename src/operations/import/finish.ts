@@ -4,10 +4,10 @@ import type { ImportState } from '../../domain/operations/import.js';
 import { isDryRun } from '../../domain/operations/operation.js';
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './addresses.js';
-import { grantOf } from './admission.js';
+import { openingOf } from './admission.js';
 import { databaseIn, dropDatabase } from './databases.js';
 import { ident, OWN, reversed, type Flow } from './servers.js';
-import { unpublish, unsubscribe } from './stream.js';
+import { setPatience, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
 
 /** `pgcm import finish` and `pgcm cancel`. The clients stay where they are. */
@@ -23,8 +23,8 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       'stopped',
       `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`,
     ];
-  // Without the source, the cluster may have the last copy.
-  const dropsCopies = state.side === 'source' && silence === '';
+  // Only a cancel drops them. Without the source, the cluster may have the last copy.
+  const dropsCopies = state.side === 'source' && silence === '' && operation.flags[0] !== 'finish';
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
@@ -53,10 +53,11 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     { stage: isRouted ? 'cancelled' : 'ended', isRouted, isSettled: true, pausedFor: '', trouble: '' },
     signal,
   );
+  await setPatience(cluster, false);
   const ending = [
     'the import has ended',
     state.side === 'cluster' &&
-      `The source stays closed to the applications. To open it, run there: ${state.databases.map(grantOf).join('; ')}`,
+      `The source stays closed to the applications. To open it, run in its database postgres: ${state.databases.map(openingOf).join('; ')}`,
     state.side === 'source' &&
       !dropsCopies &&
       'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',

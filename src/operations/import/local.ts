@@ -15,6 +15,7 @@ import { copy } from './copy.js';
 import { finish } from './finish.js';
 import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
 import { settle } from './settle.js';
+import { setPatience } from './stream.js';
 import { switched, switchTo } from './switch.js';
 import type { ImportEnding, ImportTask } from './task.js';
 import { troubleOf } from './watch.js';
@@ -84,9 +85,10 @@ export class LocalImport {
     }
     const found =
       (!state.isSettled && this.#unsettled) ||
-      (await this.#briefly(state, 'watch', signal, (servers) => troubleOf(servers, state)).catch(
-        (error: unknown) => `the import cannot reach ${describeError(error)}`,
-      ));
+      (await this.#briefly(state, 'watch', signal, async (servers) => {
+        await setPatience(servers.cluster, state.side === 'source');
+        return troubleOf(servers, state);
+      }).catch((error: unknown) => `the import cannot reach ${describeError(error)}`));
     // A subscription needs some seconds to begin.
     const trouble = this.#hadTrouble || state.trouble !== '' ? found : '';
     this.#hadTrouble = found !== '';
@@ -149,6 +151,7 @@ export class LocalImport {
     if (state.stage === 'cancelled') return [action === 'finish' ? 'done' : 'cancelled', refusal[1]];
     if (action !== 'finish' && state.side === 'cluster')
       return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
+    if (action === 'finish' && state.side === 'source' && !flags.includes('force')) return refusal;
     return run(state.access, (task) => finish(task, state));
   }
 

@@ -14,6 +14,9 @@ export const RELATIONS = ofUsers('pg_class', 'relnamespace');
 export const FUNCTIONS = ofUsers('pg_proc', 'pronamespace');
 export const TABLES = `(SELECT * FROM ${RELATIONS} c WHERE relkind = 'r')`;
 
+/** A condition on TABLES. Publishing such a table breaks its updates and deletes. */
+export const NO_IDENTITY = `relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL`;
+
 /** Without the owner's privileges and MAINTAIN, which depend on the version. */
 const rights = (acl: string, owner: string): string =>
   `ARRAY(SELECT (grantee::regrole || privilege_type) COLLATE "C" FROM aclexplode(${acl})
@@ -108,11 +111,20 @@ export async function requireSameSchema(flow: Flow): Promise<void> {
   const changed = [...new Set([...names(without(found, accepted)), ...halved])];
   if (changed.length > 0)
     refuse(`the two schemas differ in ${some(changed)}. Make the same change on both sides${anew}`);
+  // A subscription silently discards the changes of a table that it does not know.
+  const ignored = await to.list(
+    database,
+    `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT srrelid FROM pg_subscription_rel WHERE srsubstate = 'r')`,
+  );
+  if (ignored.length > 0)
+    refuse(
+      `${to.title} does not receive ${some(ignored)}. Run there: ALTER SUBSCRIPTION ${OWN} REFRESH PUBLICATION`,
+    );
 }
 
 const CATALOGS =
   `class attribute attrdef inherits sequence rewrite constraint trigger policy proc type enum namespace
-  default_acl extension publication_rel largeobject_metadata`.split(/\s+/);
+  default_acl extension publication_rel subscription_rel largeobject_metadata`.split(/\s+/);
 
 const STAMP = `SELECT ROW(${CATALOGS.map((name) => `(SELECT ROW(count(*), sum(xmin::text::int8)) FROM pg_${name})`).join()},
   ARRAY(SELECT rows FROM (${EXTENSION_ROWS}) e))::text`;

@@ -1,11 +1,12 @@
 import { randomUUID } from 'node:crypto';
+import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/keep-settings.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Stalled, whileAdvancing } from '../../util/time/advancing.js';
 import { monotonic } from '../../util/time/clock.js';
 import { until } from '../../util/time/until.js';
-import { RELATIONS, TABLES } from './schema.js';
-import { literal, OWN, type Flow } from './servers.js';
+import { NO_IDENTITY, RELATIONS, TABLES } from './schema.js';
+import { literal, OWN, some, type Flow, type ImportServer } from './servers.js';
 
 /** The logical replication of one database: a publication and a slot on one side, and a subscription on the other. */
 
@@ -15,6 +16,16 @@ const SUBSCRIPTION = `pg_subscription WHERE subname = '${OWN}'
 /** Only a superuser may publish all tables. The list also keeps a later table without a key writable. */
 export async function publish({ database, from }: Flow): Promise<void> {
   const tables = await from.list(database, `SELECT 'ONLY ' || oid::regclass FROM ${TABLES} c`);
+  // The check may be hours old.
+  const keyless = await from.list(
+    database,
+    `SELECT oid::regclass::text FROM ${TABLES} c WHERE ${NO_IDENTITY}`,
+  );
+  if (keyless.length > 0)
+    throw new PgcmError(
+      'refused',
+      `database ${database}: these tables on ${from.title} need a primary key: ${some(keyless)}`,
+    );
   await from.rows(
     database,
     `CREATE SCHEMA IF NOT EXISTS ${OWN};
@@ -57,6 +68,23 @@ export async function subscribe(
     database,
     `DO $$ BEGIN EXECUTE current_setting('pgcm.statement'); EXCEPTION WHEN OTHERS THEN RAISE '%', SQLERRM; END $$`,
   );
+}
+
+/**
+ * A source is silent for half of its wal_sender_timeout while it skips a large transaction, such as the refresh of a
+ * materialized view. With the cluster's usual limit, the subscription would begin that transaction again and again.
+ */
+export async function setPatience(cluster: ImportServer, isPatient: boolean): Promise<void> {
+  const name = 'wal_receiver_timeout';
+  const isSet = await cluster.has(
+    'postgres',
+    'pg_settings WHERE name = $1 AND setting = $2',
+    name,
+    IMPORT_WAL_TIMEOUT,
+  );
+  if (isSet === isPatient) return;
+  await cluster.rows('postgres', `ALTER SYSTEM SET ${name} = ${isPatient ? IMPORT_WAL_TIMEOUT : 'DEFAULT'}`);
+  await cluster.rows('postgres', 'SELECT pg_reload_conf()');
 }
 
 /** Works without the other side. */

@@ -8,11 +8,11 @@ import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
 import type { Limit } from '../../util/time/limits.js';
 import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './addresses.js';
-import { admit, admittedTo, grantOf, shutOut } from './admission.js';
+import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './admission.js';
 import { compareContents, requireEqual, type Unproven } from './contents.js';
 import { scramHash } from './passwords.js';
 import { renumberedTypes, requireSameSchema, schemaStamp, typesWarning } from './schema.js';
-import { literal, OWN, reversed, type Flow, type ImportServer } from './servers.js';
+import { literal, OWN, reversed, some, type Flow, type ImportServer } from './servers.js';
 import { settle } from './settle.js';
 import {
   catchUp,
@@ -27,6 +27,7 @@ import {
 import {
   beginPause,
   flowsOf,
+  namesIn,
   pauseLimit,
   proxyObstacles,
   type ImportEnding,
@@ -51,6 +52,7 @@ export async function switchTo(
   const flows = flowsOf(task, state);
   const isOneWay = side === 'cluster' && operation.flags.includes('one-way');
   await requireReady(task, flows);
+  if (side === 'cluster') await nameOtherDatabases(task, namesIn(state));
   await say('comparing all rows, while the clients work');
   const unproven = new Map<Flow, readonly Unproven[]>();
   for (const flow of flows) {
@@ -61,11 +63,11 @@ export async function switchTo(
       await compareContents(flow, (share) => task.progress(`${flow.database} is compared`, share), signal),
     );
   }
+  const databases = await Promise.all(flows.map(({ from, database }) => admittedTo(from, database)));
+  await say(...changesOnSource(side, isOneWay, databases));
   if (isDryRun(operation))
     return ['done', `pgcm has found no difference, and would send the clients to ${task[side].title}`];
 
-  const databases = await Promise.all(flows.map(({ from, database }) => admittedTo(from, database)));
-  await say(...changesOnSource(side, isOneWay, databases));
   await store.change({ isSettled: false, databases }, signal);
   await task.progress('the materialized views are refreshed');
   for (const flow of flows) await refreshViews(flow);
@@ -109,6 +111,11 @@ async function requireReady(task: ImportTask, flows: readonly Flow[]): Promise<v
       );
     }
     await requireSameSchema(flow);
+    const roles = await untouchableIn(from, database);
+    if (roles.length > 0)
+      problems.push(
+        `database ${database}: ${from.login.user} may not end the sessions of ${some(roles)} on ${from.title}. Close them`,
+      );
     const types = await renumberedTypes(from, database);
     if (types.length > 0 && !task.operation.flags.includes('accept-new-types'))
       problems.push(typesWarning(database, types));
@@ -118,6 +125,14 @@ async function requireReady(task: ImportTask, flows: readonly Flow[]): Promise<v
   if (problems.length > 0) throw new PgcmError('refused', problems.join('; '));
 }
 
+/** One may have been created since the copy. */
+async function nameOtherDatabases({ source, say }: ImportTask, names: readonly string[]): Promise<void> {
+  const sql = `SELECT datname FROM pg_database WHERE datname <> ALL ($1) AND datname !~ '^(postgres|template[01])$' ORDER BY 1`;
+  const others = await source.list(names[0] ?? '', sql, names);
+  if (others.length > 0)
+    await say(`Note: these databases are not imported, and stay on the source: ${some(others)}`);
+}
+
 function changesOnSource(
   side: ImportSide,
   isOneWay: boolean,
@@ -125,12 +140,12 @@ function changesOnSource(
 ): readonly string[] {
   if (side === 'source')
     return [
-      `On the source, pgcm now refreshes the materialized views, sets the sequences, grants CONNECT again, and replaces the subscription ${OWN} with a publication and a slot`,
+      `On the source, the switch refreshes the materialized views, sets the sequences, opens the databases again, and replaces the subscription ${OWN} with a publication and a slot`,
     ];
   const adds = isOneWay ? '' : `adds the subscription ${OWN}, `;
   return [
-    `On the source, pgcm now ${adds}ends all sessions in these databases, admits only its own role, and drops its slots`,
-    ...databases.map((database) => `It revokes: ${grantOf(database)}`),
+    `On the source, the switch ${adds}ends all sessions in these databases, makes them read-only, admits only its own role, and drops its slots`,
+    ...databases.map((database) => `This would open ${database.name} again: ${openingOf(database)}`),
   ];
 }
 

@@ -26,6 +26,9 @@ import { copySettings, isCopying, OWN_ON } from '../slots/slot-settings.js';
 const MAX_WAL_TIMEOUT = 5_000;
 const WAL_TIMEOUTS = ['wal_sender_timeout', 'wal_receiver_timeout'];
 
+/** On a primary, wal_receiver_timeout concerns only subscriptions. `pgcm import` sets this odd value there. */
+export const IMPORT_WAL_TIMEOUT = '120001';
+
 const NAMES = 'synchronous_standby_names';
 
 /** After an error in postgresql.auto.conf, ALTER SYSTEM fails. Then only these commits show that a change is due. */
@@ -109,7 +112,8 @@ async function settingsInUse(
 
 function cappedTimeouts(inUse: ReadonlyMap<string, Row>): Settings {
   const tooHigh = WAL_TIMEOUTS.filter((name) => {
-    const { setting, source } = inUse.get(name) ?? {};
+    const { setting, source, recovery } = inUse.get(name) ?? {};
+    if (name === 'wal_receiver_timeout' && recovery === false && setting === IMPORT_WAL_TIMEOUT) return false;
     // ALTER SYSTEM cannot override the other sources, such as ALTER ROLE.
     const isChangeable = source === 'default' || source === 'configuration file';
     return isChangeable && (Number(setting) === 0 || Number(setting) > MAX_WAL_TIMEOUT);

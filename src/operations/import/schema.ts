@@ -95,8 +95,9 @@ export async function requireSameSchema(flow: Flow): Promise<void> {
      UNION ALL SELECT 'large objects' WHERE EXISTS (SELECT FROM pg_largeobject_metadata)`,
   );
   const anew = from === source ? ', or run pgcm cancel import, and copy again' : '';
+  const remedy = `Drop them. Or create each table, with a key, on ${to.title} too, and then run on ${from.title}: ALTER PUBLICATION ${OWN} ADD TABLE NAME`;
   if (unpublished.length > 0)
-    refuse(`these are new on ${from.title}, and not replicated: ${some(unpublished)}. Drop them${anew}`);
+    refuse(`these are new on ${from.title}, and not replicated: ${some(unpublished)}. ${remedy}`);
   const [ofSource, ofCluster] = await Promise.all([
     objectsOf(source, database),
     objectsOf(cluster, database),

@@ -27,7 +27,7 @@
 
     - name: Install the package
       ansible.builtin.apt:
-        name: pgcm
+        name: [pgcm, postgresql-client]
         update_cache: true
         install_recommends: "{{ 'pgcm_database' in group_names }}"
       when: not pgcm_joined.stat.exists

@@ -1,3 +1,4 @@
+import { usages } from '../../src/cli/usage.js';
 import { defaultText } from '../../src/config/describe.js';
 import { declaration, type OptionName, optionNames, variableName } from '../../src/config/options.js';
 import { apiOptions } from '../../src/config/options/api.js';
@@ -33,11 +34,29 @@ const subjects: readonly (readonly [string, object])[] = [
 export function withOptionTables(document: string): string {
   const first = choices.map(([name]) => name);
   const sections = subjects.map(([title, declared]) => {
-    const names = optionNames.filter((name) => name in declared && !first.includes(name));
+    const names = optionNames.filter((name) => name in declared && !first.includes(name) && !isInHelp(name));
     return `## ${title}\n\n${optionsTable(names)}`;
   });
   const start = `## The options that people set first\n\nA new \`config.toml\` has these as comments.\n\n${optionsTable(first)}`;
-  return replaceGenerated(document, 'options', [start, ...sections].join('\n'));
+  return replaceGenerated(document, 'options', [start, ...sections, flagsSection(first)].join('\n'));
+}
+
+/** Whether each command with this option explains it in its help. The daemons' options belong in config.toml. */
+function isInHelp(name: OptionName): boolean {
+  return declaration(name).commands.every(
+    (command) => command !== 'supervise' && command !== 'proxy' && usages[command].options.includes(name),
+  );
+}
+
+function flagsSection(shown: readonly OptionName[]): string {
+  const names = optionNames.filter((name) => isInHelp(name) && !shown.includes(name));
+  const rows = names.map((name) => [flagCell(name), declaration(name).commands.join(', ')]);
+  return `## The main flags of single commands\n\n\`pgcm COMMAND --help\` explains these.\n\n${table([['flag and variable', 'commands'], ...rows])}`;
+}
+
+function flagCell(name: OptionName): string {
+  const flag = `--${name} ${declaration(name).kind.label}`.trim();
+  return `${code(escapeBars(flag))}<br>${code(variableName(name))}`;
 }
 
 /** A longer list of commands says little. `pgcm show-config` and the man page have it. */
@@ -45,16 +64,10 @@ const FEW_COMMANDS = 3;
 
 function optionsTable(names: readonly OptionName[]): string {
   const rows = names.map((name) => {
-    const { kind, explain, onlyInFile, commands } = declaration(name);
+    const { explain, onlyInFile, commands } = declaration(name);
     const users = commands.length > FEW_COMMANDS ? 'many' : commands.join(', ');
     if (onlyInFile === true) return [code(`[[${name}]]`), '', users, escapeBars(explain)];
-    const flag = `--${name}${kind.label === '' ? '' : ` ${kind.label}`}`;
-    return [
-      `${code(escapeBars(flag))}<br>${code(variableName(name))}`,
-      code(escapeBars(defaultText(name))),
-      users,
-      escapeBars(explain),
-    ];
+    return [flagCell(name), code(escapeBars(defaultText(name))), users, escapeBars(explain)];
   });
   return table([['flag and variable', 'default', 'commands', 'description'], ...rows]);
 }

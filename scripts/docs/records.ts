@@ -93,9 +93,9 @@ export const allRecords: readonly RecordEntry[] = [
     where: '/pgcm/cluster/members/NAME',
     about:
       'The keys below `/pgcm/cluster/` are used in native clusters, and in Pacemaker clusters with the pgcm resource agent. Each member writes its own key when it joins. The key ' +
-      'stays when the member is down. To remove a member for good, run `pgcm leave` on its host. If the host is lost, run ' +
-      '`pgcm remove NODE` on another member.',
+      'stays when the member is down.',
     record: listedMember,
+    internal: 'cluster/coordination-store.ts',
   },
   {
     title: 'The report of a member',
@@ -171,12 +171,14 @@ export const allRecords: readonly RecordEntry[] = [
     about:
       '`pgcm recover` writes this key. `pgcm supervise` and `pgcm proxy` keep its value in the file `recovery.json` of their state directories.',
     record: signedNotice,
+    internal: 'cluster/recovery-records.ts',
   },
   {
     title: 'The notice of a recovery',
     where: '/pgcm/cluster/recovery/notice, in the field notice',
     about: 'It tells each host which etcd to use, and whether it was declared lost.',
     record: recoveryNotice,
+    internal: 'cluster/recovery-records.ts',
   },
   {
     title: 'A lost host that has returned',
@@ -380,8 +382,7 @@ This page describes the JSON that pgcm keeps in etcd, and the JSON that its comm
 - Strings and lists that are too long are truncated.
 
 The key \`/master\` contains the IP address of the primary, not JSON. The option \`etcd-postgres-master-key\` sets the name
-of this key. The keys below \`/master\` implement the failover lock. pgsql-cluster-manager, the predecessor of pgcm, uses
-\`/master\` and the keys below it, too.
+of this key. pgsql-cluster-manager uses it too.
 
 The key \`/pgcm/cluster/maintenance\` is not JSON either. It exists only while maintenance mode is on. Its value is the time
 at which you ran \`pgcm maintenance on\`.

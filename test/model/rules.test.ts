@@ -20,36 +20,71 @@ const withdrawn = /{.*} was streaming from [A-D] when [A-D] died, but has lost t
 
 /**
  * For each rule of the failover protocol (rules.ts), the test runs one scenario without that rule. The model must then
- * find a problem. This table gives the scenario (`arena`) and the expected problem (`leads`) for each rule.
+ * find a problem. This table gives the scenario (`arena`) and the expected problem (`leads`) for each rule. The
+ * comments say what happens without the rule.
  */
 const absences: Record<Rule, Absence> = {
+  // The write takes effect later, and entitles a standby for which commits no longer wait.
   '1': { arena: 'pair', leads: entitledWithout },
+  // The compare-and-set misses a promotion in between, which has cleared the setting.
   '1-before': { arena: 'pair', leads: entitledWithout },
+  // A frozen `supervise` wakes up and writes its outdated list of standbys.
   '2': { arena: 'pair', leads: entitledWithout },
+  // A delayed agent clears the setting after a standby has become entitled.
   '2-agent': { arena: 'pair', leads: entitledWithout },
+  // An old primary that still runs names itself as the primary again.
   '2-own': { arena: 'pair', leads: lostByPrimary },
+  // The changed setting is not yet in effect for all backends, so the entitled standby lacks a commit.
   '3': { arena: 'pair', leads: entitledWithout },
+  // A standby that is connected twice satisfies the barrier. With one synchronous standby, this also needs 3-slots
+  // disabled.
   '3-count': { arena: 'swap', leads: entitledWithout, also: '3-slots' },
+  // One standby counts as two, so commits do not wait for the second standby.
   '3-slots': { arena: 'two', leads: entitledWithout },
+  // Walsenders with the old and the new list together acknowledge a commit that an entitled standby lacks.
   '3-copies': { arena: 'quartet', leads: entitledWithout },
+  // The standby is entitled while it lacks older commits.
   '3-flush': { arena: 'pair', leads: entitledWithout },
+  // A diverged standby seems to have caught up, and is entitled.
   '3-sent': { arena: 'diverged', leads: entitledWithout },
+  // PostgreSQL no longer waits for the standby, but the record still entitles it.
   '4': { arena: 'pair', leads: entitledWithout },
+  // A write in doubt entitles the removed standby.
   '4-always': { arena: 'pair', leads: entitledWithout },
+  // A backend that has survived its postmaster shows no walsender. The standby is removed, and only the dead primary
+  // stays entitled.
   '5': { arena: 'pair', leads: withdrawn },
+  // A primary that is cut off from etcd acknowledges commits alone, and the standby is promoted without these
+  // commits.
   '6': { arena: 'pair', leads: entitledWithout },
+  // A new primary acknowledges commits before its promotion is confirmed. Then another member, which lacks these
+  // commits, is confirmed as the primary instead.
   '7': { arena: 'pair', leads: lostByPrimary },
+  // Of the members that answer, the one with the most WAL is promoted. But this member lacks acknowledged commits.
   '8': { arena: 'pair', leads: lostByPrimary },
+  // An unconfirmed primary acknowledges commits. They are lost if another member is confirmed instead.
   '8-confirm': { arena: 'pair', leads: lostByPrimary },
+  // PostgreSQL mistakes two histories for the same one, and a member that lacks a commit becomes entitled.
   '9': { arena: 'numbers', leads: entitledWithout },
+  // The rewind destroys commits that no other member has.
   '9-rewind': { arena: 'pair', leads: lostByPrimary },
+  // The unconfirmed primary keeps running, and acknowledges commits that the confirmed primary lacks.
   '9-step-down': { arena: 'pair', leads: lostByPrimary },
+  // The old primary shuts down cleanly. Then its host is lost, before any standby has received the shutdown
+  // checkpoint. Every promotion waits for this checkpoint, which can never arrive.
   '10': { arena: 'moves', leads: 'stuck' },
+  // With `sync-mode=strict` and two members, the old primary never becomes a standby. Commits wait forever.
   '11': { arena: 'strict', leads: 'stuck' },
+  // After a promotion that was never confirmed, the barrier stays. Commits wait forever.
   '11-timeline': { arena: 'strict', leads: 'stuck' },
+  // A member stays entitled in the middle of a rewind, when its data is unusable.
   '15': { arena: 'pair', leads: entitledWithout },
+  // An earlier write that entitles the member is in doubt. This write takes effect during the rewind.
   '15-always': { arena: 'pair', leads: entitledWithout },
+  // etcd is restored from a backup. The old record entitles a member that lacks commits.
   '17': { arena: 'native-restore', leads: entitledWithout },
+  // etcd is restored from a backup. A member that has never seen the newer record trusts the old one. So a member
+  // that lacks commits is entitled.
   '17-ask': { arena: 'native-restore', leads: entitledWithout },
 };
 

@@ -88,8 +88,8 @@ describe('the documentation', () => {
     assert.deepEqual(dead, []);
   });
 
-  it('has every page in the README', () => {
-    const linked = new Set(linksOf('README.md').map(({ file }) => file));
+  it('has every page in its index', () => {
+    const linked = new Set(['README.md', 'docs/README.md'].flatMap(linksOf).map(({ file }) => file));
     assert.deepEqual(
       pages.filter((name) => !linked.has(name)),
       [],
@@ -100,8 +100,15 @@ describe('the documentation', () => {
     const lines = textOf('README.md').split('\n');
     const top = lines.slice(0, 36).join('\n');
     assert.match(top, /`pgcm supervise`[^]*`pgcm proxy`[^]*`pgcm failover`[^]*`pgcm show-config`/);
-    assert.match(top, /npm run demo[^]*--pacemaker[^]*npm test[^]*pgcm init[^]*pgcm join/);
+    assert.match(top, /pgcm init[^]*pgcm join[^]*pgcm status[^]*npm run demo[^]*--pacemaker[^]*npm test/);
     assert.ok(lines.length <= 100);
+  });
+
+  it('has the terms of the field in its headings', () => {
+    const headings = pages.flatMap((page) => headingsIn(textOf(page))).join('\n');
+    const terms =
+      'high availability,split brain,RPO,RTO,point-in-time recovery,rolling restart,disaster recovery,uninstall';
+    for (const term of terms.split(',')) assert.match(headings, new RegExp(`\\b${term}\\b`, 'i'));
   });
 
   it('installs on its first page as the README does', () => {

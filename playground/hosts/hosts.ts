@@ -186,6 +186,11 @@ export class Hosts implements Hardware {
     onState('on');
   }
 
+  /** For `pgcm listen`. A host is a container, and cannot set this sysctl itself. It outlasts a reboot. */
+  async allowNonlocalBind(host: string): Promise<void> {
+    await this.control(host, 'allow-nonlocal-bind');
+  }
+
   /** Unplugs the network cable. */
   async cut(host: string): Promise<void> {
     await this.control(host, 'cut');

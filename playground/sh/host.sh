@@ -15,6 +15,7 @@
 #   off              shut down
 #   discard          delete the disk of the host, which must be off
 #   shut-down-for-reboot  begin a reboot, and wait until the host is off. `start` completes it
+#   allow-nonlocal-bind  set ip_nonlocal_bind in the host's network namespace
 #   cut, heal        unplug the network cable, and plug it in again
 #   pause, resume, drop PERCENT  see faults.sh
 #   disks ARG...     see disks.sh
@@ -129,6 +130,7 @@ kill) card down && kill -KILL "$(leader)" && disks drop && disturb resume "$cgro
 off) kill "$(cat "$own/pid")" && shut_down ;;
 discard) umount "$own/root" && rm -rf --one-file-system "$own/upper" "$own/disks" ;;
 shut-down-for-reboot) on_host systemctl start --no-block --job-mode=replace-irreversibly reboot.target && shut_down ;;
+allow-nonlocal-bind) ip netns exec "$host" sh -c 'echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind' ;;
 cut) ip link set "$host" down ;;
 heal) ip link set "$host" up ;;
 pause | resume) disturb "$command" "$cgroup" ;;

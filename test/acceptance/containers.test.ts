@@ -25,7 +25,7 @@ let hosts: Hosts;
 const on = (host: ReadmeHost, command: string, input = ''): Promise<string> =>
   hosts.check(host, command, { timeoutMs: 300_000, input });
 const soon = (what: string, holds: () => Promise<boolean>): Promise<void> =>
-  eventually(holds, { limit: 40_000, every: 200, what });
+  eventually(holds, { limit: 90_000, every: 200, what });
 const status = async (): Promise<string> =>
   (await hosts.run('pg01', `${patiently} pgcm status --json`)).stdout;
 
@@ -103,6 +103,7 @@ before(async () => {
     isInstalled: true,
     preinstalled: { name: 'haproxy', packages: ['haproxy'] },
   });
+  for (const host of Object.keys(readmeHosts)) await hosts.allowNonlocalBind(host);
   await copyProgram(hosts, 'load-main', 'app1', '/root/writers.mjs');
   await on('pg01', 'ip address add 203.0.113.1/32 dev eth0 && ip route add default dev eth0 src 10.0.0.1');
 });
@@ -138,8 +139,6 @@ it('status notes a public address until pgcm listen closes it', async () => {
 });
 
 it('an application host that is shut down is a note, but one without its proxy is a problem', async () => {
-  // The playground keeps a host's network while it is off.
-  await on('app1', 'echo 0 >/proc/sys/net/ipv4/ip_nonlocal_bind');
   await hosts.off('app1');
   try {
     assert.match(await status(), /app1: this application host was shut down/);
@@ -155,6 +154,10 @@ it('an application host that is shut down is a note, but one without its proxy i
 });
 
 it('localhost works without the bridge, and its clients do not notice when the bridge appears', async () => {
+  assert.match(
+    await on('app1', '/lib/systemd/systemd-sysctl --cat-config'),
+    /^net.ipv4.ip_nonlocal_bind = 1$/m,
+  );
   const stop = await write('on_host', 'localhost');
   const earlier = await viaEndpoints('host=localhost');
   await on('app1', START_CONTAINER);

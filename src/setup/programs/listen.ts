@@ -26,9 +26,11 @@ export interface ListenWish {
 
 const NONLOCAL_BIND = '/proc/sys/net/ipv4/ip_nonlocal_bind';
 
-/** The IPv4 addresses on which something listens on this port, sorted. */
+/** The IPv4 addresses on which PgBouncer or pgcm listens on this port, sorted. */
 export async function boundAddresses(system: System, port: number): Promise<readonly string[]> {
-  const sockets = await system.run('ss', ['-Hltn4', `sport = :${port}`]);
+  const all = await system.run('ss', ['-Hltn4p', `sport = :${port}`]);
+  // A load balancer on this host may use PgBouncer's port on another address.
+  const sockets = port === ports.endpointChecks ? all : all.replace(/^.*users:\(\("(?!pgbouncer").*/gm, '');
   return [...new Set(sockets.match(new RegExp(`[\\d.]+(?=:${port}\\s)`, 'g')))].sort();
 }
 

@@ -20,8 +20,8 @@ const SETTLE_TIME = 15_000;
 /** The most in that span, on the primary, a standby and the proxy. */
 const budgets: Readonly<Record<string, Counts>> = {
   pg01: { timerWakeUps: 430, fileCalls: 1_400, logins: 18, queries: 560, processes: 4 },
-  pg02: { timerWakeUps: 480, fileCalls: 1_300, logins: 10, queries: 270, processes: 10 },
-  app01: { timerWakeUps: 150, fileCalls: 40, logins: 32, queries: 220, processes: 0 },
+  pg02: { timerWakeUps: 480, fileCalls: 1_300, logins: 10, queries: 240, processes: 10 },
+  app01: { timerWakeUps: 100, fileCalls: 40, logins: 32, queries: 190, processes: 0 },
 };
 
 async function countsOf({ folder }: Cluster, host: string): Promise<Counts> {

@@ -4,23 +4,27 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import { hasCode } from '../../src/domain/errors.js';
 import type { PostgresInspection, WalSender } from '../../src/domain/checks/inspection.js';
-import { LocalPostgres } from '../../src/adapters/postgres/client/postgres.js';
+import { LocalPostgres, type PostgresOptions } from '../../src/adapters/postgres/client/postgres.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
 
 const never = new AbortController().signal;
 
-function connect(server: PostgresServer, user = 'pgcm'): LocalPostgres {
+function loginTo(server: PostgresServer, user: string): PostgresOptions {
   const { folder: socketDir, port } = server;
-  return new LocalPostgres({
+  return {
     socketDir,
     port,
     user,
     database: 'postgres',
     password: undefined,
     timeout: 10_000,
-  });
+  };
 }
+
+const connect = (server: PostgresServer, user = 'pgcm'): LocalPostgres =>
+  new LocalPostgres(loginTo(server, user));
 
 async function run(server: PostgresServer, ...statements: readonly string[]): Promise<void> {
   const client = await server.connect();
@@ -140,6 +144,9 @@ describe('what pgcm asks PostgreSQL before a switchover', () => {
       await run(standby, 'SELECT pg_wal_replay_pause()');
       await run(primary, 'CREATE TABLE behind AS SELECT generate_series(1, 10000)', 'DROP TABLE behind');
       await eventually(async () => ((await there.replication(never)).lag ?? 0) > 100_000);
+      const roles = new LocalRoleReader(loginTo(standby, 'postgres'), () => undefined);
+      const snapshot = await roles.read(never).finally(() => roles.close());
+      assert.ok(snapshot.kind === 'answered' && snapshot.receives && (snapshot.lag ?? 0) > 100_000);
       await run(standby, 'SELECT pg_wal_replay_resume()');
       await eventually(async () => (await there.replication(never)).lag === 0);
     } finally {

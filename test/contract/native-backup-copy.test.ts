@@ -75,6 +75,8 @@ describe('backups in Azure, and a copy of them in a folder', () => {
       await pgcm(old, 3, 'backup', 'setup', `${AZURE_CONTAINER}2`, ...flags),
       /container must exist/,
     );
+    const tooMany = '--pgbackrest-option=process-max=9999';
+    assert.match(await pgcm(old, 3, 'backup', 'setup', AZURE_CONTAINER, ...flags, tooMany), /out of range/);
     const said = await pgcm(
       old,
       0,
@@ -82,7 +84,7 @@ describe('backups in Azure, and a copy of them in a folder', () => {
       'setup',
       `${AZURE_CONTAINER}/shop`,
       ...flags,
-      '--pgbackrest-option=repo1-storage-upload-chunk-size=1MiB',
+      '--pgbackrest-option=repo1-storage-upload-chunk-size=8MiB',
     );
     await pgcm(old, 0, 'backup', 'now');
     writeFileSync(kit, await pgcm(old, 0, 'backup', 'kit'));

@@ -329,7 +329,9 @@ export class PgBackRest {
     if (result.status === 0 || accepted.includes(result.status)) return result;
     if (result.status === 127)
       throw this.#error(what, 'it is not installed. Run there: apt install pgbackrest');
-    const error = this.#error(what, /ERROR: [^]*/.exec(result.stderr)?.[0] ?? result.stderr);
+    // Newer versions write an error in the configuration to stdout.
+    const found = /ERROR: [^]*/.exec(result.stderr) ?? /ERROR: \[\d+\].*/.exec(result.stdout);
+    const error = this.#error(what, found?.[0] ?? result.stderr);
     throw OUTAGES.includes(result.status) ? new Outage(error.code, error.message) : error;
   }
 

@@ -128,6 +128,7 @@ describe('a cluster from the playbook and the apt repository', () => {
 
   it('admits a new host that is the first in the inventory, and shows why an attempt has failed', async () => {
     await hosts.start('pg05');
+    await hosts.allowNonlocalBind('pg05');
     await hosts.check(
       'admin',
       "sed -i '/pg01:/i\\        pg05: { pgcm_flags: --listen 10.0.0.5 }' inventory.yml",

@@ -112,9 +112,14 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   const native = isNative(facts);
   const findings = members.flatMap((member) => {
     const text = whatIsWrong(member, native);
+    // Without another primary, this member may have the only copy of some commits.
+    const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));
+    const ifLost = isSpare
+      ? `. If it is lost for good, run on a database host: pgcm remove ${member.name}`
+      : '';
     const ifNative =
       member.online === false
-        ? 'start that host, or run there: systemctl status pgcm-supervise'
+        ? `start that host, or run there: systemctl status pgcm-supervise${ifLost}`
         : "for the reason, run on this member: journalctl --unit pgcm-supervise, and see PostgreSQL's log";
     const wayOut = native
       ? ifNative

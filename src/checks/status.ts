@@ -106,13 +106,30 @@ async function observeUntilSettled(
   const [began, date] = [monotonic(), now().getTime()];
   // A single look has the members rehearse now.
   for (let rehearsalAge = settle > 0 ? QUICK_REHEARSAL : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
-    const facts = await observe(sources, { ...timeouts, rehearsalAge }, signal);
+    const first = await observe(sources, { ...timeouts, rehearsalAge }, signal);
+    const facts = await withLateProxies(first, sources, timeouts.etcd, signal);
     const findings = statusFindings(facts).filter(({ subject }) => !isReserve(subject, facts));
     const isRecent = Math.abs(date - Date.parse(routeOf(facts)?.since ?? '')) < AFTER_PROMOTION;
     const isOver = monotonic() - began >= settle * (isRecent ? PROMOTION_PATIENCE : 1);
     if (isOver || !mayPass(facts, findings)) return { facts, findings };
     await sleep(SETTLE_INTERVAL, signal);
   }
+}
+
+/** A look reads etcd at once, and then waits seconds for a lost host. Proxies follow the failover meanwhile. */
+async function withLateProxies(
+  facts: Facts,
+  { proxies: registry }: Sources,
+  timeout: Milliseconds,
+  signal: AbortSignal,
+): Promise<Facts> {
+  const [listing, published] = [valueOf(facts.proxies), routeOf(facts)];
+  const follows = ({ route }: ProxyState): boolean => route?.revision === published?.revision;
+  if (!listing || !published || listing.proxies.every(follows)) return facts;
+  const again = valueOf(await ask((on) => registry.list(on), 'etcd', timeout, signal));
+  const following = new Map(again?.proxies.filter(follows).map((one) => [one.id, one]));
+  const proxies = listing.proxies.map((one) => (follows(one) ? one : (following.get(one.id) ?? one)));
+  return { ...facts, proxies: { kind: 'answer', value: { ...listing, proxies } } };
 }
 
 /** The PostgreSQL of an upgrade's reserve is stopped on purpose. If its pgcm is gone too, that is a problem. */

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Etcd } from '../../src/adapters/etcd/client/client.js';
-import { askVoters, reachesMostVoters } from '../../src/adapters/etcd/voters.js';
+import { Etcd } from '../../src/adapters/etcd/client/client.js';
+import { Keyspace } from '../../src/adapters/etcd/client/kv.js';
+import type { EtcdConnection } from '../../src/adapters/etcd/client/member.js';
+import { EtcdConnections } from '../../src/adapters/etcd/client/members.js';
+import { silentLog } from '../../src/domain/log.js';
+import { askVoters, reachesMostVoters, tryOtherEtcd } from '../../src/adapters/etcd/voters.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -38,4 +42,22 @@ it('a host is cut off unless most voters answer it', async () => {
   assert.equal(await reaches('1', '3'), true);
   assert.equal(await reaches('1', '1', 'learner'), false);
   assert.equal(await reaches(), false);
+});
+
+it('a rehearsal meets a member of etcd that has just joined, and passes if that answers', async () => {
+  const { signal } = new AbortController();
+  const [first, blocked, third] = ['http://m1:2379', 'http://m2:2379', 'http://m3:2379'];
+  const listed = [first];
+  const answer = (url: string): Promise<unknown> =>
+    url === blocked
+      ? Promise.reject(new Error('no answer'))
+      : Promise.resolve({ header: {}, members: listed.map((one) => ({ clientURLs: [one] })) });
+  const open = (urls: readonly string[]): readonly EtcdConnection[] =>
+    urls.map((url) => ({ url, within: () => ({ exec: () => answer(url) }) }) as unknown as EtcdConnection);
+  const etcd = new Etcd(new EtcdConnections(open(listed), 1_000, silentLog, open), new Keyspace(''), 1_000);
+  listed.push(blocked);
+  assert.equal((await tryOtherEtcd(etcd, 'm1', signal)).length, 1);
+  listed.push(third);
+  assert.deepEqual(await tryOtherEtcd(etcd, 'm1', signal), []);
+  assert.ok(etcd.knows(third));
 });

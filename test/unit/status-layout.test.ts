@@ -220,6 +220,35 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     );
   });
 
+  it('counts the problems as it lists them', () => {
+    const found = judge([finding('member-down', 'pg03', ''), finding('etcd-member-down', 'pg03', '')]);
+    assert.match(shown(found), /^Not well: 1 problem\./);
+    assert.match(shown(found, true), /^Not well: 2 problems\./);
+  });
+
+  it('has room for the reason of a failover while something is wrong', () => {
+    const failover: JournalEntry = {
+      ...{ id: 'x', at: '2026-01-01T03:00:00Z', kind: 'failover', by: '', elapsed: 1, outcome: undefined },
+      text: 'pg01 has replaced pg03: its host did not answer within silence-timeout',
+    };
+    assert.match(shown(judge([finding('member-down', 'pg03', '')]), false, [failover]), /silence-timeout$/m);
+  });
+
+  it('names init and join on a host that is not set up, unless the defaults lead to a cluster', () => {
+    const nothing = {
+      ...healthy,
+      ...judge([finding('no-route', '', 'no key')]),
+      route: undefined,
+      members: [],
+      proxies: [],
+    };
+    const text = (status: ClusterStatus, verbose = false): string =>
+      plainText(statusLines(status, { verbose, isUnconfigured: true }));
+    assert.match(text(nothing), /^Not well: .*no cluster.*pgcm init.*pgcm join/s);
+    for (const other of [shown(nothing), text(nothing, true), text({ ...nothing, members: [pg01] })])
+      assert.match(other, /no key/);
+  });
+
   it('shows one cause in the first seconds after the loss of a host, too', () => {
     const found = [
       finding('stale-proxy', 'proxy pg01', 'has an old route', 'see its log'),

@@ -172,6 +172,33 @@ describe('the status of a healthy cluster', () => {
     assert.deepEqual((await look(never, { topology: { read } }, 60_000)).wrong, []);
   });
 
+  it('does not report a proxy that follows while a lost host delays the answer', async () => {
+    for (const id of ['app01', 'app02']) proxies.put(proxyOf(id, { route: undefined }));
+    nodes['pg03'] = 'hangs';
+    const looking = look();
+    setImmediate(() => proxies.put(proxyOf('app01')));
+    const stale = (await looking).findings.filter(({ kind }) => kind === 'stale-proxy');
+    assert.equal(stale.map(({ subject }) => subject).join(), 'proxy app02');
+  });
+
+  it('says how to start a PgBouncer that is stopped', async () => {
+    proxies.put(proxyOf('app01', { error: 'connect ENOENT; check that this PgBouncer runs, and more' }));
+    assert.match(statusText(await look()), /Next: .*app01.*systemctl start pgbouncer/);
+  });
+
+  it('names pgcm remove for an offline member, but only while another one is the primary', async () => {
+    const members = healthyTopology().members.map((one) => ({ ...one, online: one.name !== 'pg03' }));
+    const manager = {
+      obstacles: [],
+      moves: [],
+      topology: { ...healthyTopology(), members, provenRoutes: true },
+    } as const;
+    nodes = Object.fromEntries(names.map((name) => [name, inspectionOf(name, { manager })]));
+    assert.match(statusText(await look()), /Next: .*lost for good.*pgcm remove pg03/);
+    nodes['pg01'] = new PgcmError('unavailable', 'no connection');
+    assert.doesNotMatch(statusText(await look()), /pgcm remove/);
+  });
+
   it('names the members that may be promoted, if pgcm runs PostgreSQL', async () => {
     assert.doesNotMatch(statusText(await look()), /Entitled/);
     entitlements.put({
@@ -217,6 +244,16 @@ describe('the status of a healthy cluster', () => {
       const { wrong } = await lookWith(['!pg01', 'pg02', 'pg03']);
       assert.match(String(wrong), /^pg01: this member of etcd/);
       assert.doesNotMatch(String(wrong), /no failover/);
+    });
+
+    it('blames the host, and not etcd, if pgcm is silent there too', async () => {
+      const wrong = async (...voters: string[]): Promise<string> => String((await lookWith(voters)).wrong);
+      nodes['pg03'] = new PgcmError('unavailable', 'no connection');
+      const lost = await wrong('pg01', 'pg02', '!pg03');
+      assert.match(lost, /^pg03: this host .* does not answer.*no failover/);
+      assert.doesNotMatch(lost, /repair-etcd/);
+      assert.match(await wrong('pg01', '!pg02', 'pg03'), /^pg02: this member of etcd.*repair-etcd/);
+      assert.match(await wrong('pg01', '!pg02', '!pg03'), /pg03: this host.*pgcm recover/);
     });
 
     it("too few voters are a problem if the primary's host has one, with any cluster manager", async () => {

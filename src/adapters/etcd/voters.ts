@@ -87,6 +87,8 @@ export async function tryOtherEtcd(
   if (!isAtPrimary(etcd.url)) return [];
   const answers = await etcd.standings([], ANSWER_LIMIT, signal);
   if (answers.length === 0 || answers.some(({ url }) => !isAtPrimary(url))) return [];
+  // The client may not have heard yet of a member that has just joined.
+  if (await etcd.discover({ signal, timeout: ANSWER_LIMIT })) return tryOtherEtcd(etcd, primary, signal);
   return [{ part: 'etcd', member: '', about: '', why: `only ${etcd.url} answers` }];
 }
 

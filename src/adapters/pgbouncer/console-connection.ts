@@ -2,6 +2,7 @@ import { statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../../domain/errors.js';
+import { BOUNCER_GONE } from '../../domain/checks/inspection.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
@@ -188,7 +189,7 @@ function consoleError(
   if (systemCode === 'ENOENT' || systemCode === 'ECONNREFUSED')
     return known(
       'unavailable',
-      `; check that this PgBouncer runs, and that it uses unix_socket_dir = ${socketDir} and listen_port = ${port}`,
+      `; ${BOUNCER_GONE}, and that it uses unix_socket_dir = ${socketDir} and listen_port = ${port}`,
     );
   if (systemCode === 'EACCES' || systemCode === 'EPERM')
     return known(

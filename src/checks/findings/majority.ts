@@ -29,7 +29,7 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   const silent = voters.filter(({ works }) => !works);
   const hasMajority = 2 * silent.length < voters.length;
   if (silent.length > 0)
-    return silent.map((voter) => silentVoter(voter, isFatal ? `. ${loss}` : '', hasMajority));
+    return silent.map((voter) => silentVoter(voter, isFatal ? `. ${loss}` : '', hasMajority, facts));
   const count = voters.length === 1 ? 'only one voting member' : `only ${voters.length} voting members`;
   const runsPostgres = (valueOf(facts.coordination)?.reports ?? []).length > 0;
   const wayOut = runsPostgres
@@ -47,7 +47,8 @@ export function majorityFindings(facts: Facts): readonly Finding[] {
   ];
 }
 
-function silentVoter({ name, hosts, isStalled }: Voter, consequence: string, hasMajority: boolean): Finding {
+function silentVoter(voter: Voter, consequence: string, hasMajority: boolean, facts: Facts): Finding {
+  const { name, hosts, isStalled } = voter;
   if (isStalled === true)
     return finding(
       'etcd-member-down',
@@ -55,14 +56,30 @@ function silentVoter({ name, hosts, isStalled }: Voter, consequence: string, has
       `this member of etcd (${hosts.join(', ')}) answers, but does not store writes in time. The disk of its data directory probably hangs${consequence}`,
       'check the storage of that host, and run there: journalctl --dmesg',
     );
+  const ifMostAreLost =
+    '. If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';
+  if (isSuperviseSilent(voter, facts))
+    return finding(
+      'etcd-member-down',
+      name,
+      `this host (${hosts.join(', ')}) seems down: its member of etcd does not answer, nor does its pgcm${consequence}`,
+      `start that host, or check its network and services${hasMajority ? '' : ifMostAreLost}`,
+    );
   const otherwise = hasMajority
-    ? 'If it has lost its data or has a new address, run there: pgcm repair-etcd'
-    : 'If most hosts of a native cluster are lost for good, run on a surviving database host: pgcm recover --dry-run';
+    ? '. If it has lost its data or has a new address, run there: pgcm repair-etcd'
+    : ifMostAreLost;
   const text = `this member of etcd (${hosts.join(', ')}) does not answer, or has lost the others${consequence}`;
   return finding(
     'etcd-member-down',
     name,
     text,
-    `start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd. ${otherwise}`,
+    `start that host, check the firewalls, or run there: systemctl status pgcm-etcd etcd${otherwise}`,
   );
+}
+
+function isSuperviseSilent({ name, hosts }: Voter, { nodes }: Facts): boolean {
+  const silent = nodes.flatMap(({ api, inspection }) =>
+    inspection.kind === 'failure' ? api.endpoint.replace(/:\d+$/, '') : [],
+  );
+  return hosts.some((address) => isHostOf(silent, { name, address }));
 }

@@ -1,4 +1,4 @@
-import type { BouncerInspection } from '../../domain/checks/inspection.js';
+import { BOUNCER_GONE, type BouncerInspection } from '../../domain/checks/inspection.js';
 import { isLeftOut, type CaChange, type HostReport } from '../../domain/operations/upkeep.js';
 import type { ProxyState, SeenProxy } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -26,7 +26,9 @@ function livingProxies(facts: Facts): readonly ProxyState[] {
 }
 
 function stale({ id, host, route, error }: ProxyState, facts: Facts): readonly Finding[] {
-  const wayOut = `see the log of pgcm proxy on ${host}`;
+  const wayOut = error.includes(BOUNCER_GONE)
+    ? `start PgBouncer on ${host}, usually with: systemctl start pgbouncer`
+    : `see the log of pgcm proxy on ${host}`;
   if (error !== '') return [finding('stale-proxy', id, error, wayOut)];
   const published = valueOf(facts.route);
   if (published?.kind !== 'route') return [];

@@ -12,7 +12,7 @@ import { describeFinding, type Finding } from '../../domain/checks/finding.js';
 
 /** The lines with a label. */
 
-const WIDTH = 80;
+const WIDTH = { well: 80, troubled: 100 } as const;
 
 function fact(label: string, text: string): Line {
   return { text: `${label.padEnd(10)}${plainUpTo(LONGEST_ENTRY, text)}` };
@@ -54,9 +54,13 @@ function backupFacts({ backups, takenAt }: ClusterStatus): readonly Line[] {
   ];
 }
 
-export function lastEventFact(events: readonly ClusterEvent[] | undefined, now: string): readonly Line[] {
+export function lastEventFact(
+  events: readonly ClusterEvent[] | undefined,
+  status: ClusterStatus,
+): readonly Line[] {
+  const width = isWell(status) ? WIDTH.well : WIDTH.troubled;
   const [last] = events ?? [];
-  return last === undefined ? [] : [cut(fact('Latest', eventText(last, now)), WIDTH)];
+  return last === undefined ? [] : [cut(fact('Latest', eventText(last, status.takenAt)), width)];
 }
 
 export const isRunningJob = ({ kind, text }: Finding): boolean =>

@@ -22,22 +22,34 @@ export interface Layout {
   readonly verbose: boolean;
   /** The newest first. Leave them out to show them elsewhere. */
   readonly events?: readonly ClusterEvent[] | undefined;
+  /** Whether nothing tells this host where its cluster is. */
+  readonly isUnconfigured?: boolean;
 }
 
 const VERBOSE_EVENTS = 10;
 
+const NOT_SET_UP: readonly Line[] = [
+  { text: 'Not well: this host has no configuration, and pgcm finds no cluster.', tone: 'bad' },
+  { text: '  To create a cluster, run: pgcm init' },
+  { text: '  To join one, run pgcm token on one of its database hosts. It prints the pgcm join command.' },
+  { text: '  To see what pgcm has tried, run: pgcm status --verbose' },
+];
+
 /** The text of `pgcm status`. What matters most comes first. */
-export function statusLines(status: ClusterStatus, { verbose, events }: Layout): readonly Line[] {
-  const facts = [
-    ...mainFacts(status),
-    ...(verbose ? verboseFacts(status) : lastEventFact(events, status.takenAt)),
-  ];
+export function statusLines(
+  status: ClusterStatus,
+  { verbose, events, isUnconfigured }: Layout,
+): readonly Line[] {
+  const { route, members, proxies = [] } = status;
+  const isEmpty = route === undefined && members.length + proxies.length === 0;
+  if (isUnconfigured === true && isEmpty && !verbose) return NOT_SET_UP;
+  const facts = [...mainFacts(status), ...(verbose ? verboseFacts(status) : lastEventFact(events, status))];
   const urgent = pointingToJob(status.findings).sort((a, b) => rankOf(a) - rankOf(b));
   const causes = verbose ? eachAlone(urgent) : causesOf(urgent);
   const of = (level: JudgedFinding['level']): typeof causes =>
     causes.filter(({ first }) => first.level === level);
   return paragraphs(
-    [verdict(status), ...answerFacts(status)],
+    [verdict(status, of('problem').length), ...answerFacts(status)],
     problemLines({ title: 'Wrong', tone: 'bad' }, of('problem')),
     problemLines({ title: 'Not known', tone: 'doubtful' }, of('unknown')),
     memberTable(status, verbose),

@@ -1,3 +1,4 @@
+import { options } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
 import type { Command } from '../context.js';
@@ -19,6 +20,13 @@ interface Result extends LiveContent {
   json(): string;
 }
 
+const WAYS_TO_A_CLUSTER = [
+  'config-file',
+  'etcd-endpoints',
+  'etcd-namespace',
+  'failover-api-endpoints',
+] as const;
+
 export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout, stderr }) => {
   const { watch, verbose, json } = config;
   const { terminal } = stdout;
@@ -33,12 +41,15 @@ export const run: Command<'status'> = async ({ config, log: fullLog, signal, std
   const identity = await apiIdentity(config, log);
   const etcd = await openEtcd(config, log);
   const reader = new StatusReader(config, etcd, identity, log);
+  const isUnconfigured =
+    !(await exists(places.config)) &&
+    WAYS_TO_A_CLUSTER.every((name) => String(config[name]) === String(options[name].default));
 
   const lookAtOne = async (on: AbortSignal): Promise<Result> => {
     const { status, events } = await reader.read(watch ? 0 : SETTLE_TIME, on);
     return {
       exitStatus: isWell(status) ? 0 : 1,
-      lines: statusLines(status, { verbose, events: watch ? undefined : events }),
+      lines: statusLines(status, { verbose, events: watch ? undefined : events, isUnconfigured }),
       rest: eventLines(events),
       json: () => statusJson(status),
     };

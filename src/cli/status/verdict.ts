@@ -4,18 +4,17 @@ import type { Line } from '../terminal/lines.js';
 import { counted, plain } from '../text/format.js';
 import { isWell } from '../../domain/checks/verdict.js';
 
-/** The first line of `pgcm status`. */
-export function verdict(status: ClusterStatus): Line {
+/** The first line of `pgcm status`. @param problems how many entries stand under "Wrong" */
+export function verdict(status: ClusterStatus, problems: number): Line {
   if (isWell(status)) {
     const more = typeof status.lock === 'object' ? 'a switchover is running' : 'a failover would work';
     return { text: plain(`All is well. ${aboutPrimary(status)}, and ${more}.`), tone: 'good' };
   }
   const waiting = clientsWaiting(status);
   const facts = `${aboutPrimary(status)}${waiting === 0 ? '' : `, and ${waitText(waiting)}`}.`;
-  const { length } = status.wrong;
-  return length === 0
+  return status.wrong.length === 0
     ? { text: plain(`Not sure: some checks got no answer. ${facts}`), tone: 'doubtful' }
-    : { text: plain(`Not well: ${counted(length, 'problem')}. ${facts}`), tone: 'bad' };
+    : { text: plain(`Not well: ${counted(problems, 'problem')}. ${facts}`), tone: 'bad' };
 }
 
 function aboutPrimary({ members }: ClusterStatus): string {

@@ -102,3 +102,6 @@ export interface NodeInspection {
   /** What could not be found out, and why. */
   readonly problems: readonly string[];
 }
+
+/** Part of a proxy's error if nothing listens on PgBouncer's socket. Earlier releases write these words too. */
+export const BOUNCER_GONE = 'check that this PgBouncer runs';

@@ -280,10 +280,7 @@ export class Etcd {
    * take the member down just when pgcm needs etcd for the failover.
    */
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
-    await this.#members.update(signal, async (member, limits) => {
-      const { members } = await new ClusterClient(member.within(limits)).memberList({});
-      return members.flatMap(({ clientURLs }) => clientURLs);
-    });
+    await this.#members.update(signal, listedUrls);
     const rank = (host: string): number => (isOwnAddress(host) ? 0 : host === primary ? 2 : 1);
     await this.#members.prefer(rank, signal, (member, limits) => this.#range(member, { key: '/' }, limits));
   }
@@ -347,6 +344,13 @@ export class Etcd {
       return member.within(limits).exec<T>(service, method, request);
     };
     return this.#members.repeatable(what, signal, send, timeout);
+  }
+
+  /** Reads etcd's member list now. @returns whether this client has learnt of a new member */
+  async discover(limits: Limits): Promise<boolean> {
+    const before = this.#members.size;
+    await this.#members.discover(limits, listedUrls);
+    return this.#members.size > before;
   }
 
   knows(url: string): boolean {
@@ -470,4 +474,9 @@ function whatIsRead(range: Range): string {
 
 function describe({ then }: Txn): string {
   return then.map((op) => ('put' in op ? `put ${op.put}` : `delete ${op.delete}`)).join(', ') || 'compare';
+}
+
+async function listedUrls(member: EtcdConnection, limits: Limits): Promise<readonly string[]> {
+  const { members } = await new ClusterClient(member.within(limits)).memberList({});
+  return members.flatMap(({ clientURLs }) => clientURLs);
 }

@@ -72,25 +72,36 @@ export class EtcdConnections {
     return `etcd (${this.#members.map((member) => member.url).join(', ')})`;
   }
 
+  /** Calls `discover` about once a minute, and passes the list on. */
+  async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
+    if (this.#current === undefined || monotonic() - this.#listedAt < LIST_INTERVAL) return;
+    this.#listedAt = monotonic();
+    const urls = await this.discover({ signal, timeout: this.#timeout }, list);
+    if (urls === undefined || this.#onMembers === undefined) return;
+    if (urls.length < USUAL_MEMBERS) this.forgetList();
+    await this.#onMembers(urls);
+  }
+
   /**
-   * Adds new members from etcd's member list. Reads this list about once a minute.
+   * Adds new members from etcd's member list, and returns that list.
    *
    * The list must contain the URL of the current connection. If that URL is missing, pgcm probably reaches etcd through
    * a proxy or from another network. The listed URLs may then be unreachable, so pgcm ignores the list.
    */
-  async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
-    const current = this.#current;
-    if (current === undefined || monotonic() - this.#listedAt < LIST_INTERVAL) return;
-    this.#listedAt = monotonic();
+  async discover(
+    limits: Limits,
+    list: MemberCall<readonly string[]>,
+  ): Promise<readonly string[] | undefined> {
+    const { current } = this;
     try {
-      const urls = await list(current, { signal, timeout: this.#timeout });
-      if (!urls.includes(current.url)) return;
+      const urls = await list(current, limits);
+      if (!urls.includes(current.url)) return undefined;
       this.add(urls);
-      if (this.#onMembers !== undefined && urls.length < USUAL_MEMBERS) this.forgetList();
-      await this.#onMembers?.(urls);
+      return urls;
     } catch (error) {
       // If the list cannot be read, continue with the known members.
       if (!(error instanceof MemberFailure)) throw error;
+      return undefined;
     }
   }
 
@@ -102,6 +113,10 @@ export class EtcdConnections {
   add(urls: readonly string[]): void {
     const added = urls.filter((url) => !this.has(url));
     if (added.length > 0) this.#members = [...this.#members, ...this.#open(added)];
+  }
+
+  get size(): number {
+    return this.#members.length;
   }
 
   has(url: string): boolean {

@@ -148,7 +148,13 @@ export const answers = (world: World): readonly (Answer & { readonly member: str
 
 /** The problems in the answers, with each text only once. Empty if there is none. */
 export function problems(world: World): string {
-  const failed = answers(world).filter(({ problem }) => problem !== '');
+  const failed = answers(world)
+    .filter(({ problem }) => problem !== '')
+    // With the name of its member, the same error would be another text on each.
+    .map(({ member, problem }) => ({
+      member,
+      problem: problem.replace(`pgBackRest on ${member} `, 'pgBackRest '),
+    }));
   const where = (text: string): string =>
     named(failed.filter(({ problem }) => problem === text).map(({ member }) => member));
   return [...new Set(failed.map(({ problem }) => problem))]

@@ -45,6 +45,7 @@ export interface RegistrarOptions {
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
   readonly importError?: (() => string) | undefined;
   readonly publicAddresses?: ((signal: AbortSignal) => Promise<readonly string[]>) | undefined;
+  readonly listen?: (() => Promise<ProxyState['listen']>) | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -67,6 +68,7 @@ export class Registrar implements Service {
   readonly #options: RegistrarOptions;
   readonly #inspections = new Latest<readonly InspectedBouncer[]>([]);
   readonly #public = new Latest<readonly string[]>([]);
+  readonly #listen = new Latest<ProxyState['listen']>(undefined);
   #published: ProxyState | undefined;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
   readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
@@ -109,6 +111,8 @@ export class Registrar implements Service {
       );
       const found = works() ? await this.#options.publicAddresses?.(signal) : undefined;
       if (found !== undefined && !isDeepStrictEqual(found, this.#public.value)) this.#public.set(found);
+      const listen = await this.#options.listen?.();
+      if (!isDeepStrictEqual(listen, this.#listen.value)) this.#listen.set(listen);
     });
   }
 
@@ -145,6 +149,7 @@ export class Registrar implements Service {
           hold,
           this.#inspections,
           this.#public,
+          this.#listen,
           ...endpoints,
           ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
             (latest) => latest !== undefined,
@@ -212,6 +217,7 @@ export class Registrar implements Service {
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
+      ...(this.#listen.value && { listen: this.#listen.value }),
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),

@@ -68,7 +68,10 @@ describe('pgcm import, with what logical replication cannot carry', () => {
       `SET password_encryption = md5; CREATE ROLE legacy LOGIN PASSWORD 'legacy'`,
     );
     site.setPasswords('app:wrong', 'legacy:legacy');
-    const said = await site.pgcm(3, 'import', 'copy', ...site.from());
+    const connected = site.client('source', 'app');
+    await connected.connect();
+    const said = await site.pgcm(3, 'import', 'copy', ...site.from()).finally(() => connected.end());
+    assert.doesNotMatch(said, /lacks their passwords|get no password/);
     for (const obstacle of [
       /the role app cannot log in/,
       /does not use SCRAM for the role legacy/,
@@ -95,7 +98,9 @@ describe('pgcm import, with what logical replication cannot carry', () => {
 
   it('needs consent for new OIDs, and for a switch without a way back', async () => {
     assert.match(await site.pgcm(3, 'import', 'switch'), /public\.mood.*--accept-new-types/);
-    assert.match(await site.pgcm(4, 'import', 'switch', '--accept-new-types'), /way back.*--one-way/);
+    const said = await site.pgcm(3, 'import', 'switch', '--accept-new-types');
+    assert.match(said, /way back.*--one-way.*may not create subscriptions/);
+    assert.doesNotMatch(said, /comparing/i);
     await staysOnSource();
   });
 

@@ -89,8 +89,15 @@ describe(`pgcm import from PostgreSQL ${SOURCE_VERSION}`, () => {
     await clientsUse('source');
   });
 
-  it('switches, with sequences, materialized views, settings and the locale', async () => {
+  it('undoes a switch if the source cannot connect for the way back', async () => {
     await site.allowWayBack();
+    await site.sql('cluster', 'postgres', 'ALTER ROLE pgcm_import NOREPLICATION');
+    assert.match(await site.pgcm(4, 'import', 'switch'), /cannot prepare the way back.*--one-way/s);
+    await site.sql('cluster', 'postgres', 'ALTER ROLE pgcm_import REPLICATION');
+    await clientsUse('source');
+  });
+
+  it('switches, with sequences, materialized views, settings and the locale', async () => {
     await site.sql('source', 'shop-1', 'ALTER SEQUENCE restarted RESTART 500');
     await site.pgcm(0, 'import', 'switch');
     await clientsUse('cluster');

@@ -8,6 +8,8 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { detourOf, type ImportState } from '../../src/domain/operations/import.js';
 import { parsePasswords, parseSource } from '../../src/operations/import/access.js';
 import { slotTrouble } from '../../src/operations/import/watch.js';
+import { importing } from '../../src/operations/kinds/import.js';
+import type { World } from '../../src/operations/planning.js';
 import { DetourFeed, type DetourSources } from '../../src/proxy/routing/detour-feed.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { FakeRoutes } from '../fakes/routes.js';
@@ -119,4 +121,14 @@ describe('a proxy that follows an import', () => {
     for (const sources of [answering(denied), { ...answering(STATE), admit: () => Promise.reject(denied) }])
       assert.deepEqual(await passed(sources), ['10.0.0.1 denied']);
   });
+});
+
+it('an import does not begin while the build of a member is unknown, but it can end', () => {
+  const next = (...flags: readonly string[]): string => {
+    const world = { primary: 'a', members: ['a', 'b'], reports: [{ name: 'a' }], operation: { flags } };
+    const found = importing.begin(world as unknown as World);
+    return found.kind === 'end' ? found.message : found.kind;
+  };
+  for (const action of ['check', 'copy']) assert.match(next(action), /on b is down.*--force/);
+  for (const flags of [['copy', 'force'], ['back'], ['finish']]) assert.equal(next(...flags), 'step');
 });

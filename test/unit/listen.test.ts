@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
-import { publicAddressesOf } from '../../src/adapters/pgbouncer/listen-addr.js';
+import { listenStateOf, publicAddressesOf } from '../../src/adapters/pgbouncer/listen-addr.js';
+import { listenOption } from '../../src/cli/setup/listen.js';
 import { options } from '../../src/config/options.js';
 import { yes } from '../../src/domain/checks/health.js';
 import { afterShutdown, awaited, type CaChange } from '../../src/domain/operations/upkeep.js';
@@ -9,6 +10,7 @@ import type { EndpointState } from '../../src/domain/routing/endpoints.js';
 import { endpointChecks, type EndpointCheckParts } from '../../src/proxy/endpoints/endpoint-checks.js';
 import { chooseAddress } from '../../src/setup/init/address-choice.js';
 import { withListen, withListenAddr } from '../../src/setup/programs/listen.js';
+import type { System } from '../../src/setup/system.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { monotonic } from '../../src/util/time/clock.js';
 
@@ -17,6 +19,29 @@ describe('the option listen', () => {
     assert.ok(options.listen.kind.read('172.17.0.1, localhost,*').ok);
     for (const bad of ['docker0', '10.0.0.1:6432', '10.0.0.0/8', '0.0.0.0', '::1', '10.0.0.256', '010.0.0.1'])
       assert.equal(options.listen.kind.read(bad).ok, false, bad);
+  });
+
+  it('is refused before the first step if the kernel cannot be set up for it', async () => {
+    const given = async (address: string, value: string, isWritable: boolean): Promise<unknown> => {
+      const system = { read: () => Promise.resolve(value), succeeds: () => Promise.resolve(isWritable) };
+      return listenOption([address], system as unknown as System, new AbortController().signal);
+    };
+    await assert.rejects(given('10.0.0.1', '0\n', false), /ip_nonlocal_bind/);
+    await given('10.0.0.1', '0\n', true);
+    await given('10.0.0.1', '1\n', false);
+    for (const address of ['*', 'localhost']) await given(address, '0\n', false);
+  });
+
+  it('has an absent address only if that is neither on the host nor the virtual one', async () => {
+    const found = await listenStateOf(
+      ['localhost', '10.0.0.1', '10.0.0.100', '10.0.0.11'],
+      (address) => Promise.resolve(address === '10.0.0.1'),
+      () => Promise.resolve('10.0.0.100'),
+    );
+    assert.deepEqual(
+      found?.map(({ isAbsent }) => isAbsent),
+      [false, false, false, true],
+    );
   });
 
   it('changes one line of each file, and keeps localhost', () => {

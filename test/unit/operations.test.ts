@@ -23,6 +23,13 @@ describe('the planner of operations', () => {
     assert.match(message, /^c: it has failed/);
   });
 
+  it('names an error of the repository once, if all members have it', () => {
+    const cluster = new SimulatedCluster();
+    for (const name of ['a', 'b', 'c'])
+      cluster.unrelated.set(name, { problem: `pgBackRest on ${name} could not read: 404` });
+    assert.equal(cluster.run({ kind: 'backup-setup' }).message, 'a, b, c: pgBackRest could not read: 404');
+  });
+
   it('refuses a proposal for a spec that has changed meanwhile', () => {
     const cluster = new SimulatedCluster();
     cluster.spec = { ...EMPTY_SPEC, revision: 1 };

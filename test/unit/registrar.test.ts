@@ -12,7 +12,7 @@ import { FakeBouncer } from '../fakes/bouncer.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
-useVirtualTime();
+useVirtualTime({ limit: 150_000 });
 
 const calm: PauseStatus = { reasons: [], clientsWaiting: 0, longestWait: 0 };
 const holding: PauseStatus = { reasons: ['request:1'], clientsWaiting: 0, longestWait: 0 };
@@ -27,9 +27,11 @@ describe('the registration of a proxy', () => {
   let stop: AbortController;
   let running: Promise<void>;
   let bouncer: FakeBouncer;
+  let listen: ProxyState['listen'];
 
   beforeEach(() => {
     bouncer = new FakeBouncer();
+    listen = undefined;
     return start(60_000);
   });
   async function start(batchDelay: number): Promise<void> {
@@ -52,6 +54,7 @@ describe('the registration of a proxy', () => {
       hold: new Latest<HoldState>({ kind: 'none' }),
       bouncers: [bouncer],
       follows: () => 'all',
+      listen: () => Promise.resolve(listen),
       timeout: 1_000,
       lookInterval: 60_000,
       batchDelay,
@@ -76,6 +79,16 @@ describe('the registration of a proxy', () => {
     await eventually(() => told.at(-1)?.pause.kind === 'paused');
     told = [];
   }
+
+  it('publishes an address that is absent, and that it has appeared', async () => {
+    for (const isAbsent of [true, false]) {
+      listen = [{ address: '172.17.0.1', isAbsent }];
+      await eventually(() => told.at(-1)?.listen?.[0]?.isAbsent === isAbsent, {
+        limit: 70_000,
+        every: 5_000,
+      });
+    }
+  });
 
   it('publishes immediately when the route changes, and when a pause begins', async () => {
     routed(5n);

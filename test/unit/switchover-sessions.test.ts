@@ -8,6 +8,7 @@ import { describeDryRun, dryRun } from '../../src/operations/switchover/dry-run.
 import { switchoverSteps } from '../../src/operations/switchover/switchover.js';
 import { checkupWith } from '../fakes/checkup.js';
 import { healthyFacts } from '../fakes/facts.js';
+import { proxyOf } from '../fakes/proxies.js';
 import { run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster } from '../fakes/switchover.js';
 import { eventually, stays } from '../support/eventually.js';
@@ -170,6 +171,32 @@ describe('pgcm status about the ways to connect', () => {
     const cluster = await clusterWith({ endpoints: [{ name: 'session', error: '', fullAt: 50 }] });
     const [text] = await found(cluster, 'endpoint-full');
     assert.match(text ?? '', /^notice: the session endpoint .* limit of 50 .*session\.local\.ini/);
+  });
+
+  it('names an address for clients that its host lacks', async () => {
+    const listen = [
+      { address: '10.0.0.4', isAbsent: false },
+      { address: '172.17.0.11', isAbsent: true },
+    ];
+    const [text] = await found(await clusterWith({ listen }), 'absent-address');
+    assert.match(text ?? '', /^notice: [^:]*: 172\.17\.0\.11 on app01 .*pgcm listen/);
+  });
+
+  it('names a database host that lacks the health checks of the others, unless that was chosen', async () => {
+    const noted = async (hosts: Readonly<Record<string, string>>): Promise<string> => {
+      const cluster = new FakeCluster();
+      for (const [id, address] of Object.entries(hosts))
+        cluster.proxies.put({
+          ...proxyOf(id),
+          listen: address === '' ? undefined : [{ address, isAbsent: false }],
+        });
+      return (await found(cluster, 'no-health-checks')).join();
+    };
+    assert.match(
+      await noted({ pg01: '*', pg02: '', pg03: 'localhost' }),
+      /on pg01, but not on pg02 \(.*pgcm listen/,
+    );
+    assert.equal(await noted({ app01: '*', pg01: 'localhost', pg02: '' }), '');
   });
 
   it('says what an old PgBouncer cannot do, and how to upgrade', async () => {

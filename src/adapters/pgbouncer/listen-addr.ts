@@ -1,5 +1,6 @@
 import { isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import type { ProxyState } from '../../domain/cluster/switchover.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { isPublic } from '../../util/net/public-address.js';
 
@@ -30,6 +31,22 @@ export async function publicAddressesOf(
     bouncers.map((one) => one.setting('listen_addr', signal).catch(() => '')),
   );
   return candidates.filter((address) => covers(settings.join(), address));
+}
+
+/** The option `listen`, for `pgcm status`. The virtual address is meant to be absent on most hosts. */
+export async function listenStateOf(
+  listen: readonly string[],
+  has: (address: string) => Promise<boolean>,
+  vip: () => Promise<string | undefined>,
+): Promise<ProxyState['listen']> {
+  if (listen.length === 0) return undefined;
+  const single = listen.includes('*') ? [] : singleAddresses(listen);
+  return Promise.all(
+    listen.map(async (address) => ({
+      address,
+      isAbsent: single.includes(address) && !(await has(address)) && address !== (await vip()),
+    })),
+  );
 }
 
 function interfaceAddresses(): readonly string[] {

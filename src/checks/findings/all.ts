@@ -11,6 +11,8 @@ import {
   needsSessionFindings,
   oldBouncerFindings,
   publicEndpointFindings,
+  absentAddressFindings,
+  healthCheckFindings,
 } from './endpoints.js';
 import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './losses.js';
 import {
@@ -147,6 +149,8 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...brokenEndpointFindings(facts),
     ...fullEndpointFindings(facts),
     ...publicEndpointFindings(facts),
+    ...absentAddressFindings(facts),
+    ...healthCheckFindings(facts),
     ...poolFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),

@@ -1,5 +1,6 @@
 import type { SessionFeature, SessionUse } from '../../domain/routing/session-use.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
+import { isSameName } from '../absence.js';
 import { checkupOf, primaryNode, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
@@ -58,6 +59,34 @@ export function publicEndpointFindings(facts: Facts): readonly Finding[] {
   if (open.length === 0) return [];
   const wayOut = 'unless a firewall protects its ports, run there: pgcm listen PRIVATE_ADDRESS';
   return [notice('public-endpoint', '', `PgBouncer listens on a public address: ${some(open)}`, wayOut)];
+}
+
+export function absentAddressFindings(facts: Facts): readonly Finding[] {
+  const absent = proxiesOf(facts).flatMap(({ id, listen = [] }) =>
+    listen.filter(({ isAbsent }) => isAbsent).map(({ address }) => `${address} on ${id}`),
+  );
+  if (absent.length === 0) return [];
+  const text = `PgBouncer listens on an address that its host lacks: ${some(absent)}`;
+  return [notice('absent-address', '', text, 'unless it appears later, run there: pgcm listen ADDRESS')];
+}
+
+/** A host that replaces another does not inherit its `--listen`. */
+export function healthCheckFindings(facts: Facts): readonly Finding[] {
+  const seen = new Set(
+    valueOf(facts.seen)?.flatMap(({ id, member }) =>
+      facts.nodes.some(({ name }) => name === member) ? id : [],
+    ),
+  );
+  const members = proxiesOf(facts).filter(
+    ({ id, host }) => seen.has(id) || facts.nodes.some(({ name }) => isSameName(host, name)),
+  );
+  const open = members.filter(({ listen = [] }) =>
+    listen.some(({ address }) => !['localhost', '127.0.0.1'].includes(address)),
+  );
+  const unset = members.filter(({ listen }) => listen === undefined);
+  if (open.length === 0 || unset.length === 0) return [];
+  const text = `a load balancer finds health checks on ${some(open.map(({ id }) => id))}, but not on ${some(unset.map(({ id }) => id))}`;
+  return [notice('no-health-checks', '', text, "run there: pgcm listen ADDRESS, or pgcm listen '*'")];
 }
 
 export function oldBouncerFindings(facts: Facts): readonly Finding[] {

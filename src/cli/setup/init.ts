@@ -52,7 +52,7 @@ export const run: Command<'init'> = async (context) => {
     config.listen.length > 0 && config.vip !== ''
       ? [...config.listen, host.address, config.vip]
       : config.listen;
-  const listen = listenOption(addresses, system, signal);
+  const listen = await listenOption(addresses, system, signal);
   const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup, listen };
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];

@@ -60,7 +60,7 @@ export const run: Command<'join'> = async (context) => {
   stdout.write(
     await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness }),
   );
-  const listen = listenOption(config.listen, system, signal);
+  const listen = await listenOption(config.listen, system, signal);
   const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));
   let survival = '';

@@ -16,7 +16,7 @@ import type { InitOptions } from '../../setup/init/init-options.js';
 import { places, ports } from '../../setup/places.js';
 import { installDropIn } from '../../setup/programs/bouncer.js';
 import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from '../../setup/programs/endpoints.js';
-import { applyListen, boundAddresses } from '../../setup/programs/listen.js';
+import { applyListen, boundAddresses, requireBindable } from '../../setup/programs/listen.js';
 import { System, worldReadable } from '../../setup/system.js';
 import { localPorts } from '../../setup/vip/ports.js';
 import type { Command } from '../context.js';
@@ -37,6 +37,7 @@ export const run: Command<'listen'> = async ({ words = [], signal, stdout }) => 
     );
   const say = (text: string): void => stdout.write(`${text}\n`);
   if (words.length > 0) {
+    await requireBindable(system, wanted.value);
     // That of an earlier release does not warn a load balancer.
     await installDropIn(system);
     if (!(await change(wanted.value, system, say, signal))) say('Nothing was changed.');
@@ -46,11 +47,12 @@ export const run: Command<'listen'> = async ({ words = [], signal, stdout }) => 
 };
 
 /** What `--listen` adds to `pgcm init` and `pgcm join`. */
-export function listenOption(
+export async function listenOption(
   addresses: readonly string[],
   system: System,
   signal: AbortSignal,
-): InitOptions['listen'] {
+): Promise<InitOptions['listen']> {
+  await requireBindable(system, addresses);
   return addresses.length === 0
     ? undefined
     : { addresses, apply: () => change(addresses, system, () => undefined, signal) };
@@ -93,6 +95,7 @@ async function change(
   const listen = [
     ...new Set([...asked, ...(isApp || config.vip === '' ? [] : [config['member-address'], config.vip])]),
   ];
+  await requireBindable(system, listen);
   let [needsRules, isNewCertificate] = [false, false];
   if (isApp && listenAddrOf(listen) !== 'localhost') {
     const etcd = await openEtcd(config, silentLog);

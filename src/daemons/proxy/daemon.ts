@@ -67,6 +67,7 @@ export interface ProxyParts {
     bouncers: readonly Bouncer[],
     signal: AbortSignal,
   ) => Promise<readonly string[]>;
+  readonly listen?: (() => Promise<ProxyState['listen']>) | undefined;
   readonly hold: HoldParts;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
@@ -286,6 +287,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     follows,
     endpoints: others.appliers.map(({ state }) => state),
     publicAddresses: publicAddresses && ((on) => publicAddresses(all, on)),
+    listen: parts.listen,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
     shutOut: clients?.shutOut,

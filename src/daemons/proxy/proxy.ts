@@ -24,7 +24,9 @@ import { detourFeed } from './detours.js';
 import { endpointsOf } from './endpoints.js';
 import { proxyHttp } from './http.js';
 import { checkServers, endpointPages } from './load-balancer.js';
-import { publicAddressesOf } from '../../adapters/pgbouncer/listen-addr.js';
+import { listenStateOf, publicAddressesOf } from '../../adapters/pgbouncer/listen-addr.js';
+import { readLocalVip } from '../../setup/programs/virtual-address.js';
+import { thisMachine } from '../identity/machine.js';
 import { copyRules } from './rules.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
@@ -71,6 +73,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
     publicAddresses: publicAddressesOf,
+    listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));

@@ -30,6 +30,7 @@ type PassedOn =
   | 'trials'
   | 'detours'
   | 'publicAddresses'
+  | 'listen'
   | 'outputs'
   | 'clients'
   | 'log';

@@ -127,6 +127,8 @@ export const findingKinds = {
   'query-wait-timeout': { switchover: 'overridable' },
   'endpoint-broken': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare', planned: true },
   'public-endpoint': { status: 'note' },
+  'absent-address': { status: 'note' },
+  'no-health-checks': { status: 'note' },
   'endpoint-full': { status: 'note' },
   'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },

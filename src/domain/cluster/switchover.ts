@@ -135,6 +135,8 @@ export interface ProxyState {
   readonly shutOut?: readonly ShutOut[] | undefined;
   /** The public addresses on which an endpoint listens. */
   readonly publicAddresses?: readonly string[] | undefined;
+  /** The option `listen`, if it is set. */
+  readonly listen?: readonly { readonly address: string; readonly isAbsent: boolean }[] | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
   /** Older versions do not rehearse. */

@@ -33,6 +33,8 @@ export interface ImportAccess {
   /** The SCRAM hashes of the applications' roles, and what has prevented others. */
   readonly hashes: readonly (readonly [role: string, hash: string])[];
   readonly obstacles: readonly string[];
+  /** The roles that `obstacles` are about. */
+  readonly rejected: readonly string[];
 }
 
 export interface ImportedDatabase {

@@ -38,7 +38,8 @@ export async function readAccess(given: Given, signal: AbortSignal): Promise<Imp
       (error: unknown) => obstacles.push(describeError(error)),
     );
   }
-  return { source, password, databases, hashes, obstacles };
+  const rejected = [...passwords.keys()].filter((role) => !hashes.some(([name]) => name === role));
+  return { source, password, databases, hashes, obstacles, rejected };
 }
 
 export function parseSource(

@@ -166,26 +166,47 @@ const CAPACITY = `
           coalesce(current_setting('max_active_replication_origins', true), current_setting('max_replication_slots'))::int)
       - (SELECT count(subname)::int FROM pg_subscription WHERE subname <> '${OWN}') AS receives`;
 
+const SENDERS = 'max_replication_slots and max_wal_senders';
+const WORKERS = 'max_logical_replication_workers and max_worker_processes';
+
+const capacitiesOf = async (
+  { source, cluster }: ImportTask,
+  database: string,
+): Promise<readonly Capacity[]> => [
+  ...(await source.rows<Capacity>(database, CAPACITY)),
+  ...(await cluster.rows<Capacity>('postgres', CAPACITY)),
+];
+
+/** Notes in a check, and reasons to refuse a switch. */
+export async function wayBackObstacles(
+  task: ImportTask,
+  databases: readonly string[],
+): Promise<readonly string[]> {
+  const [theirs, ours] = await capacitiesOf(task, databases[0] ?? '');
+  if (theirs === undefined || ours === undefined) return [];
+  const oneWay = 'there will be no way back, so the switch needs --one-way';
+  return [
+    !theirs.canSubscribe &&
+      `${oneWay}: ${ident(task.access.source.user)} may not create subscriptions. That needs pg_create_subscription, or a superuser before PostgreSQL 16`,
+    !ours.isLogical && `${oneWay}, unless you run: pgcm config set wal_level=logical --restart`,
+    ours.sends < databases.length && `${oneWay}, unless you raise ${SENDERS} in the cluster`,
+    theirs.receives < databases.length && `${oneWay}, unless you raise ${WORKERS} on the source`,
+  ].filter((text) => text !== false);
+}
+
 async function checkServers(
   task: ImportTask,
   { databases, obstacles, notes }: ImportCheck,
   hasBegun: boolean,
 ): Promise<void> {
-  const { source, cluster, access, addresses, options } = task;
+  const { source, access, addresses, options } = task;
   const [[first = ''], count, user] = [databases, databases.length, ident(access.source.user)];
-  const [[theirs], [ours]] = [
-    await source.rows<Capacity>(first, CAPACITY),
-    await cluster.rows<Capacity>('postgres', CAPACITY),
-  ];
+  const [theirs, ours] = await capacitiesOf(task, first);
   if (theirs === undefined || ours === undefined) return;
   const refusal = await errorOf(source.command(first, 'IDENTIFY_SYSTEM'));
   const sizes = `SELECT sum(pg_database_size(oid)) FROM pg_database WHERE datname = ANY ($1) AND has_database_privilege(oid, 'CONNECT')`;
   const size = Number(await source.value(first, sizes, databases));
   const { bavail, bsize } = await statfs(options.dataDirectory);
-  const [senders, workers] = [
-    'max_replication_slots and max_wal_senders',
-    'max_logical_replication_workers and max_worker_processes',
-  ];
   const add = (list: string[], ...texts: readonly (string | false)[]): unknown =>
     list.push(...texts.filter((text) => text !== false));
   add(
@@ -195,21 +216,16 @@ async function checkServers(
     theirs.isStandby && 'the source is a standby. Name its primary in the URI',
     !theirs.isLogical && 'the source needs wal_level = logical. Set that, and restart it',
     refusal !== '' && `replication is refused by ${refusal}. Run there: ALTER ROLE ${user} REPLICATION`,
-    theirs.sends < count && `the source has too few free slots. Raise ${senders} by ${count - theirs.sends}`,
+    theirs.sends < count && `the source has too few free slots. Raise ${SENDERS} by ${count - theirs.sends}`,
     ours.receives < count &&
-      `the cluster has too few workers. With pgcm config set, raise ${workers} by ${count - ours.receives}`,
+      `the cluster has too few workers. With pgcm config set, raise ${WORKERS} by ${count - ours.receives}`,
     !hasBegun &&
       size > bavail * bsize &&
       `the databases take ${roundedSize(size)}, but ${options.member} has only ${roundedSize(bavail * bsize)} free. Enlarge the disks`,
   );
-  const oneWay = 'there will be no way back, so the switch needs --one-way';
   add(
     notes,
-    !theirs.canSubscribe &&
-      `${oneWay}: ${user} may not create subscriptions. That needs pg_create_subscription, or a superuser before PostgreSQL 16`,
-    !ours.isLogical && `${oneWay}, unless you run: pgcm config set wal_level=logical --restart`,
-    ours.sends < count && `${oneWay}, unless you raise ${senders} in the cluster`,
-    theirs.receives < count && `the way back will stall, unless you raise ${workers} on the source`,
+    ...(await wayBackObstacles(task, databases)),
     !theirs.canSignal &&
       `a switch can end only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
     theirs.keepsAllWal &&
@@ -232,7 +248,9 @@ async function checkRoles(task: ImportTask, { databases, obstacles, notes }: Imp
     databases,
   );
   const ordinary = where(({ canLogin, isSuperuser }) => canLogin && !isSuperuser);
-  const unknown = where(({ name, hash }) => ordinary.includes(name) && hash === undefined);
+  const unknown = where(
+    ({ name, hash }) => ordinary.includes(name) && hash === undefined && !task.access.rejected.includes(name),
+  );
   const members = await source.list(
     first,
     `SELECT rolname FROM pg_roles WHERE rolcanlogin AND NOT rolsuper AND rolname <> current_user AND pg_has_role(oid, current_user, 'USAGE')`,

@@ -109,8 +109,8 @@ export class LocalImport {
     await this.settle(signal).catch(async (error: unknown) => {
       // A new password may be the cure, and a source may be gone for good. But closed databases must be opened first.
       const { pausedFor, side: active } = (await this.#store.read(signal)) ?? {};
-      if (side !== undefined || (pausedFor !== '' && !(active === 'source' && flags.includes('force'))))
-        throw error;
+      const givesUp = active === 'source' && action !== 'copy' && flags.includes('force');
+      if (side !== undefined || (pausedFor !== '' && !givesUp)) throw error;
     });
     const state = await this.#store.read(signal);
     const run = async (

@@ -9,6 +9,7 @@ import type { Limit } from '../../util/time/limits.js';
 import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './addresses.js';
 import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './admission.js';
+import { wayBackObstacles } from './check.js';
 import { compareContents, requireEqual, type Unproven } from './contents.js';
 import { scramHash } from './passwords.js';
 import { renumberedTypes, requireSameSchema, schemaStamp, typesWarning } from './schema.js';
@@ -51,7 +52,8 @@ export async function switchTo(
   const { operation, store, say, signal } = task;
   const flows = flowsOf(task, state);
   const isOneWay = side === 'cluster' && operation.flags.includes('one-way');
-  await requireReady(task, flows);
+  const obstacles = side === 'cluster' && !isOneWay ? await wayBackObstacles(task, namesIn(state)) : [];
+  await requireReady(task, flows, obstacles);
   if (side === 'cluster') await nameOtherDatabases(task, namesIn(state));
   await say('comparing all rows, while the clients work');
   const unproven = new Map<Flow, readonly Unproven[]>();
@@ -96,8 +98,12 @@ export const switched = (side: ImportSide): string =>
     ? 'the clients use the cluster, and the source is closed to them. When all is well, run: pgcm import finish'
     : 'the clients use the source, and the cluster follows it. Run pgcm import switch, or: pgcm cancel import';
 
-async function requireReady(task: ImportTask, flows: readonly Flow[]): Promise<void> {
-  const problems = [...(await proxyObstacles(task))];
+async function requireReady(
+  task: ImportTask,
+  flows: readonly Flow[],
+  obstacles: readonly string[],
+): Promise<void> {
+  const problems = [...obstacles, ...(await proxyObstacles(task))];
   for (const flow of flows) {
     const { database, from, to } = flow;
     if (!(await isSubscribed(flow)) || !(await hasSlot(flow))) {

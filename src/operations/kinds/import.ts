@@ -1,5 +1,5 @@
 import { results } from '../../domain/operations/operation.js';
-import { end, step, wait, type Next, type Planner, type World } from '../planning.js';
+import { end, has, refuseAbsent, step, wait, type Next, type Planner, type World } from '../planning.js';
 
 const NO_PRIMARY = 'the cluster has a primary';
 
@@ -12,11 +12,14 @@ export const importing: Planner = {
     results.map((result) => [result, ({ operation }: World): Next => end(result, operation.failure)]),
   ),
 
-  begin({ primary, reports }) {
+  begin(world) {
+    const { primary, reports, members } = world;
     if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
     if (new Set(reports.map(({ build }) => build)).size > 1)
       return end('refused', 'the members run different builds of pgcm. Complete their update first');
-    return step('work', '');
+    // A member that is down may return with a build that knows no import. The ways out of one must stay open.
+    const needed = has(world, 'check') || has(world, 'copy') ? members : [];
+    return refuseAbsent(world, needed) ?? step('work', '');
   },
 
   work({ primary, operation: { isCancelled, waitsFor } }) {

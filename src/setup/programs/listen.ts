@@ -65,7 +65,7 @@ export async function applyListen(
   const listens = ({ port }: LocalEndpoint): Promise<boolean> =>
     isOn(port, isAll ? outer : ['127.0.0.1', ...outer]);
 
-  await allowAbsentAddresses(system, !isAll && outer.length > 0);
+  await allowAbsentAddresses(system, needsNonlocalBind(listen));
   const isProxyDue = (await writeFiles(system, wish)) || !(await isOn(ports.endpointChecks, outer));
   if (isProxyDue) await system.run('systemctl', ['restart', 'pgcm-proxy']);
   const due: LocalEndpoint[] = [];
@@ -122,15 +122,28 @@ async function writeFiles(system: System, { listen, needsRules }: ListenWish): P
   return (await system.write(template.path, template.toBytes(text), template.access)) || isNewConfig;
 }
 
+const needsNonlocalBind = (listen: readonly string[]): boolean =>
+  !listen.includes('*') && singleAddresses(listen).length > 0;
+
+const hasNonlocalBind = async (system: System): Promise<boolean> =>
+  (await system.read(NONLOCAL_BIND))?.trim() === '1';
+
+function refuseSingleAddresses(cause?: unknown): never {
+  const text = `single addresses need net.ipv4.ip_nonlocal_bind = 1, which cannot be set on ${hostname()}. Set it outside of this container, or use '*' and a firewall`;
+  throw new PgcmError('refused', text, { cause });
+}
+
+/** Changes nothing. @throws PgcmError `refused` */
+export async function requireBindable(system: System, listen: readonly string[]): Promise<void> {
+  if (!needsNonlocalBind(listen) || (await hasNonlocalBind(system))) return;
+  if (!(await system.succeeds('test', ['-w', NONLOCAL_BIND]))) refuseSingleAddresses();
+}
+
 /** PgBouncer opens its ports only when it starts. A bridge, or an address from DHCP, may come later. */
 async function allowAbsentAddresses(system: System, isNeeded: boolean): Promise<void> {
   // The running kernel keeps the setting, because another program may need it too.
   if (!isNeeded) return system.removeFile(places.listenSysctl);
-  if ((await system.read(NONLOCAL_BIND))?.trim() !== '1')
-    await writeFile(NONLOCAL_BIND, '1').catch((cause: unknown) => {
-      const text = `single addresses need net.ipv4.ip_nonlocal_bind = 1, which cannot be set on ${hostname()}. Set it outside of this container, or use '*' and a firewall`;
-      throw new PgcmError('refused', text, { cause });
-    });
+  if (!(await hasNonlocalBind(system))) await writeFile(NONLOCAL_BIND, '1').catch(refuseSingleAddresses);
   const text =
     '# Written by pgcm. Lets PgBouncer listen on an address that appears later.\nnet.ipv4.ip_nonlocal_bind = 1\n';
   await system.write(places.listenSysctl, text, worldReadable);

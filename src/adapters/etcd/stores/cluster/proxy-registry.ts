@@ -191,6 +191,11 @@ export const proxyState = new StoredRecord(
         10,
         'The public addresses on which an endpoint listens. Absent if there are none.',
       ).optional(),
+      listen: list(
+        object({ address: text(64, 'One item.'), is_absent: flag('The host lacks it.') }),
+        10,
+        'That option, if set.',
+      ).optional(),
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
@@ -210,6 +215,7 @@ export const proxyState = new StoredRecord(
     'mostPooled',
     'shutOut',
     'publicAddresses',
+    'listen',
     'preparesStatements',
     'rehearsal',
   ),

@@ -25,6 +25,7 @@ const storedAccess = z.object({
   databases: z.array(z.string()),
   hashes: z.array(z.tuple([z.string(), z.string()])),
   obstacles: z.array(z.string()),
+  rejected: z.array(z.string()).default([]),
 });
 
 type Secrets = Pick<BackupStore, 'repository' | 'putRepository'>;

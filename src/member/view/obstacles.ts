@@ -20,7 +20,7 @@ export function withoutEtcd(silent: readonly string[]): Finding {
     : finding(
         kind,
         '',
-        `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.join(', ')}`,
+        `etcd has no majority, so the primary cannot be moved or replaced. These members of etcd do not answer: ${silent.toSorted().join(', ')}`,
         'start the hosts of these etcd members. If a host is already up, run this on it: systemctl start pgcm-etcd (if you installed etcd yourself: systemctl start etcd). If the hosts are lost for good, run on a surviving database host: pgcm recover --dry-run',
       );
 }

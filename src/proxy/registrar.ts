@@ -40,6 +40,7 @@ export interface RegistrarOptions {
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
   /** One for each pooled PgBouncer. */
   readonly mostPooled?: readonly Latest<number | undefined>[];
+  readonly awaitsRoles?: Latest<boolean> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
@@ -145,7 +146,7 @@ export class Registrar implements Service {
           requests.waits,
           pauses.status,
           ...(this.#options.mostPooled ?? []),
-          ...(this.#options.shutOut ? [this.#options.shutOut] : []),
+          ...[this.#options.shutOut, this.#options.awaitsRoles].filter((one) => one !== undefined),
           hold,
           this.#inspections,
           this.#public,
@@ -218,6 +219,7 @@ export class Registrar implements Service {
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),
       ...(this.#listen.value && { listen: this.#listen.value }),
+      ...(this.#options.awaitsRoles?.value === true && { awaitsRoles: true }),
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),

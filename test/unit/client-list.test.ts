@@ -3,10 +3,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { parseAddress } from '../../src/domain/address.js';
+import { parseAddress, type Address } from '../../src/domain/address.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import type { ClientRole } from '../../src/domain/routing/client-names.js';
 import { ClientList } from '../../src/proxy/pools/client-list.js';
+import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
@@ -36,6 +37,30 @@ describe('the userlist.txt of PgBouncer', () => {
     stop.abort();
     await running;
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
+  });
+
+  it('is written as soon as there is a route, and is awaited until PgBouncer has read it', async () => {
+    const stop = new AbortController();
+    const route = new Latest<Address | undefined>(undefined);
+    const awaited: boolean[] = [];
+    const list: ClientList = new ClientList({
+      ...{
+        file: join(folder, 'first.txt'),
+        bouncers: [new FakeBouncer()],
+        log: new FakeLog(),
+        route,
+        interval: 2_000_000_000,
+      },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => route.value,
+      ask: () => Promise.resolve([]),
+      afterReload: () => Promise.resolve(void awaited.push(list.awaitsRoles.value)),
+    });
+    const running = list.run(stop.signal);
+    route.set(parseAddress('10.0.0.1'));
+    await eventually(() => !list.awaitsRoles.value, { limit: 500 }).finally(() => stop.abort());
+    await running;
+    assert.deepEqual(awaited, [true]);
   });
 
   it('reaches every PgBouncer while one of them is down, and that one when it is back', async () => {

@@ -193,6 +193,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     parts.clients &&
     new ClientList({
       ...parts.clients,
+      route: verified,
       bouncers: all,
       primary,
       log,
@@ -290,6 +291,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     listen: parts.listen,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
+    awaitsRoles: clients?.awaitsRoles,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
     rehearsal: rehearsal?.state,

@@ -131,6 +131,8 @@ export interface ProxyState {
   readonly pooledTools?: readonly PooledTool[] | undefined;
   /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */
   readonly mostPooled?: number | undefined;
+  /** True from the start of the proxy until it has copied the roles to PgBouncer. */
+  readonly awaitsRoles?: boolean | undefined;
   /** The roles and databases that clients cannot use through PgBouncer, because of their names. */
   readonly shutOut?: readonly ShutOut[] | undefined;
   /** The public addresses on which an endpoint listens. */

@@ -10,6 +10,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
+import { WakeUp } from '../../util/tasks/wake-up.js';
 import { endRefusedWaits } from '../holding/refused-logins.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
@@ -22,6 +23,8 @@ export interface ClientListOptions {
   readonly bouncers: readonly Bouncer[];
   /** The address of the primary, or undefined if it is unknown. */
   readonly primary: () => Address | undefined;
+  /** Changes when `primary` does. */
+  readonly route?: Pick<Latest<unknown>, 'onNext'>;
   /** Queries the primary for the login roles of the clients, and for the roles and databases with a reserved name. */
   readonly ask: (primary: Address, signal: AbortSignal) => Promise<readonly (ClientRole | ShutOut)[]>;
   /** The values of admin_users on all endpoints. */
@@ -54,6 +57,8 @@ export class ClientList implements Service {
   readonly name = 'list of clients';
   /** The first roles and databases that clients cannot use, because of their names. */
   readonly shutOut = new Latest<readonly ShutOut[]>([]);
+  /** True until the PgBouncers that run have got the roles from this process. */
+  readonly awaitsRoles = new Latest(true);
   readonly #options: ClientListOptions;
   /**
    * The PgBouncers that have not read the current file. The proxy sends RELOAD to PgBouncer at startup, so this set
@@ -69,14 +74,17 @@ export class ClientList implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { interval = proxyRounds.roles, log } = this.#options;
+    const { interval = proxyRounds.roles, primary, route, log } = this.#options;
+    const wake = new WakeUp();
+    // Only for the first route. A later one has the same roles, and a login would compete with the waiting clients.
+    if (primary() === undefined) route?.onNext(() => wake.now());
     const onError = (error: string, failures: number): void => {
       const text = 'pgcm could not copy the roles of the clients to PgBouncer. New roles cannot log in yet';
       if (failures === FAILURES_BEFORE_WARNING) log.warn(events.clientListError, { error }, text);
     };
     // A few failures are normal during a switchover, so do not warn at the first one.
     const schedule = { interval: onBeat(interval), onError, reportFrom: FAILURES_BEFORE_WARNING };
-    await periodically({ ...schedule, first: 'at once' }, signal, () =>
+    await periodically({ ...schedule, wake, first: 'at once' }, signal, () =>
       this.#update(signal).finally(this.#options.logOut),
     );
   }
@@ -97,6 +105,7 @@ export class ClientList implements Service {
     this.#noteChanges(roles);
     // A PgBouncer that is down must not keep the new passwords from the others.
     const results = await Promise.allSettled(bouncers.map((bouncer) => this.#serve(bouncer, signal)));
+    if (this.awaitsRoles.value && writes[0].status === 'fulfilled') this.awaitsRoles.set(false);
     for (const result of [...writes, ...results]) if (result.status === 'rejected') throw result.reason;
   }
 

@@ -165,12 +165,16 @@ function untilWritten(system: System, { ini }: LocalEndpoint, signal: AbortSigna
 
 /**
  * Waits until the proxy of this host reports in etcd that its PgBouncer works. The proxy can take a few seconds to
- * notice that PgBouncer has started. Without this wait, a `pgcm failover` right after the setup would be refused.
+ * notice that PgBouncer has started. Without this wait, a login or a `pgcm failover` right afterwards would fail.
  */
 export async function waitForProxy(etcdEndpoints: readonly string[], given: InitOptions): Promise<void> {
   const { log, signal } = given;
-  const isReadyHere = ({ host, route, error, bouncers }: ProxyState): boolean =>
-    host === hostname() && route !== undefined && error === '' && bouncers.every((one) => one.error === '');
+  const isReadyHere = ({ host, route, error, bouncers, awaitsRoles }: ProxyState): boolean =>
+    host === hostname() &&
+    route !== undefined &&
+    error === '' &&
+    awaitsRoles !== true &&
+    bouncers.every((one) => one.error === '');
   await withEtcd(etcdEndpoints, given, (etcd) => {
     const registry = new EtcdProxyRegistry(etcd, reading, log);
     const isReady = async (): Promise<boolean> => (await registry.list(signal)).proxies.some(isReadyHere);

@@ -173,6 +173,9 @@ export const proxyState = new StoredRecord(
       most_pooled: count(
         'How many connections to PostgreSQL the present pools can take. Absent if that is unknown.',
       ).optional(),
+      awaits_roles: flag(
+        'True until the proxy has first copied the roles to PgBouncer. Otherwise absent.',
+      ).optional(),
       shut_out: list(
         object({
           name: text(256, 'The role or the database.'),
@@ -213,6 +216,7 @@ export const proxyState = new StoredRecord(
     'backends',
     'pooledTools',
     'mostPooled',
+    'awaitsRoles',
     'shutOut',
     'publicAddresses',
     'listen',

@@ -695,12 +695,14 @@ describe('a proxy during a switchover', () => {
     it('reloads for new passwords only when the primary is back', async () => {
       const folder = await mkdtemp(join(tmpdir(), 'pgcm-clients-'));
       try {
-        const ask = () => Promise.resolve([{ name: 'app', secret: 'new' }]);
+        let secret = 'old';
+        const ask = () => Promise.resolve([{ name: 'app', secret }]);
         const clients = { file: join(folder, 'users'), admin: { name: 'pgcm', secret: 'x' }, ask };
         // A change of the standbys would cause a RELOAD of its own.
         topologies.put(undefined);
         await startedWith(5_500, { clients });
         await lose({ ...lost, members: [] });
+        secret = 'new';
         const reloads = bouncer.count('RELOAD');
         // The roles are copied every 5 s: once during the hold, and once after hold-timeout.
         await wait(10_500);

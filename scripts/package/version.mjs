@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { repository } from '../lib/checkout.mjs';
 
 /**
- * For example 0.2.0+20261226124500.node24.16.0.20261018093000.a08b58f037ad. It sorts after 0.2.0, after earlier commits,
+ * For example 0.3.0+20261226124500.node24.16.0.20261018093000.a08b58f037ad. It sorts after 0.3.0, after earlier commits,
  * and after the same commit with an older Node.js, but before 0.2.1. The id of the build has no order, so it comes last.
  * @param {Pick<import('./node.mjs').NodeSource, 'version' | 'builtAt'>} node
  */

@@ -11,7 +11,8 @@ export const needsMachineAlone = 'clients write on all four hosts, while the pac
 /** It has the oldest stored formats of a native cluster, and only the pooled endpoint. */
 const first: Release = { commit: 'ac0a86a83879a7fa2057bd740efd5d238b6edddc', keepsDebiansPgbouncer: true };
 
-describe('a rolling upgrade from the first released package', () => rollingUpgrade(first, updateSetupTests));
+describe('a rolling upgrade from the first released package', () =>
+  rollingUpgrade(first, { underLoad: updateSetupTests }));
 
 function updateSetupTests({ cluster, switchOverUnderLoad }: Upgraded): void {
   const template = '/etc/pgbouncer/pgbouncer.ini.template';

@@ -33,16 +33,20 @@ export interface Upgraded {
   readonly switchOverUnderLoad: (on: ReadmeHost) => Promise<void>;
 }
 
-const checksum = "select count(*), md5(string_agg(word, '' order by id)) from kept";
+/** Each function declares further tests. */
+export interface FurtherTests {
+  /** While all hosts have the released package. */
+  readonly before?: (upgraded: Upgraded) => void;
+  /** When all hosts have the new package, and clients still write. */
+  readonly underLoad: (upgraded: Upgraded) => void;
+  /** These may destroy the cluster. */
+  readonly last?: (upgraded: Upgraded) => void;
+}
 
-/**
- * Declares the tests of an upgrade from a released package, host by host, while clients write on every host.
- * @param updateSetupTests declares the tests that run when all hosts have the new package
- */
-export function rollingUpgrade(
-  { commit, keepsDebiansPgbouncer }: Release,
-  updateSetupTests: (upgraded: Upgraded) => void,
-): void {
+export const checksum = "select count(*), md5(string_agg(word, '' order by id)) from kept";
+
+/** Declares the tests of an upgrade from a released package, host by host, while clients write on every host. */
+export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, further: FurtherTests): void {
   let hosts: Hosts | undefined;
   let current: string;
   let writers: Writers;
@@ -106,6 +110,8 @@ export function rollingUpgrade(
     await switchOver(cluster(), on, to);
   }
 
+  further.before?.({ cluster, switchOverUnderLoad });
+
   it('a switchover works before the upgrade', () => switchOverUnderLoad('pg01'));
 
   it('after the upgrade of a standby, the primary moves to the new build, and back to the old one', async () => {
@@ -135,7 +141,7 @@ export function rollingUpgrade(
     await switchOverUnderLoad(last);
   });
 
-  updateSetupTests({ cluster, switchOverUnderLoad });
+  further.underLoad({ cluster, switchOverUnderLoad });
 
   it('no client has seen an error, and no row is lost', async () => {
     await writers.stopAndCheck();
@@ -156,4 +162,6 @@ export function rollingUpgrade(
     await checkEndpoints(cluster(), lost);
     assert.equal(await sql(cluster(), 'app1', checksum), kept);
   });
+
+  further.last?.({ cluster, switchOverUnderLoad });
 }

@@ -1,16 +1,65 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { databaseHosts, untilWell } from './installed-cluster.js';
+import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
+import { databaseHosts, patiently, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
-import { rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
+import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
-const last: Release = { commit: '760b59e1b0b48e1e9b5588ba1931915e3d4b1aca', keepsDebiansPgbouncer: false };
+const release: Release = { commit: '760b59e1b0b48e1e9b5588ba1931915e3d4b1aca', keepsDebiansPgbouncer: false };
 
-describe('a rolling upgrade from the last release', () => rollingUpgrade(last, updateSetupTests));
+const patient = { timeoutMs: 600_000 };
+const builds = "select string_agg(build, ' ' order by build desc) from marks";
 
-function updateSetupTests({ cluster, switchOverUnderLoad }: Upgraded): void {
+/** What the release has left for a restore. */
+let saved: { kit: string; time: string; rows: string; backups: string };
+const listBackups = 'ls -d /mnt/shared/backups/backup/*/20*';
+
+describe('a rolling upgrade from the last release', () =>
+  rollingUpgrade(release, { before: backupTests, underLoad: updateTests, last: restoreTests }));
+
+function backupTests({ cluster }: Upgraded): void {
+  it('the release makes an encrypted backup and a recovery kit', async () => {
+    const run = (command: string): Promise<string> => cluster().check('pg01', command, patient);
+    await run('install -d -o postgres -g postgres /mnt/shared/backups');
+    await run(`${patiently} pgcm backup setup /mnt/shared/backups --encrypt`);
+    await run('pgcm backup now');
+    await sql(cluster(), 'app1', "create table marks as select 'old'::text as build");
+    saved = {
+      kit: await run('pgcm backup kit'),
+      time: await sql(cluster(), 'app1', 'select now()'),
+      rows: await sql(cluster(), 'app1', checksum),
+      backups: await run(listBackups),
+    };
+  });
+}
+
+function restoreTests({ cluster }: Upgraded): void {
+  it("the release's backup is restored to a time before the upgrade", async () => {
+    // A scope outlives its command, like a login session.
+    const restore = `systemd-run --scope pgcm restore --to '${saved.time}' --into /var/tmp/old`;
+    await cluster().check('pg02', restore, patient);
+    const psql = 'cd / && runuser -u postgres -- psql -XAt -h /var/tmp/old app';
+    const input = `${checksum}; ${builds}`;
+    assert.equal(await cluster().check('pg02', psql, { input }), `${saved.rows}\nold\n`);
+  });
+
+  it("when all hosts are gone, the release's kit and backup get the commits of both builds back", async () => {
+    for (const host of [...databaseHosts, 'app1']) await cluster().kill(host);
+    const host = 'new1' as ReadmeHost;
+    const run = (command: string): Promise<string> => cluster().check(host, command, patient);
+    await addEmptyHost(cluster(), host);
+    await run('apt-get install --yes ./pgcm.deb --with-source ./pgbouncer.deb');
+    assert.equal(await run(listBackups), saved.backups);
+    await cluster().check(host, 'cat >pgcm-kit.json', { input: saved.kit });
+    await run('pgcm init --from-backup pgcm-kit.json --force');
+    assert.equal(await sql(cluster(), host, `${checksum}; ${builds}`), `${saved.rows}\nold new`);
+    await run('pgcm backup now');
+  });
+}
+
+function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
   it('update-setup applies every new default, without a restart of a PgBouncer', async () => {
     for (const host of [...databaseHosts, 'app1'] as const) {
       await untilWell(cluster(), host);
@@ -25,5 +74,18 @@ function updateSetupTests({ cluster, switchOverUnderLoad }: Upgraded): void {
       assert.deepEqual(await bouncerPids(cluster(), host), pids);
     }
     await switchOverUnderLoad('pg02');
+  });
+
+  it('pgcm restart --pending works as the last step of the update, and for a new setting', async (t) => {
+    const pgcm = async (words: string): Promise<string> => {
+      await untilWell(cluster(), 'pg01');
+      return cluster().check('pg01', `${patiently} pgcm ${words}`, patient);
+    };
+    await sql(cluster(), 'app1', "insert into marks values ('new')");
+    t.diagnostic(await pgcm('restart --pending'));
+    await pgcm('config set max_locks_per_transaction=70');
+    t.diagnostic(await cluster().check('pg01', `${patiently} pgcm restart --pending`, patient));
+    const show = "cd / && runuser -u postgres -- psql -XAtc 'show max_locks_per_transaction'";
+    for (const host of databaseHosts) assert.equal(await cluster().check(host, show), '70\n', host);
   });
 }

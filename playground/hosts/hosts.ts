@@ -1,6 +1,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { PlaygroundError } from '../errors.js';
 import { run, runChecked, toolEnvironment, type RunResult } from '../exec.js';
 import type { DiskHealth, DiskName, Hardware } from '../hardware.js';
@@ -233,7 +234,24 @@ export class Hosts implements Hardware {
 
   /** Removes all hosts, with their processes, disks and network links. */
   async end(): Promise<void> {
-    await endWorld(this.paths);
+    const folder = process.env['PGCM_HOST_LOGS'];
+    try {
+      if (folder) await this.saveLogs(folder);
+    } finally {
+      await endWorld(this.paths);
+    }
+  }
+
+  /** Leaves out the hosts that do not answer. */
+  private async saveLogs(folder: string): Promise<void> {
+    await mkdir(folder, { recursive: true });
+    const command = 'journalctl --output short-iso-precise; tail --lines +1 /var/log/postgresql/*.log';
+    const save = async (host: string): Promise<void> => {
+      const { stdout } = await this.run(host, command, { timeoutMs: 20_000 });
+      if (stdout !== '')
+        await writeFile(join(folder, `${basename(this.paths.directory)}-${host}.log`), stdout);
+    };
+    await Promise.allSettled([...(await this.addresses()).keys()].map(save));
   }
 
   private disksOf(host: string): LosingDisks {

@@ -9,7 +9,7 @@ import type { TestFile, Wanted } from './selection.js';
 export type Planned = TestFile & Job & Keyed & { readonly lastPass: LastPass | undefined };
 
 /** These variables change where things are kept, or how results are judged, but no result. */
-const harmless = ['PGCM_ALLOW_SKIPPED', 'PGCM_PLAYGROUND_CACHE', 'PGCM_PLAYGROUND_DIR'];
+const harmless = ['PGCM_ALLOW_SKIPPED', 'PGCM_HOST_LOGS', 'PGCM_PLAYGROUND_CACHE', 'PGCM_PLAYGROUND_DIR'];
 
 export function plan(
   { shard, isGate, isDue }: Wanted,

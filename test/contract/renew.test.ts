@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { after, before, describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
 import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
+import { EtcdHostStore } from '../../src/adapters/etcd/stores/hosts/host-store.js';
 import { commonNameOf, expiryOf, publicKeyOf } from '../../src/setup/certificates/certificates.js';
 import { writeSecrets } from '../../src/setup/certificates/cluster-secrets.js';
 import { reading } from '../../src/setup/programs/etcd.js';
@@ -10,7 +11,7 @@ import { ownKey, signOwnCertificate } from '../../src/setup/certificates/identit
 import { ask } from '../../src/setup/join/join-client.js';
 import { appAnswer } from '../../src/setup/join/join-protocol.js';
 import { places } from '../../src/setup/places.js';
-import { renewCertificate, replaceExpired, type Renewal } from '../../src/setup/certificates/renew.js';
+import { renew, renewCertificate, replaceExpired, type Renewal } from '../../src/setup/certificates/renew.js';
 import { worldReadable } from '../../src/setup/system.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
@@ -115,5 +116,22 @@ describe('pgcm renew, with a real etcd and join service', () => {
       renewCertificate(await renewal(app)),
       /expired on \d{4}-.*pgcm leave.*pgcm remove app1,/,
     );
+  });
+
+  it('a removed host stops its etcd first, and keeps its timer if it then fails to leave', async (t) => {
+    await database.write(places.hostId, 'gone\n', worldReadable);
+    const removal = { kind: 'database', name: 'pg02', identity: 'gone', address: '' } as const;
+    await new EtcdHostStore(site.etcd, reading, new FakeLog()).remove(removal, forever);
+    const given = await renewal(database);
+    const enabled = new Set(['pgcm-etcd', 'pgcm-proxy', 'pgcm-renew.timer']);
+    t.mock.method(database, 'succeeds', async () => true);
+    t.mock.method(database, 'enable', async (unit: string) => void enabled.add(unit));
+    t.mock.method(database, 'run', async (_: string, args: readonly string[]) => {
+      if (args.includes('pgcm-upkeep')) throw new Error('Job for pgcm-upkeep.service canceled');
+      if (args[0] === 'disable') for (const unit of args) enabled.delete(unit);
+      return '';
+    });
+    await assert.rejects(renew(given), /canceled/);
+    assert.deepEqual([...enabled], ['pgcm-renew.timer']);
   });
 });

@@ -103,9 +103,15 @@ async function retire(given: Renewal): Promise<void> {
   const { system, say } = given;
   const [{ name }, { place }] = [await given.host(), await requireSecrets(system)];
   say(`${name} was removed from the cluster with pgcm remove, and leaves it now`);
-  for (const step of leaveSteps({ ...given, name }, place.dataDirectory, system)) {
-    say(step.what);
-    await step.run(say);
+  try {
+    for (const step of leaveSteps({ ...given, name }, place.dataDirectory, system)) {
+      say(step.what);
+      await step.run(say);
+    }
+  } catch (error) {
+    // An early step turns the timer off, and nobody watches this run.
+    if ((await system.read(places.secrets)) !== undefined) await system.enable('pgcm-renew.timer');
+    throw error;
   }
 }
 

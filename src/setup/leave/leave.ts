@@ -108,7 +108,11 @@ export function leaveSteps(given: LeaveOptions, data: string, system: System): r
     {
       what: 'check that the cluster works without this host',
       run: async () => {
-        if (await wasRemoved(given, system)) return;
+        if (await wasRemoved(given, system)) {
+          // Its etcd restarts every second, and each start cancels a stop of the units that it wants.
+          if (!isExternalEtcd) await killEtcd(system);
+          return;
+        }
         await requireOtherPrimary(
           given,
           "Move the primary first: pgcm failover. To give the database back to Debian's service, let all other database hosts leave first",

@@ -57,11 +57,12 @@ describe("a major upgrade of Debian 12's own server, while clients work", () => 
     assert.deepEqual(await files(), before);
   });
 
-  it('a data directory that is a mount point is refused', async () => {
+  // The mount stays for the upgrade below.
+  it('a data directory may be a mount point', async () => {
     const host = await targetOf(hosts, 'pg01');
     await run(host, `mount --bind ${DATA} ${DATA}`);
-    assert.match(await obstacles(), new RegExp(`${host}: its data directory is a mount point`));
-    await run(host, `umount --lazy ${DATA}`);
+    await untilWell(hosts, 'pg01');
+    assert.match(await run('pg01', `${UPGRADE} --dry-run`), /the rehearsal for PostgreSQL \d+ has passed/);
   });
 
   it('a pgBackRest that is too old for the new version is refused', async () => {

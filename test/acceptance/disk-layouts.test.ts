@@ -116,10 +116,9 @@ class Site {
     await this.succeeds(primary, 'backup', 'setup', '/mnt/backups', '--verify-every', '0');
     await this.succeeds(primary, 'backup', 'now');
     this.#layouts = await this.#layoutsNow();
-    assert.match(
-      (await this.pgcm('client01', 'status', '--verbose'))[1],
-      /^Limit +pg0\d: its data directory is a mount point/m,
-    );
+    const [, status] = await this.pgcm('client01', 'status', '--verbose');
+    assert.match(status, /^Backups /m);
+    assert.doesNotMatch(status, /^Limit .*mount point/m);
   }
 
   #layoutsNow(): Promise<string[]> {

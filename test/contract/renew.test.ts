@@ -124,12 +124,12 @@ describe('pgcm renew, with a real etcd and join service', () => {
     await new EtcdHostStore(site.etcd, reading, new FakeLog()).remove(removal, forever);
     const given = await renewal(database);
     const enabled = new Set(['pgcm-etcd', 'pgcm-proxy', 'pgcm-renew.timer']);
-    t.mock.method(database, 'succeeds', async () => true);
-    t.mock.method(database, 'enable', async (unit: string) => void enabled.add(unit));
-    t.mock.method(database, 'run', async (_: string, args: readonly string[]) => {
+    t.mock.method(database, 'succeeds', () => Promise.resolve(true));
+    t.mock.method(database, 'enable', (unit: string) => Promise.resolve(enabled.add(unit)));
+    t.mock.method(database, 'run', (_: string, args: readonly string[]) => {
       if (args.includes('pgcm-upkeep')) throw new Error('Job for pgcm-upkeep.service canceled');
       if (args[0] === 'disable') for (const unit of args) enabled.delete(unit);
-      return '';
+      return Promise.resolve('');
     });
     await assert.rejects(renew(given), /canceled/);
     assert.deepEqual([...enabled], ['pgcm-renew.timer']);

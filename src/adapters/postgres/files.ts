@@ -17,11 +17,27 @@ import { ifExists } from '../../util/files/if-exists.js';
 /** A disk writes this much either completely or not at all. */
 export const SECTOR_BYTES = 512;
 
+/** The last unfinished change of each file. */
+const changes = new Map<string, Promise<void>>();
+
+/** Runs this process's changes of a file one after the other, because they share the temporary file. */
+function inOrder(path: string, change: () => Promise<void>): Promise<void> {
+  const done = changes.get(path)?.then(change, change) ?? change();
+  changes.set(path, done);
+  return done.finally(() => {
+    if (changes.get(path) === done) changes.delete(path);
+  });
+}
+
 /**
  * Replaces the content of a file, or creates the file. By default, only the owner can read it. After a crash or a power
  * failure, the file has either the old or the new content.
  */
-export async function replaceDurably(path: string, content: string | Buffer, mode?: number): Promise<void> {
+export function replaceDurably(path: string, content: string | Buffer, mode?: number): Promise<void> {
+  return inOrder(path, () => replaceNow(path, content, mode));
+}
+
+async function replaceNow(path: string, content: string | Buffer, mode: number | undefined): Promise<void> {
   if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
     // The content is right, but may not be durable yet: an earlier process may have been killed between rename and
     // syncFolder. So sync the folder anyway. The sync is cheap if the folder has not changed.
@@ -73,9 +89,11 @@ export async function rewrite(file: string, content: Buffer): Promise<void> {
 }
 
 /** Removes a file if it exists. The file does not come back after a power failure. */
-export async function removeDurably(path: string): Promise<void> {
-  await removeFile(path);
-  await syncFolder(dirname(path));
+export function removeDurably(path: string): Promise<void> {
+  return inOrder(path, async () => {
+    await removeFile(path);
+    await syncFolder(dirname(path));
+  });
 }
 
 /** Creates a folder if it is missing. Only the owner can read the new folder. */

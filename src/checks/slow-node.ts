@@ -1,4 +1,5 @@
 import type { NodeApi } from '../domain/cluster/node-api.js';
+import { hasCode } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { DeadlinePassed, runWithDeadline, sleep, withEither } from '../util/time/deadline.js';
@@ -28,8 +29,18 @@ export async function askWhileUp<T>(
 ): Promise<T> {
   const once = (limit: Milliseconds, on: AbortSignal): Promise<T> =>
     runWithDeadline(endpoint, growsWith(limit, 'health-check-timeout'), on, (within) => ask(limit, within));
-  if (isUp === undefined || patience === 0) return once(timeout, signal);
-  const [end, over] = [monotonic() + timeout + patience, new AbortController()];
+  const askWithin = async (limit: Milliseconds, on: AbortSignal): Promise<T> => {
+    const end = monotonic() + limit;
+    const first = await once(limit, on);
+    const left = end - monotonic();
+    if (isPartial?.(first) !== true || left < timeout / 2) return first;
+    return once(left, on).catch((error: unknown) => {
+      if (on.aborted || !hasCode(error, 'timed-out')) throw error;
+      return first;
+    });
+  };
+  if (isUp === undefined || patience === 0) return askWithin(timeout, signal);
+  const over = new AbortController();
   // The probe fills the second half of each timeout. So a quick node needs none, and a dead one costs no extra time.
   const watch = async (): Promise<void> => {
     while ((await sleep(timeout / 2, over.signal)) === 'elapsed') {
@@ -39,11 +50,7 @@ export async function askWhileUp<T>(
   };
   const watching = watch();
   try {
-    return await withEither(signal, over.signal, async (on) => {
-      const first = await once(timeout + patience, on);
-      const left = end - monotonic();
-      return isPartial?.(first) === true && left >= timeout ? once(left, on) : first;
-    });
+    return await withEither(signal, over.signal, (on) => askWithin(timeout + patience, on));
   } finally {
     over.abort();
     await watching;

@@ -35,6 +35,17 @@ describe('a question to a node', () => {
     const question = { ...slow, ask: () => Promise.resolve((asked += 1)), isPartial: () => true };
     assert.equal(await askWhileUp(upFor(Infinity), question, never), 2);
   });
+
+  it('is also repeated within a limit that is not extended, if there is time', async () => {
+    const answerOf = (...durations: number[]) => {
+      let asked = 0;
+      const ask = (_: number, on: AbortSignal) => sleep(durations[asked++] ?? 0, on).then(() => asked);
+      return askWhileUp(upFor(0), { timeout: 20_000, patience: 0, ask, isPartial: () => true }, never);
+    };
+    assert.equal(await answerOf(2_000, 100), 2);
+    // The partial answer says more than a timeout.
+    assert.equal(await answerOf(2_000, 19_000), 1);
+  });
 });
 
 describe('health-check-timeout', () => {

@@ -1,4 +1,5 @@
 import { machineClock } from '../../bench/clock.js';
+import type { RunResult } from '../../playground/exec.js';
 import { Random } from './random.js';
 import type { Site } from './site.js';
 import { seconds } from './timeline.js';
@@ -7,6 +8,7 @@ import { seconds } from './timeline.js';
 const [earliestMs, latestMs] = [3_000, 6_000];
 const endMs = 180_000;
 const pollMs = 1_000;
+const configFile = ['--config-file', '/etc/pgcm/config.toml'];
 
 type Command = (standby: string, draw: number) => readonly string[];
 
@@ -17,9 +19,9 @@ const commands: readonly Command[] = [
   (_, draw) => ['config', 'set', `max_files_per_process=${500 + Math.floor(draw * 400)}`, '--restart'],
 ];
 
-/** Lets one operation of a native cluster run into each storm. It may end in any way, but it must end. */
+/** Lets an operation of a native cluster run into each storm. It may end in any way, but it must end. */
 export class Operations {
-  /** The number of operations that the cluster has accepted. */
+  /** The number of operations that a command has confirmed. A fault can kill a command before it does so. */
   accepted = 0;
   readonly #random: Random;
   #deck: Command[] = [];
@@ -32,6 +34,19 @@ export class Operations {
     this.#random = new Random(seed + 1);
   }
 
+  /**
+   * Call this shortly before the first storm. Faults can defeat every request of a short run, so the healthy cluster
+   * gets one operation that begins in that storm.
+   */
+  async schedule(): Promise<void> {
+    const [node = ''] = await this.site.nodes();
+    const words = ['restart', '--at', '+10s'];
+    const result = await this.site.cluster.playground.exec(node, ['pgcm', ...words, ...configFile], {
+      timeoutMs: endMs,
+    });
+    this.#note(node, words, result);
+  }
+
   /** Call this right before a storm. The command is killed soon, and the cluster goes on without it. */
   async request(): Promise<void> {
     if (this.#deck.length === 0) this.#deck = this.#random.shuffled(commands);
@@ -39,7 +54,10 @@ export class Operations {
     await this.site.wait(this.#random.between(earliestMs, latestMs));
     const node = (await this.site.standby(draw)) ?? '';
     const words = command?.(node, draw) ?? [];
-    const { status, stdout, stderr } = await this.#pgcm(node, ...words);
+    this.#note(node, words, await this.#pgcm(node, ...words));
+  }
+
+  #note(node: string, words: readonly string[], { status, stdout, stderr }: RunResult): void {
     if (status === 0 || stderr.includes('The operation goes on')) this.accepted += 1;
     this.say(
       `administrator on ${node}: pgcm ${words.join(' ')}: ${(stdout + stderr).trim().replaceAll('\n', ' ')}`,
@@ -62,14 +80,6 @@ export class Operations {
   }
 
   #pgcm(node: string, ...words: string[]): ReturnType<Site['attempt']> {
-    return this.site.attempt(
-      node,
-      'timeout',
-      '6',
-      'pgcm',
-      ...words,
-      '--config-file',
-      '/etc/pgcm/config.toml',
-    );
+    return this.site.attempt(node, 'timeout', '6', 'pgcm', ...words, ...configFile);
   }
 }

@@ -125,6 +125,7 @@ class TortureRun {
     const first = await this.#recover();
     if (first.length > 0) return first;
     await this.#administrator.begin();
+    await this.#operations?.schedule();
     while (this.#shouldContinue()) {
       const storm = schedule.next();
       const found = await this.#runStorm(storm, mistakes.next());

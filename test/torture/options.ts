@@ -17,7 +17,7 @@ same time (docs/developers/testing.md). The test also makes an administrator's m
 from the WAL archive. A failed check is called a violation.
 
 Options
-  --minutes N    cause faults for N minutes (default: 10); on a slow machine, the run may take twice as long
+  --minutes N    cause faults for N minutes (default: 10); on a slow machine, up to three times as long
   --seed N       seed that decides which faults happen; reuse the seed of an earlier run to replay its faults;
                  the default is random
   --cluster KIND cluster manager: pacemaker (default) or native; native has no fencing

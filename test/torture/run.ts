@@ -46,7 +46,7 @@ export interface TortureResult {
 }
 
 /** On a slow machine, the test may extend the requested duration by up to this factor. */
-const maxExtension = 2;
+const maxExtension = 3;
 
 /**
  * Runs a series of storms (bursts of faults), and checks the cluster after each one. Stops when the time is up or a
@@ -146,7 +146,7 @@ class TortureRun {
     return violation === undefined ? this.#recover() : [violation, ...(await this.#checkAnyway())];
   }
 
-  /** If a slow machine has produced too few faults, the run is extended to at most twice the requested time. */
+  /** If a slow machine has produced too few faults, the run is extended. */
   #shouldContinue(): boolean {
     const minutes = (machineClock() - this.#start) / minuteMs;
     if (minutes < this.options.minutes) return true;

@@ -65,6 +65,20 @@ describe("PgBouncer's console", () => {
     await bouncer.reload(soon());
   });
 
+  for (const [name, begin] of Object.entries({
+    pause: () => bouncer.pause('all', soon()),
+    hold: () => bouncer.hold('all', soon()),
+    holdAtOnce: () => bouncer.holdAtOnce(soon()),
+  })) {
+    it(`a RESUME that is still on its way does not end a later ${name}`, async () => {
+      await bouncer.pause('all', soon());
+      // The RESUME waits behind these questions, and a PAUSE has a connection of its own.
+      const questions = Array.from({ length: 200 }, () => bouncer.pools(soon()));
+      await Promise.all([...questions, bouncer.resume(soon()), begin()]);
+      assert.equal(await bouncer.resume(soon()), 'resumed');
+    });
+  }
+
   const slowServers = async (): Promise<number> =>
     (await server.console('SHOW SERVERS')).filter((row) => row['database'] === 'slow').length;
 

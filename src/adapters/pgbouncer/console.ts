@@ -66,8 +66,8 @@ export class PgBouncer implements Bouncer {
   readonly #gate: LoginGate | undefined;
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
-  /** Resolves when a failed PAUSE has been undone. */
-  #undoing: Promise<unknown> = Promise.resolve();
+  /** Resolves when no RESUME is on its way. Each PAUSE waits for that, because a late RESUME would end it. */
+  #resuming: Promise<unknown> = Promise.resolve();
 
   constructor(options: ConsoleOptions) {
     this.#options = options;
@@ -95,9 +95,7 @@ export class PgBouncer implements Bouncer {
   }
 
   async pause(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    // Wait until an earlier, failed PAUSE has been undone. Otherwise the RESUME for that earlier PAUSE could also end
-    // this new pause.
-    await this.#undoing;
+    await this.#resuming;
     this.#paused = scope;
     const commands = pauseCommands(scope);
     const progress = { sent: false, answered: false };
@@ -112,9 +110,7 @@ export class PgBouncer implements Bouncer {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
       const isRefused = commands.length === 1 && !progress.answered && hasCode(error, 'refused');
       if (!progress.sent || isRefused) throw error;
-      const undoing = this.#undo(error);
-      this.#undoing = undoing;
-      throw await undoing;
+      throw await this.#undo(error);
     }
   }
 
@@ -149,7 +145,7 @@ export class PgBouncer implements Bouncer {
   }
 
   async hold(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    await this.#undoing;
+    await this.#resuming;
     this.#paused = scope;
     await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
       this.#pauseWithoutWaiting(command, on),
@@ -188,13 +184,17 @@ export class PgBouncer implements Bouncer {
 
   /** See `PgBouncerConnections.pauseAtOnce`. */
   async holdAtOnce(signal: AbortSignal): Promise<void> {
+    await this.#resuming;
     this.#paused = 'all';
     await this.connections.pauseAtOnce(signal);
     this.#gate?.prepare();
   }
 
   resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
-    return this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
+    const resuming =
+      this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
+    this.#resuming = Promise.allSettled([this.#resuming, resuming]).then(() => undefined);
+    return resuming;
   }
 
   async #resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {

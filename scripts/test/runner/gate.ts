@@ -13,7 +13,7 @@ const fixed = oneOf(
 );
 
 /** The sum of the durations of the files that take their turn in one run. */
-const turnsMs = 25 * 60_000;
+const turnsMs = 20 * 60_000;
 
 /** For a file that has never passed. */
 const unknownMs = 5 * 60_000;

@@ -57,6 +57,7 @@ const importedNames = /\b(?:from|import)[ (]'([^']+)'/g;
 
 const exportedTypes = /^export (?:interface|type|(?:abstract )?class) (\w+)/gm;
 const MOST_FILES = 23;
+const PERMITS = 'src/domain/permits/';
 
 const problems = [];
 const importsOf = new Map();
@@ -73,6 +74,9 @@ for (const path of filesBelow(inRepository('src'))) {
     const problem = problemWith(folder, name);
     if (problem !== undefined) problems.push(`${file} imports ${name}, but ${problem}`);
   }
+  const makesPermit = imports.includes(`${PERMITS}grant.js`) || /\bas \w*Permit\b/.test(text);
+  if (makesPermit && !file.startsWith(PERMITS))
+    problems.push(`${file} makes a permit to destroy data, but only the rules in ${PERMITS} may.`);
   for (const [, name] of text.matchAll(exportedTypes)) {
     if (declarers.has(name))
       problems.push(`${file} exports the type ${name}, and so does ${declarers.get(name)}.`);

@@ -8,6 +8,7 @@ export const core = new RegExp(
     'member/(decide/.*|parts/deciding|act/(control-loop|promotion|handover|leave-record))',
     'member/replication/(?!replication-log).*',
     'domain/replication/(entitlement.*|synchronous-names)',
+    'domain/permits/.*',
     'operations/switchover/steps/.*',
     'proxy/holding/.*',
     'adapters/pgbouncer/pausing/(active-pauses|destination|pause-.*)',

@@ -1,6 +1,7 @@
 import type { Located } from './cluster/topology.js';
 import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
+import type { ReplacePermit } from './permits/member-data.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
@@ -172,6 +173,7 @@ export interface Server {
     from: Upstream,
     onProgress: (progress: CopyProgress) => void,
     signal: AbortSignal,
+    permit: ReplacePermit,
     discards?: boolean,
   ): Promise<void>;
 
@@ -214,7 +216,7 @@ export interface Server {
    * be stopped.
    * @throws PgcmError `refused` if only a copy can repair the data
    */
-  rewind(from: Upstream, signal: AbortSignal): Promise<void>;
+  rewind(from: Upstream, signal: AbortSignal, permit: ReplacePermit): Promise<void>;
 
   /**
    * Starts PostgreSQL as a standby, even if it was a primary before. Waits up to a few seconds for PostgreSQL to accept

@@ -9,6 +9,7 @@ import { ArchivingMembers, backlogOf, readyOn, shows, walPath } from './archivin
 import { Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment, type WalArchive } from './wal-archive.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -45,8 +46,8 @@ describe('the WAL files that a primary has not archived', () => {
       await one.member.ask('INSERT INTO t VALUES (-1)');
       await one.server.stop('immediate', never);
       const last = await fillSegment(two.member);
-      if (repair === 'rewind') await one.server.rewind(two.member.upstream, never);
-      else await one.server.copy(two.member.upstream, () => undefined, never);
+      if (repair === 'rewind') await one.server.rewind(two.member.upstream, never, mayReplace);
+      else await one.server.copy(two.member.upstream, () => undefined, never, mayReplace);
       await one.server.start(two.member.upstream, never);
       await eventually(async () => (await backlogOf(one)).error !== undefined);
       const backlog = await backlogOf(one);
@@ -90,7 +91,9 @@ describe('the WAL files that a primary has not archived', () => {
     await cluster.promote(two, 3);
     const obstacle = join(spoolRoot(one.member.options), String(await systemOf(two)), 'incoming');
     mkdirSync(obstacle, { recursive: true });
-    await assert.rejects(one.server.rewind(two.member.upstream, never), (e) => hasCode(e, 'unavailable'));
+    await assert.rejects(one.server.rewind(two.member.upstream, never, mayReplace), (e) =>
+      hasCode(e, 'unavailable'),
+    );
     await one.server.start(two.member.upstream, never);
     assert.equal(await one.member.ask('SHOW wal_keep_size'), '1TB');
     assert.equal(readyOn(one).length, 2);

@@ -10,6 +10,7 @@ import { ArchivingMembers, walPath } from './archiving-members.js';
 import { disconnect, Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment } from './wal-archive.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -97,7 +98,7 @@ describe('the WAL that the primary has removed', () => {
     await removeWal(two);
     // The control file is still before the fork.
     assert.equal(await one.server.fetchWal(two.member.upstream, never), 'none');
-    await one.server.rewind(two.member.upstream, never);
+    await one.server.rewind(two.member.upstream, never, mayReplace);
     await one.server.start(two.member.upstream, never);
     await one.server.fetchWal(two.member.upstream, never);
     await streams(one.member, two.member);

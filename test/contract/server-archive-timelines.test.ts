@@ -8,6 +8,7 @@ import { ArchivingMembers, backlogOf, shows } from './archiving-members.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { fillSegment, type WalArchive } from './wal-archive.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -68,7 +69,7 @@ describe('timelines and the WAL archive', () => {
     // The history file, a placeholder, the .partial file and a segment.
     await eventually(async () => (await backlogOf(two)).files === 4);
     await two.server.stop('fast', never);
-    await two.server.rewind(one.member.upstream, never);
+    await two.server.rewind(one.member.upstream, never, mayReplace);
     await two.server.start(one.member.upstream, never);
     await cluster.isIdle(two);
     assert.deepEqual(archive.names(), before);

@@ -10,6 +10,7 @@ import { unfinishedWork } from '../../src/adapters/postgres/data/state-files.js'
 import type { Member } from './server-member.js';
 import { diverge, disconnect, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -77,7 +78,7 @@ describe('whether a standby can stream from the primary', () => {
     await startAsStandbyOf(next, old);
     differs(await compare(old.options, next.upstream, never), /timeline 3 is not the same here as on pg02/);
     await old.end('SIGINT');
-    await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
+    await assert.rejects(rewind(old.options, next.upstream, never, mayReplace), (e) => hasCode(e, 'refused'));
     assert.equal(
       await unfinishedWork(old.options),
       'refused rewind',
@@ -97,6 +98,6 @@ describe('whether a standby can stream from the primary', () => {
     await next.start();
     differs(await compare(next.options, old.upstream, never), /pg01 has removed the WAL that follows/);
     await next.end('SIGINT');
-    await assert.rejects(rewind(next.options, old.upstream, never), (e) => hasCode(e, 'refused'));
+    await assert.rejects(rewind(next.options, old.upstream, never, mayReplace), (e) => hasCode(e, 'refused'));
   });
 });

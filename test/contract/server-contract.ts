@@ -11,6 +11,7 @@ import type { OldPrimary, Server, Upstream } from '../../src/domain/server.js';
 import { barrierAround, listOf } from '../../src/domain/replication/synchronous-names.js';
 import { prove, releaseWaitingCommits } from '../../src/member/replication/proof.js';
 import { eventually, stays } from '../support/eventually.js';
+import { mayReplace } from '../support/permits.js';
 
 const never = new AbortController().signal;
 
@@ -120,7 +121,7 @@ export function serverContract(add: AddServer): void {
     await start(second, first.upstream);
     await eventually(async () => (await second.server.compare(first.upstream, never)).kind === 'differs');
     await second.server.stop('fast', never);
-    await second.server.rewind(first.upstream, never);
+    await second.server.rewind(first.upstream, never, mayReplace);
     await start(second, first.upstream);
     await streams(second, first, 7);
   });

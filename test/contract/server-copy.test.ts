@@ -23,6 +23,7 @@ import { eventually } from '../support/eventually.js';
 import { BINARIES } from './binaries.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -45,7 +46,7 @@ describe('copying the data of the primary', () => {
   afterEach(() => member.remove());
 
   const copyData = (signal = never, onProgress: (progress: CopyProgress) => void = () => undefined) =>
-    copy(member.options, primary.upstream, onProgress, signal);
+    copy(member.options, primary.upstream, onProgress, signal, mayReplace);
 
   /** Returns the member's options, with pg_basebackup replaced by the given shell script. */
   const withBackupProgram = (script: string): Member['options'] => {
@@ -108,7 +109,13 @@ describe('copying the data of the primary', () => {
     await set('500');
     const options = withBackupProgram(`exec ${join(BINARIES, 'pg_basebackup')} --max-rate=10M "$@"`);
     const standbyConninfo = `${options.standbyConninfo} options='-c work_mem=5MB'`;
-    const copying = copy({ ...options, standbyConninfo }, primary.upstream, () => undefined, never);
+    const copying = copy(
+      { ...options, standbyConninfo },
+      primary.upstream,
+      () => undefined,
+      never,
+      mayReplace,
+    );
     const streams = `SELECT count(*) > 0 FROM pg_stat_replication WHERE application_name = 'pgcm copy' AND state = 'streaming'`;
     await eventually(async () => (await primary.ask(streams)) === true);
     const [group = assert.fail('the copy has ended')] = childrenNamed('pg_basebackup');
@@ -123,7 +130,7 @@ describe('copying the data of the primary', () => {
     const kill = (): void => {
       for (const pid of childrenNamed('pg_basebackup')) process.kill(pid, 'SIGKILL');
     };
-    const killed = copy(withBackupProgram(isSlow), primary.upstream, kill, never);
+    const killed = copy(withBackupProgram(isSlow), primary.upstream, kill, never, mayReplace);
     await assert.rejects(killed, (e) => hasCode(e, 'unavailable'));
     assert.deepEqual(
       readdirSync(member.folder).filter((name) => name.startsWith('data')),
@@ -186,7 +193,7 @@ describe('copying the data of the primary', () => {
     await copyData();
     const reportsSize = 'echo "0/1099511627776 kB (0%), 0/1 tablespace" >&2; sleep 60';
     await assert.rejects(
-      copy(withBackupProgram(reportsSize), primary.upstream, () => undefined, never),
+      copy(withBackupProgram(reportsSize), primary.upstream, () => undefined, never, mayReplace),
       (e) =>
         hasCode(e, 'refused') &&
         /on pg02 has only [\d.]+ GB free, but the copy of pg01 needs 1024 TB/.test(e.message),

@@ -9,6 +9,7 @@ import { eventually } from '../support/eventually.js';
 import { BINARIES, wrapPostgres } from './binaries.js';
 import { copyData } from './postgres-data.js';
 import { Member } from './server-member.js';
+import { mayReplace } from '../support/permits.js';
 
 const never = new AbortController().signal;
 
@@ -71,7 +72,7 @@ export class Members {
       member.configure(`port = ${member.upstream.port}\nunix_socket_directories = '${member.folder}'`);
       member.configure('shared_buffers = 16MB');
     } else {
-      await copy(member.options, source.upstream, () => undefined, never);
+      await copy(member.options, source.upstream, () => undefined, never, mayReplace);
     }
     return member;
   }

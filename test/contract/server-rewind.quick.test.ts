@@ -13,6 +13,7 @@ import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { diverge, hasStreamingStandby, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -39,7 +40,7 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
       await startAsStandbyOf(next, old);
       assert.equal((await compare(old.options, next.upstream, never)).kind, 'differs');
       await old.end(signal);
-      await rewind(old.options, next.upstream, never);
+      await rewind(old.options, next.upstream, never, mayReplace);
       assert.equal(await unfinishedWork(old.options), undefined);
       await old.start();
       await hasStreamingStandby(next);
@@ -60,11 +61,11 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     const script = `#!/bin/sh\nexec ${real}/pg_rewind "$1" "$2" "$3" "$4 dbname=missing" "$5" "$6"\n`;
     writeFileSync(join(binDir, 'pg_rewind'), script, { mode: 0o755 });
     await assert.rejects(
-      rewind({ ...old.options, binDir }, next.upstream, never),
+      rewind({ ...old.options, binDir }, next.upstream, never, mayReplace),
       /pg_rewind could not log in/,
     );
     assert.equal(await unfinishedWork(old.options), undefined);
-    await rewind(old.options, next.upstream, never);
+    await rewind(old.options, next.upstream, never, mayReplace);
   });
 
   it('pg_rewind is not run where it would delete other files, and the copy keeps them and the links of the site', async () => {
@@ -74,31 +75,34 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
     mkdirSync(join(wal, 'dumps'));
     writeFileSync(join(wal, 'dumps', 'shop.sql'), '');
     symlinkSync(join(wal, 'dumps'), join(data, 'log'));
-    await assert.rejects(rewind(old.options, next.upstream, never), /it would delete \S+wal\/dumps/);
-    await copy(old.options, next.upstream, () => undefined, never);
+    await assert.rejects(
+      rewind(old.options, next.upstream, never, mayReplace),
+      /it would delete \S+wal\/dumps/,
+    );
+    await copy(old.options, next.upstream, () => undefined, never, mayReplace);
     assert.ok(existsSync(join(data, 'log', 'shop.sql')));
   });
 
   it('after a rewind or a base backup, PostgreSQL still uses config files outside the data directory', async () => {
     old.moveConfiguration();
-    await rewind(old.options, next.upstream, never);
+    await rewind(old.options, next.upstream, never, mayReplace);
     await old.start();
     await hasStreamingStandby(next);
     await old.end('SIGQUIT');
-    await copy(old.options, next.upstream, () => undefined, never);
+    await copy(old.options, next.upstream, () => undefined, never, mayReplace);
     await old.start();
     await hasStreamingStandby(next);
   });
 
   it('an interrupted rewind leaves no process running, and a new base backup repairs the member', async () => {
     const stop = new AbortController();
-    const running = rewind(old.options, next.upstream, stop.signal);
+    const running = rewind(old.options, next.upstream, stop.signal, mayReplace);
     await eventually(() => isChanged(old), { every: 0 });
     stop.abort();
     await assert.rejects(running, (e) => hasCode(e, 'aborted'));
     assert.deepEqual(await findProcesses(old.options.dataDirectory), []);
     assert.equal(await unfinishedWork(old.options), 'rewind');
-    await copy(old.options, next.upstream, () => undefined, never);
+    await copy(old.options, next.upstream, () => undefined, never, mayReplace);
     assert.equal(await unfinishedWork(old.options), undefined);
     await old.start();
     await hasStreamingStandby(next);
@@ -128,14 +132,14 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 
   it('a rewind fails if the new primary has removed WAL that the rewound server would have to replay', async () => {
     await removeOldWal();
-    await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'refused'));
+    await assert.rejects(rewind(old.options, next.upstream, never, mayReplace), (e) => hasCode(e, 'refused'));
     assert.equal(await unfinishedWork(old.options), 'rewind');
   });
 
   it('if the new primary has removed WAL, but the archive still has it, the rewind succeeds', async () => {
     const archive = await removeOldWal();
     old.configure(`restore_command = 'cp ${archive}/%f %p'`);
-    await rewind(old.options, next.upstream, never);
+    await rewind(old.options, next.upstream, never, mayReplace);
     await old.start();
     await hasStreamingStandby(next);
     await old.catchesUpWith(next);
@@ -143,7 +147,9 @@ describe('rewinding a crashed primary, whose last WAL never reached the new prim
 
   it('if the new primary does not answer, the rewind fails, and the data of the old primary stays usable', async () => {
     await next.end('SIGQUIT');
-    await assert.rejects(rewind(old.options, next.upstream, never), (e) => hasCode(e, 'unavailable'));
+    await assert.rejects(rewind(old.options, next.upstream, never, mayReplace), (e) =>
+      hasCode(e, 'unavailable'),
+    );
     assert.equal(await unfinishedWork(old.options), undefined);
   });
 });

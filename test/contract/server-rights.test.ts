@@ -15,6 +15,7 @@ import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { diverge, Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -108,7 +109,7 @@ describe('an ordinary role that owns the database postgres', () => {
     await standby.catchesUpWith(primary);
     await diverge(primary, standby);
     await asApp(standby, ...alterDatabase(...OWNER_SETTINGS));
-    await rewind(primary.options, standby.upstream, never);
+    await rewind(primary.options, standby.upstream, never, mayReplace);
     assert.match(readFileSync(join(primary.options.dataDirectory, 'backup_label'), 'utf8'), /pg_rewind/);
   });
 

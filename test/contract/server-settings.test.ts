@@ -19,6 +19,7 @@ import { eventually } from '../support/eventually.js';
 import type { Member } from './server-member.js';
 import { Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { mayReplace } from '../support/permits.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -219,7 +220,7 @@ describe('settings that an administrator may leave, change or mistype', () => {
     await standby.member.ask("ALTER SYSTEM SET work_mem = '7MB'");
     await primary.member.ask("ALTER SYSTEM SET temp_buffers = '9MB'");
     await standby.server.stop('fast', never);
-    await standby.server.copy(primary.member.upstream, () => undefined, never);
+    await standby.server.copy(primary.member.upstream, () => undefined, never, mayReplace);
     await startStandby();
     assert.equal(await standby.member.ask('SHOW work_mem'), '7MB');
     assert.equal(await standby.member.ask('SHOW temp_buffers'), '8MB');

@@ -122,7 +122,7 @@ function member(options: object = {}) {
       sleep(60_000, signal).then(call('slots ended')),
   };
   const data = {
-    fill: (...[, , , old]: unknown[]) =>
+    fill: (...[, , , , old]: unknown[]) =>
       step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => true),
     keepIfOlder: () => step('keep old data').then(() => world.hasOldData),
   };

@@ -78,7 +78,11 @@ describe('a copy', () => {
   });
 
   it('waits for a silent primary only until another member has replaced it', async () => {
-    const shared = { trusted: { primary: 'pg01' }, upstream: () => ({}), see: () => undefined };
+    const shared = {
+      trusted: { primary: 'pg01', entitled: new Map() },
+      upstream: () => ({}),
+      see: () => undefined,
+    };
     const server: Pick<Server, 'copy'> = { copy: (_from, _onProgress, signal) => hang(signal) };
     const store = {
       read: () => Promise.resolve({ kind: 'record', record: { entitled: new Map() } }),

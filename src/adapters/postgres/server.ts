@@ -64,6 +64,7 @@ import { ProgramWatch } from './process/program-watch.js';
 import { watchWork } from './process/work-watch.js';
 import { labelledStart } from './wal/needed-wal.js';
 import { patient } from './data/patience.js';
+import type { ReplacePermit } from '../../domain/permits/member-data.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
@@ -166,9 +167,10 @@ export class PostgresServer implements Server {
     from: Upstream,
     onProgress: (progress: CopyProgress) => void,
     signal: AbortSignal,
+    permit: ReplacePermit,
     discards = false,
   ): Promise<void> {
-    await this.replacing(() => copy(this.#options, from, onProgress, signal, discards), signal);
+    await this.replacing(() => copy(this.#options, from, onProgress, signal, permit, discards), signal);
   }
 
   async replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
@@ -232,9 +234,9 @@ export class PostgresServer implements Server {
     return work({ query: (sql) => this.#checking.query(sql, signal) }, state.isGuarded);
   }
 
-  async rewind(from: Upstream, signal: AbortSignal): Promise<void> {
+  async rewind(from: Upstream, signal: AbortSignal, permit: ReplacePermit): Promise<void> {
     await this.#endOrphans(signal);
-    await this.archive.during(() => rewind(this.#options, from, signal));
+    await this.archive.during(() => rewind(this.#options, from, signal, permit));
   }
 
   async keepSlots(

@@ -17,6 +17,7 @@ import { leaveRecord } from './leave-record.js';
 import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
 import { withEither } from '../../util/time/deadline.js';
+import { mayReplaceData, type ReplacePermit } from '../../domain/permits/member-data.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -57,14 +58,36 @@ export class DataRepair {
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     await this.#leaveRecord(signal);
+    const permit = await this.#permit(primary, false, signal);
     const old = local.state === 'empty' ? 'keep' : 'unusable';
     const isIntact = old === 'unusable' && this.#options.observer.hasOwnChanges;
-    if (isIntact || !(await this.#fromBackup(primary, local, old, signal)))
-      await this.#copy(primary, local, signal);
+    if (isIntact || !(await this.#fromBackup(permit, primary, local, old, signal)))
+      await this.#copy(permit, primary, local, signal);
+  }
+
+  /**
+   * Call this once the member has left the record, and PostgreSQL has stopped.
+   * @throws PgcmError `conflict` if the data must stay
+   */
+  async #permit(source: string, isOrdered: boolean, signal: AbortSignal): Promise<ReplacePermit> {
+    const { member, shared } = this.#options;
+    signal.throwIfAborted();
+    const permit = mayReplaceData({ member, source, record: shared.trusted, isOrdered });
+    if (typeof permit !== 'string') return Promise.resolve(permit);
+    throw new PgcmError(
+      'conflict',
+      `the data of ${member} must not be replaced, because ${permit}. See: pgcm status`,
+    );
   }
 
   /** @returns false if there is no suitable backup, or its restore has failed */
-  async #fromBackup(primary: string, local: LocalView, old: OldData, signal: AbortSignal): Promise<boolean> {
+  async #fromBackup(
+    permit: ReplacePermit,
+    primary: string,
+    local: LocalView,
+    old: OldData,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     const { member, shared, backups, server, orders, chronicle, onReport, onTurn, log } = this.#options;
     const known = shared.coordination;
     const policy = known?.spec?.backup;
@@ -80,7 +103,10 @@ export class DataRepair {
       await tool.configure(policy, signal);
       const isFilled = await withHeartbeat(
         onTurn,
-        server.replacing(() => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, old), signal),
+        server.replacing(
+          () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old),
+          signal,
+        ),
       );
       if (!isFilled) return false;
     } catch (error) {
@@ -92,7 +118,11 @@ export class DataRepair {
       );
       return false;
     }
-    chronicle?.note('repair', `${member} has got its data from the newest backup`, monotonic() - began);
+    chronicle?.note(
+      'repair',
+      `${member} has got its data from the newest backup${because(permit, local)}`,
+      monotonic() - began,
+    );
     return true;
   }
 
@@ -117,13 +147,14 @@ export class DataRepair {
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
       await server.stop('fast', signal);
+      const permit = await this.#permit(primary, true, on);
       await this.#keepsOldData(signal);
       const stopped = { ...local, state: 'stopped', streams: false } as const;
       if (
         orders?.wantsBackup !== true ||
-        !(await this.#fromBackup(primary, stopped, discards ? 'discard' : 'keep', on))
+        !(await this.#fromBackup(permit, primary, stopped, discards ? 'discard' : 'keep', on))
       )
-        await this.#copy(primary, stopped, on, discards);
+        await this.#copy(permit, primary, stopped, on, discards);
       this.#noRoom = undefined;
     };
     // After any other error, such as the loss of the primary, the copy begins again.
@@ -150,16 +181,17 @@ export class DataRepair {
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
+    const permit = await this.#permit(primary, false, signal);
     const isKept = await this.#keepsOldData(signal);
     if (
       !isKept &&
       lacksWalAfter !== undefined &&
-      (await this.#fromBackup(primary, local, lacksWalAfter, signal))
+      (await this.#fromBackup(permit, primary, local, lacksWalAfter, signal))
     )
       return;
-    if (isKept || needsCopy || !allowed.rewind) return this.#copy(primary, local, signal);
+    if (isKept || needsCopy || !allowed.rewind) return this.#copy(permit, primary, local, signal);
     try {
-      await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on));
+      await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));
       log.info(
         events.nativeRepaired,
         { primary, why },
@@ -167,18 +199,24 @@ export class DataRepair {
       );
       this.#options.chronicle?.note(
         'repair',
-        `pg_rewind has repaired ${this.#options.member}: ${why}`,
+        `pg_rewind has repaired ${this.#options.member}: ${why}${because(permit, local)}`,
         monotonic() - began,
       );
     } catch (error) {
       if (!hasCode(error, 'refused') || !allowed.copy) throw error;
       const text = `pg_rewind has failed. So pgcm copies all data of ${primary}`;
       log.warn(events.nativeRepaired, { primary, error: describeError(error) }, text);
-      await this.#copy(primary, local, signal);
+      await this.#copy(permit, primary, local, signal);
     }
   }
 
-  async #copy(primary: string, local: LocalView, signal: AbortSignal, discards = false): Promise<void> {
+  async #copy(
+    permit: ReplacePermit,
+    primary: string,
+    local: LocalView,
+    signal: AbortSignal,
+    discards = false,
+  ): Promise<void> {
     const { member, server, shared, orders, chronicle, onReport, log } = this.#options;
     const began = monotonic();
     if (!this.#isRetry()) log.info(events.nativeCopy, { primary }, `copying the data of ${primary}`);
@@ -189,7 +227,7 @@ export class DataRepair {
     };
     try {
       await this.#transfer(signal, (on) =>
-        server.copy(upstreamOf(shared, primary), onProgress, on, discards),
+        server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards),
       );
     } catch (cause) {
       if (!(cause instanceof NoRoom) || discards || orders === undefined) throw cause;
@@ -202,7 +240,11 @@ export class DataRepair {
       throw error;
     }
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
-    chronicle?.note('repair', `${member} has copied the data of ${primary}`, monotonic() - began);
+    chronicle?.note(
+      'repair',
+      `${member} has copied the data of ${primary}${because(permit, local)}`,
+      monotonic() - began,
+    );
   }
 
   /** A copy or a rewind sits out a silent primary, but not one that the cluster has replaced. */
@@ -227,6 +269,11 @@ export class DataRepair {
     const { store, member, shared } = this.#options;
     return leaveRecord(store, member, (reading: EntitlementReading) => shared.see(reading), signal);
   }
+}
+
+/** The end of an entry in the history. */
+function because({ reason }: ReplacePermit, { state }: LocalView): string {
+  return state === 'empty' ? '' : `. Its old data could go, because ${reason}`;
 }
 
 /** @throws PgcmError `unavailable` if the member is not in the member list in etcd */

@@ -34,6 +34,7 @@ import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { patient } from '../../adapters/postgres/data/patience.js';
+import type { ReplacePermit } from '../../domain/permits/member-data.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 const TIMELINES_AHEAD = 16;
@@ -83,6 +84,7 @@ export class MemberData {
     from: Upstream,
     onProgress: OnProgress,
     signal: AbortSignal,
+    permit: ReplacePermit,
     old: OldData = 'keep',
   ): Promise<boolean> {
     const options = this.#options;
@@ -106,7 +108,7 @@ export class MemberData {
           `PostgreSQL on ${options.member} rejects the configuration of the restored data`,
         );
     };
-    await replaceData(options, 'copy', build, signal, { discards: old === 'discard' });
+    await replaceData(options, permit, build, signal, { discards: old === 'discard' });
     return true;
   }
 

@@ -28,6 +28,7 @@ import { unfinishedWork } from './state-files.js';
 import { forTransfer } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
+import type { ReplacePermit } from '../../../domain/permits/member-data.js';
 
 /** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
 const ROOM_FOR_WAL = 1024 ** 3;
@@ -47,12 +48,13 @@ export async function copy(
   from: Upstream,
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
+  permit: ReplacePermit,
   discards = false,
 ): Promise<void> {
   await saveOldData(options, from, signal);
   await replaceData(
     options,
-    'copy',
+    permit,
     async (folder, makeRoom) => {
       const room = new Room(`the copy of ${from.name}`, options.member, FOR_HOST);
       const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };

@@ -11,7 +11,8 @@ import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, killProcesses } from '../process/processes.js';
 import { dropOldData, dropOrphanedParts } from './old-data.js';
-import { markUnfinished, unfinishedWork, type UnfinishedWork } from './state-files.js';
+import { markUnfinished, unfinishedWork } from './state-files.js';
+import type { ReplacePermit } from '../../../domain/permits/member-data.js';
 
 /** How long to wait for killed processes to exit. */
 const KILL_LIMIT: Milliseconds = 10_000;
@@ -38,7 +39,7 @@ export interface DataReplacement {
  */
 export async function replaceData(
   options: ServerOptions,
-  what: UnfinishedWork,
+  what: ReplacePermit | 'create',
   fill: Fill,
   signal: AbortSignal,
   { discards = false, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
@@ -78,7 +79,7 @@ export async function removeLeftData(options: ServerOptions): Promise<void> {
   await dropRetired(options, await sideFolder(options, 'old'));
 }
 
-async function requireUsable(options: ServerOptions, what: UnfinishedWork): Promise<void> {
+async function requireUsable(options: ServerOptions, what: ReplacePermit | 'create'): Promise<void> {
   const data = await resolved(options.dataDirectory);
   if (!(await exists(data)) && !(await canBuildBeside(data))) {
     throw new PgcmError(

@@ -25,6 +25,7 @@ import { monotonic } from '../../../util/time/clock.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
 import { assignments } from '../../../domain/operations/sizing.js';
 import { affordableBuffers } from '../process/start-settings.js';
+import type { ReplacePermit } from '../../../domain/permits/member-data.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
@@ -42,7 +43,12 @@ const CHECKPOINT_LIMIT: Milliseconds = 30_000;
  *   - `refused` if the data belongs to another cluster.
  *   - `unavailable`, `timed-out` or `aborted`.
  */
-export async function rewind(options: ServerOptions, from: Upstream, signal: AbortSignal): Promise<void> {
+export async function rewind(
+  options: ServerOptions,
+  from: Upstream,
+  signal: AbortSignal,
+  _permit: ReplacePermit,
+): Promise<void> {
   await endOrphans(options, signal);
   await saveLeftWal(options, signal);
   const primary = await untilCheckpoint(options, from, signal);

@@ -119,6 +119,16 @@ export class Hosts implements Hardware {
     await this.control(host, 'save', disk);
   }
 
+  /** Takes a snapshot of /etc and /var/lib of a running host: the data of PostgreSQL, of etcd and of pgcm. */
+  async snapshot(host: string): Promise<void> {
+    await this.control(host, 'snapshot');
+  }
+
+  /** Takes a host that is off back to its snapshot. */
+  async revert(host: string): Promise<void> {
+    await this.control(host, 'revert');
+  }
+
   /** Like up(), but with a copy of a disk that save() has made, from hosts with the same release and packages. */
   async load(host: string, address: string, disk: string): Promise<void> {
     // The disk has about a gigabyte, and may have left the page cache.

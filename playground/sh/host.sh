@@ -7,6 +7,8 @@
 #   create IP [FROM] create HOST, and boot it. With FROM, the new host starts with a copy of the disk of host FROM
 #   load IP DISK     create HOST with a copy of the folder DISK that `save` has made, and boot it
 #   save DISK        copy the disk of the host, which must be off, to the new folder DISK of this machine
+#   snapshot         copy /etc and /var/lib of the running host, which stands still meanwhile
+#   revert           put that copy back. The host must be off
 #   start            boot the host again, with the data on its disk
 #   run ARG...       run `systemd-run ARG...` on the host
 #   copy FILE PATH   copy a file of this machine to the host
@@ -56,6 +58,31 @@ copy_disk() { # FROM FOLDER
     cp -a "$folder/$1/upper" "$2"
 }
 
+snapshot() {
+    [ ! -e "$own/disks" ] || refuse "$host has losing disks, which cannot be copied"
+    rm -rf --one-file-system "$own/snapshot"
+    mkdir "$own/snapshot"
+    # Unlike a pause, this leaves the network up, as a frozen file system does.
+    trap 'echo 0 >"$cgroup/cgroup.freeze"' EXIT
+    echo 1 >"$cgroup/cgroup.freeze"
+    until grep -q '^frozen 1' "$cgroup/cgroup.events"; do sleep 0.01; done
+    cp -a "$own/upper/etc" "$own/upper/var/lib" "$own/snapshot"
+}
+
+revert() {
+    [ -d "$own/snapshot" ] || refuse "$host has no snapshot"
+    umount "$own/root"
+    rm -rf --one-file-system "$own/upper/etc" "$own/upper/var/lib"
+    mv "$own/snapshot/etc" "$own/upper/etc"
+    mv "$own/snapshot/lib" "$own/upper/var/lib"
+    rmdir "$own/snapshot"
+    mount_root
+}
+
+mount_root() {
+    mount -t overlay -o "lowerdir=$folder/build/root,upperdir=$own/upper,workdir=$own/work" "$host" "$own/root"
+}
+
 shut_down() {
     ended && card down && disks flush && disks drop
 }
@@ -80,7 +107,7 @@ create() { # IP [FROM]
     ip link set "$host" master br0 up
     ip -n "$host" link set lo up
     ip -n "$host" address add "$1/24" dev eth0
-    mount -t overlay -o "lowerdir=$folder/build/root,upperdir=$own/upper,workdir=$own/work" "$host" "$own/root"
+    mount_root
 }
 
 # The network namespace outlives the host. Without this, its kernel would keep answering while the host is off.
@@ -122,6 +149,8 @@ case $command in
 create) create "$@" && start ;;
 load) mkdir -p "$own" && cp -a "$2" "$own/upper" && create "$1" && start ;;
 save) copy_disk "$host" "$1" ;;
+snapshot) snapshot ;;
+revert) revert ;;
 start) start ;;
 run) on_host systemd-run --quiet --collect --working-directory=/root --setenv=HOME=/root --setenv=LANG=C.UTF-8 "$@" ;;
 copy) cp "$1" "/proc/$(leader)/root/$2" ;;

@@ -1,5 +1,6 @@
 import type { PostgresInspection, WalSender } from './checks/inspection.js';
 import type { Probe, SessionsOrder, Terminated } from './cluster/node-api.js';
+import type { TimelineSwitch } from './replication/wal-position.js';
 import type { Milliseconds } from './time.js';
 
 export interface PostgresState {
@@ -52,9 +53,4 @@ export interface ControlFile {
   readonly checkpoint: bigint;
 }
 
-/** An earlier timeline, from one line of a timeline history file. */
-export interface TimelineSwitch {
-  readonly timeline: number;
-  /** The WAL position at which this timeline ended and the next timeline began. */
-  readonly position: bigint;
-}
+export type { TimelineSwitch };

@@ -151,6 +151,9 @@ export interface CopyProgress {
  * administrator has to fix something; the message says what.
  */
 export interface Server {
+  /** Identifies the postmaster that the last `look` has found, if any. */
+  readonly run: string | undefined;
+
   /** Finds out the state of the data directory. Fast enough to be called ten times a second. */
   look(signal: AbortSignal): Promise<ServerState>;
 
@@ -223,8 +226,9 @@ export interface Server {
    * connections. If there is a lot of WAL to replay, PostgreSQL can still be starting when this method returns.
    * PostgreSQL keeps running when pgcm exits.
    * @param from the server to stream from, or undefined if there is none
+   * @param isSealed keeps PostgreSQL from reading the WAL archive, which would lead it to the primary's timeline
    */
-  start(from: Upstream | undefined, signal: AbortSignal): Promise<void>;
+  start(from: Upstream | undefined, signal: AbortSignal, isSealed?: boolean): Promise<void>;
 
   /** Makes this running standby stream from another member, without a restart. */
   follow(from: Upstream, signal: AbortSignal): Promise<void>;

@@ -19,6 +19,8 @@ export interface AdoptedData {
   readonly position: bigint;
   /** The state of PostgreSQL, as a text for the administrator. */
   readonly state: string;
+  /** Set unless PostgreSQL runs as a primary. */
+  readonly needsPromotion?: true;
 }
 
 export interface AdoptOptions {
@@ -226,6 +228,7 @@ function newRecord(
     claim: undefined,
     entitled: new Map([[node, own.position]]),
     highest: Math.max(own.timeline, seen?.timeline ?? 0, old?.highest ?? 0, published) + TIMELINES_AHEAD,
+    ...(own.needsPromotion === true && { adopted: own.timeline }),
   };
 }
 

@@ -7,7 +7,7 @@ import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
-const release: Release = { commit: '760b59e1b0b48e1e9b5588ba1931915e3d4b1aca', keepsDebiansPgbouncer: false };
+const release: Release = { commit: '6554b12f61f53feeb8cb6a1f3bb7ff5f47bd530a', keepsDebiansPgbouncer: false };
 
 const patient = { timeoutMs: 600_000 };
 const builds = "select string_agg(build, ' ' order by build desc) from marks";
@@ -60,16 +60,16 @@ function restoreTests({ cluster }: Upgraded): void {
 }
 
 function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
-  it('update-setup applies every new default, without a restart of a PgBouncer', async () => {
+  it('update-setup keeps the template, which has no new default, and restarts no PgBouncer', async () => {
     for (const host of [...databaseHosts, 'app1'] as const) {
       await untilWell(cluster(), host);
       const template = (): Promise<string> =>
         cluster().check(host, 'cat /etc/pgbouncer/pgbouncer.ini.template');
       const pids = await bouncerPids(cluster(), host);
-      assert.match(await template(), /^logfile =/m);
+      const released = await template();
       // Nobody has edited the template, so no value may pass for the site's own.
       assert.doesNotMatch(await cluster().check(host, 'pgcm update-setup'), /^ {2}keep /m);
-      assert.doesNotMatch(await template(), /^logfile =/m);
+      assert.equal(await template(), released);
       await checkEndpoints(cluster(), host);
       assert.deepEqual(await bouncerPids(cluster(), host), pids);
     }

@@ -70,7 +70,13 @@ describe('the flushes that pgcm adds to a promotion', () => {
     const nothing = (): undefined => undefined;
     const options = {
       ...{ member: 'pg01', store, server: one.server, replication, strict: false },
-      ...{ seen: () => Promise.resolve([]), latest: nothing, onPromoted: nothing, onWritten: nothing },
+      ...{
+        seen: () => Promise.resolve([]),
+        isProven: () => true,
+        latest: nothing,
+        onPromoted: nothing,
+        onWritten: nothing,
+      },
     };
     await becomePrimary(options, undefined, never);
     return store;

@@ -26,6 +26,9 @@ const streams =
 const absences: Record<DecisionName, Absence> = {
   'left-alone': outside,
   maintenance: outside,
+  restarted: 'it only explains a wait. forgetting.ts covers that wait',
+  'kept-commits': 'forgetting.ts covers a disk that loses WAL',
+  'ordered-discard': 'forgetting.ts covers a disk that loses WAL',
   'ordered-repair': ordered,
   'ordered-rebuild': ordered,
   'ordered-restart': ordered,

@@ -27,6 +27,8 @@ interface Clients {
 export class Ledger {
   /** The acknowledged commit with the highest position. All others are in the WAL before it. */
   newest: WalRecord | undefined;
+  /** The newest acknowledged commit that the primary lacks because of its disk, until somebody has saved it. */
+  stranded: WalRecord | undefined;
   /** The commits of each pooled client, even those that have not waited for a standby. */
   readonly pooled = new Map<Pooler, WalRecord[]>();
   readonly onAcknowledged = new Set<(record: WalRecord) => void>();

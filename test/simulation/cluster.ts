@@ -41,6 +41,10 @@ export class Cluster {
   /** What etcd has stored. */
   record: Entitlement | undefined;
   readonly operations = new Map<string, Operation>();
+  /** The member whose disk has lost WAL since the cluster was last whole. */
+  forgetful: { own: Installation; since: number; timeline: number | undefined } | undefined;
+  /** Whether somebody runs `pgcm rejoin` on a member that keeps commits. An ordinary failover needs nobody. */
+  hasAdministrator = false;
 
   constructor(world: World, defaults: Config, shape: Shape = {}) {
     this.world = world;

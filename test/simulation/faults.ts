@@ -1,6 +1,7 @@
 // The kinds of faults.
 import { Interrupted } from '../../src/util/tasks/interrupt.js';
 import type { Cluster } from './cluster.js';
+import { forget } from './forgetting.js';
 import type { Host, Process } from './world/world.js';
 
 export interface Begun {
@@ -72,6 +73,14 @@ export const faults: Readonly<Record<string, Fault>> = {
     if (!host.isUp) return undefined;
     host.powerOff();
     return { victim: host.name, end: () => cluster.boot(host) };
+  },
+  'forgetful disk': (cluster) => {
+    const { world, members } = cluster;
+    const host = hostOf(cluster);
+    const own = members.find((one) => one.host === host);
+    const [how, lost] = [world.oneOf(['crash', 'power'] as const), Math.ceil(world.span(1, 300))];
+    if (own === undefined || !forget(cluster, own, how, (own.data?.last.end ?? 0) - lost)) return undefined;
+    return { victim: `${host.name}, ${lost} records (${how})`, end: () => cluster.boot(host) };
   },
   'frozen host': (cluster) => {
     const host = hostOf(cluster);

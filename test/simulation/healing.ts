@@ -12,6 +12,7 @@ export async function heal(cluster: Cluster, steady = STEADY): Promise<void> {
   const end = world.now + HEALING;
   for (let well = { since: world.now, errors: ledger.errors, commits: ledger.commits }; ;) {
     await world.fate.sleep(250);
+    if (cluster.hasAdministrator) salvage(cluster);
     const isSteady = world.now - well.since >= steady;
     let why = whyUnwell(cluster);
     if (ledger.errors > well.errors) why ??= 'clients have errors';
@@ -22,7 +23,18 @@ export async function heal(cluster: Cluster, steady = STEADY): Promise<void> {
       throw new Violation(`the cluster has not healed within ${HEALING / 1_000} s: ${why}`);
     well = { since: world.now, errors: ledger.errors, commits: ledger.commits };
   }
+  cluster.forgetful = undefined;
   world.note('THE CLUSTER IS WHOLE');
+}
+
+/** Saves the commits that a member keeps, and then runs `pgcm rejoin` there. */
+function salvage({ members, ledger, world }: Cluster): void {
+  for (const own of members) {
+    if (own.kept?.isGivenUp !== false) continue;
+    world.note(`COMMAND on ${own.host.name}: pgcm rejoin`);
+    if (ledger.stranded && own.data?.has(ledger.stranded) === true) ledger.stranded = undefined;
+    own.kept = { ...own.kept, isGivenUp: true };
+  }
 }
 
 /** Why the cluster is not whole, judging by the fakes rather than by what pgcm reports. */

@@ -1,7 +1,7 @@
 // What must be true after every event.
 import { keys, memberKeys } from '../../src/adapters/etcd/stores/keys.js';
-import { nameOf } from './clients.js';
 import type { Cluster } from './cluster.js';
+import { lostCommit } from './invariants/commits.js';
 import { watchMoves } from './invariants/moves.js';
 import { Pauses, type Writers } from './invariants/pauses.js';
 import { watchStrictMode } from './invariants/strict-mode.js';
@@ -50,21 +50,10 @@ export class Invariants {
     const broken =
       this.#broken ??
       this.#cluster.ledger.conflict ??
-      this.#lostCommit() ??
+      lostCommit(this.#cluster) ??
       this.#validPauses.check() ??
       this.#pauses.check();
     if (broken !== undefined) throw new Violation(broken);
-  }
-
-  #lostCommit(): string | undefined {
-    const { record, members, ledger } = this.#cluster;
-    const { newest } = ledger;
-    if (newest === undefined) return undefined;
-    for (const { host, data } of members) {
-      if (record?.entitled.has(host.name) === true && (data?.has(newest) !== true || data.isUnfinished))
-        return `${host.name} may be promoted, but lacks the acknowledged commit ${nameOf(newest)}`;
-    }
-    return undefined;
   }
 
   /** A route may lead to a promotion that then fails. But once it has led to a confirmed one, it never goes back. */

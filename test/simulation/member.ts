@@ -12,6 +12,7 @@ import type { MemberOptions } from '../../src/member/options.js';
 import { Vitals } from '../../src/util/tasks/vitals.js';
 import { API_PORT, nodeApi, PROXY_PORT } from './fakes/api.js';
 import { connectEtcd } from './fakes/etcd-client.js';
+import { ownWalOf } from './fakes/own-wal.js';
 import { bouncerConsole } from './fakes/pgbouncer.js';
 import { configuratorOf, FakeServer, type Installation } from './fakes/postgres-server.js';
 import {
@@ -78,6 +79,7 @@ function nativeOptions(
   return wireMember(config, {
     ...{ ...quietParts, self, etcd, vitals, log, build: 'simulated' },
     server: new FakeServer(own, login),
+    wal: ownWalOf(own, login),
     memory: own.file<SeenRecord>(world, 'highest'),
     local: (onEnd) => localRoles(login, onEnd),
     diskProbe: {

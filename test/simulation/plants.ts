@@ -25,6 +25,14 @@ const shared = (name: string, scenario: ScenarioName): [string, Plant] =>
 export const plants: ReadonlyMap<string, Plant> = new Map([
   shared('entitled-before-proof', 'distant-standby'),
   shared('degraded-before-record', 'cut-off-primary'),
+  // A member that has restarted takes the role without a look at the others.
+  plant(
+    'restart-trusted',
+    'forgetful-disk',
+    edit('member/observe/observer', '!this.proof.isProven', 'false'),
+  ),
+  // The record does not say that the new primary may have lost WAL.
+  plant('doubt-not-noted', 'late-proof', edit('member/act/promotion', 'unproven && { unproven }', '{}')),
   // A standby is entitled while its WAL is still on the way.
   plant(
     'sent-as-flushed',

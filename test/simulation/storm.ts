@@ -48,6 +48,7 @@ export class Storm {
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
+    cluster.hasAdministrator = true;
     const { random } = cluster.world;
     this.#kinds = random.shuffled(Object.entries(faults)).slice(0, Math.floor(random.between(3, 10)));
   }

@@ -2,6 +2,7 @@ import { runFailover } from '../../bench/failover-command.js';
 import { messageOf } from '../../playground/errors.js';
 import { cutOff, divergedStandby, staleSuccessor, lostClaim, powerAtChange } from './compound.js';
 import { changedPages } from './changed-pages.js';
+import { forgetfulDisk } from './forgetful-disk.js';
 import type { PlannedFault } from './schedule.js';
 import type { ProcessName } from './kinds.js';
 import { fillDisk, freeDisk, misroute, signalProcess, type Reach } from './inside-host.js';
@@ -48,6 +49,8 @@ export async function startFault(
       return cutOff(site);
     case 'changed pages':
       return changedPages(site);
+    case 'forgetful disk':
+      return forgetfulDisk(site, fault);
     case 'power at a change':
       // The primary loses power just after a standby was removed from the entitlement record.
       return powerAtChange(site, fault);

@@ -31,6 +31,7 @@ export const faultKinds = [
   'cold start',
   'freeze host',
   'changed pages',
+  'forgetful disk',
   ...processes.map((name) => `kill ${name}` as const),
   ...processes.map((name) => `stop ${name}` as const),
 ] as const;
@@ -54,6 +55,7 @@ export const openers: readonly FaultKind[] = [
   'cut off primary',
   'power at a change',
   'changed pages',
+  'forgetful disk',
 ];
 
 /** Returns the minimum and maximum duration of a fault in milliseconds, or [0, 0] if the fault ends by itself. */

@@ -86,7 +86,7 @@ export const plants: readonly Plant[] = [
       },
       {
         file: 'dist/src/managers/pacemaker/scores.js',
-        find: "score: isEntitled ? 100 : '-INFINITY'",
+        find: "score: isCandidate ? 100 : '-INFINITY'",
         replace: 'score: isEntitled ? 100 : 200',
       },
     ],

@@ -28,6 +28,8 @@ const stormMs = 30_000;
 const [fewest, most] = [11, 13];
 /** Each storm starts with one fault, the opener. All other faults start at least this long after the storm began. */
 const openingMs = 6_000;
+/** If other faults kept the good copy away for long, the cluster would rightly start without its commits. */
+const afterForgettingMs = 25_000;
 
 /**
  * Plans the faults. Each storm starts with an opener: a fault that can be injected only while the cluster is still
@@ -54,8 +56,10 @@ export class FaultSchedule {
 
   next(): Storm {
     const count = Math.floor(this.#random.between(fewest, most + 1));
-    const faults = Array.from({ length: count }, () => this.#plan(this.#deal(), openingMs, stormMs));
-    faults.push(this.#plan(this.#open(), 0, 300));
+    const others = Array.from({ length: count }, () => this.#plan(this.#deal(), openingMs, stormMs));
+    const opener = this.#plan(this.#open(), 0, 300);
+    const later = opener.kind === 'forgetful disk' ? afterForgettingMs : 0;
+    const faults = [...others.map((fault) => ({ ...fault, at: fault.at + later })), opener];
     faults.sort((a, b) => a.at - b.at);
     const fencedFor = Array.from({ length: 8 }, () => this.#random.between(500, 8_000));
     const absent = this.#random.next() < 0.5 ? this.#random.next() : undefined;
@@ -84,6 +88,10 @@ export class FaultSchedule {
     if (this.opener !== undefined) return this.opener;
     // The first storm starts with a switchover, so that short runs also include a switchover.
     if (this.#storms === 0) return 'move';
+    if (this.#storms === 1) {
+      const others = this.#possible(true).filter((kind) => kind !== 'move');
+      this.#openers.unshift(...this.#random.shuffled(others));
+    }
     if (this.#openers.length === 0) this.#openers = this.#random.shuffled(this.#possible(true));
     return this.#openers.pop() ?? 'move';
   }

@@ -13,6 +13,7 @@ import { events } from '../../src/domain/events.js';
 import type { Server, Upstream } from '../../src/domain/server.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
+import { walParts } from '../fakes/own-wal.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { eventually } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -89,6 +90,7 @@ describe('the loop that runs PostgreSQL', () => {
     });
     const observer = {
       ...{ stream: { follows: undefined, difference: 'other WAL' }, acceptsQueries: false },
+      ...walParts(),
       look: () => Promise.resolve({ view, local: local() }),
     };
     loop = new ControlLoop({
@@ -97,7 +99,7 @@ describe('the loop that runs PostgreSQL', () => {
       settings: { keep: () => undefined, end: () => Promise.resolve() },
       promotion: {
         ...{ member: 'pg02', store, server: fakeServer(), replication: new FakePrimary(), strict: false },
-        ...{ seen: () => Promise.resolve([]), latest: () => undefined },
+        ...{ seen: () => Promise.resolve([]), latest: () => undefined, isProven: () => true },
         ...{ onPromoted: () => undefined, onWritten: () => undefined },
       },
       onReport: (found, doing, problem) => {
@@ -130,6 +132,7 @@ describe('the loop that runs PostgreSQL', () => {
     return {
       look: () => Promise.reject(new Error('not used')),
       create: () => Promise.reject(new Error('not used')),
+      run: undefined,
       fetchWal: () => Promise.resolve('none' as const),
       replacing: (work) => work(),
       prepare: () => Promise.reject(new Error('not used')),

@@ -1,6 +1,6 @@
 // The control loop and the promotion, connected as in a member.
 import assert from 'node:assert/strict';
-import { afterEach, describe, it } from 'node:test';
+import { afterEach, describe, it, mock } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { PgcmError } from '../../src/domain/errors.js';
@@ -19,6 +19,7 @@ import { SharedState } from '../../src/member/shared.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { memberReport } from '../fakes/checkup.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
+import { commits, walParts } from '../fakes/own-wal.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -143,6 +144,7 @@ function member(options: object = {}) {
   };
   const observing = {
     observer: {
+      ...walParts(),
       stream: {
         follows: undefined as Upstream | undefined,
         needsCopy: false,
@@ -709,5 +711,113 @@ describe('what the control loop reports', () => {
     assert.deepEqual(await noted([primary, replaced], { moves: [move] }), []);
     for (const change of [{ primary: 'pg02' }, { counter: 1 }])
       assert.deepEqual(await noted([primary, replaced], {}, change), []);
+  });
+});
+
+describe('a member with commits that the primary may have lost', () => {
+  function doubted(missing: ReturnType<typeof commits> | Error = commits(3)) {
+    const found = member();
+    found.etcd({}, { unproven: [{ first: 1, last: 2 }] });
+    found.observer.wal.missing = missing;
+    return { ...found, wal: found.observer.wal };
+  }
+
+  it('is not rewound, and notes them on disk and in the history', async () => {
+    const { run, wal, notes, log } = doubted();
+    for (let round = 0; round < 2; round += 1)
+      assert.deepEqual(await run({ stream: 'differs' }), ['leave', 'stop fast']);
+    assert.deepEqual([wal.note, wal.counted], [{ ...commits(3), isGivenUp: false }, [1]]);
+    assert.match(notes.join('\n'), /^repair,pgcm keeps data: pg02 has 3 commits [^\n]*$/);
+    assert.deepEqual(log.of(events.nativeError), []);
+  });
+
+  it('is not rewound without evidence', async () => {
+    const { run, wal } = doubted(new Error('the primary does not answer'));
+    assert.deepEqual(await run({ stream: 'differs' }), ['leave', 'stop fast']);
+    wal.newest = new Error('no control file');
+    assert.deepEqual(await run({ stream: 'differs' }), ['leave', 'stop fast']);
+    assert.equal(wal.note, undefined);
+  });
+
+  it('is not rebuilt on order while its files only answer slowly', async () => {
+    const { run, wal } = doubted();
+    wal.newest = new PgcmError('timed-out', 'pg_controldata');
+    assert.deepEqual(await run({ order: 'rebuild' }), ['leave', 'stop fast']);
+  });
+
+  it('is rewound if the count finds none', async () => {
+    assert.deepEqual(await doubted(commits(0)).run({ stream: 'differs' }), [
+      'leave',
+      'stop fast',
+      'rewind pg01',
+    ]);
+  });
+
+  it("is in doubt on the primary's own timeline, unless it is only behind", async () => {
+    for (const lacks of [7n, undefined]) {
+      const { run, wal, observer } = doubted();
+      [wal.newest, observer.stream.needsCopy, observer.stream.lacksWalAfter] = [3, true, lacks];
+      assert.equal((await run({ stream: 'differs' })).includes('copy pg01'), lacks !== undefined);
+    }
+  });
+
+  it('gets no copy over the data that pg_rewind has refused', async () => {
+    const { run, observer, world, wal } = doubted();
+    observer.hasOwnChanges = true;
+    wal.kept.write = () => Promise.resolve(void (world.view = standby));
+    assert.deepEqual(await run({ local: 'unfinished' }), ['leave']);
+  });
+
+  it('starts without a source and without the archive', async () => {
+    const { run, server } = doubted();
+    const start = mock.method(server, 'start');
+    await run({ local: 'stopped', primary: 'lost' });
+    await run({ local: 'stopped' });
+    await run({ local: 'stopped', primary: 'lost', keepsCommits: true });
+    const how = start.mock.calls.map(({ arguments: given }) => [given[0]?.name, (given as unknown[])[2]]);
+    assert.deepEqual(how, [['pg01', false], [undefined, true], [undefined, true]]); // oxfmt-ignore
+  });
+
+  it('refuses a rebuild, unless that discards the data', async () => {
+    const { run, orders, wal, count } = doubted();
+    assert.deepEqual(await run({ order: 'rebuild' }), ['leave', 'stop fast']);
+    assert.equal(count('refuse'), 1);
+    Object.assign(orders, { discardsData: true });
+    assert.deepEqual(await run({ order: 'rebuild', keepsCommits: true }), [
+      'leave',
+      'stop fast',
+      'copy pg01',
+      'obeyed',
+    ]);
+    assert.equal(wal.note, undefined);
+  });
+
+  it('uses the consent of pgcm rejoin for one repair, even if that takes two attempts', async () => {
+    const { run, wal, world, notes } = doubted();
+    wal.note = { ...commits(3), isGivenUp: true };
+    world.failures['rewind pg01'] = new PgcmError('unavailable', 'no checkpoint yet');
+    await run({ stream: 'differs' });
+    world.failures = {};
+    assert.deepEqual(await run({ stream: 'differs' }), ['leave', 'stop fast', 'rewind pg01']);
+    assert.equal(wal.note, undefined);
+    assert.match(notes.join(), /administrator has accepted this loss: pg02 has 3 commits/);
+  });
+
+  it('expects a stop only from actions that leave the data as it is', async () => {
+    const { run, observer } = member();
+    for (const view of [{ local: 'stopped' }, { stream: 'elsewhere' }, { stream: 'differs' }] as const)
+      await run(view);
+    assert.equal(observer.proof.expectedStops, 0);
+    await run({ order: 'restart' });
+    assert.equal(observer.proof.expectedStops, 1);
+  });
+
+  it('a promotion in doubt says so in the record', async () => {
+    for (const isProven of [true, false]) {
+      const { run, observer, store } = member();
+      observer.proof.isProven = isProven;
+      await run(lost);
+      assert.deepEqual(store.record.unproven, isProven ? undefined : [{ first: 3, last: 4 }]);
+    }
   });
 });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { createServer, type AddressInfo } from 'node:net';
 import { beforeEach, describe, it } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { lacksStandby } from '../../src/member/observe/cut-off.js';
 import { decide, type DecisionName } from '../../src/member/decide/decide.js';
 import { type LocalView } from '../../src/member/observe/local-view.js';
@@ -13,11 +14,12 @@ import type { Comparison, Fitness, Recovery, ServerState } from '../../src/domai
 import type { HostState } from '../../src/member/observe/host-watch.js';
 import type { LocalRole } from '../../src/domain/replication/local-role.js';
 import { monotonic } from '../../src/util/time/clock.js';
+import { commits, FakeOwnWal } from '../fakes/own-wal.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 import type { SortVerdict } from '../../src/domain/checks/sort-order.js';
 
-useVirtualTime();
+useVirtualTime({ limit: 150_000 });
 
 const never = new AbortController().signal;
 const silent: LocalRole = { kind: 'silent', error: new Error('no answer') };
@@ -54,6 +56,9 @@ class Host {
   comparison: Comparison = { kind: 'fits' };
   recovery: Recovery = 'replays';
   wal = 0x100n;
+  /** The files say that the run `first` has all its WAL. */
+  run = 'first';
+  readonly files = new FakeOwnWal();
   fitness: Fitness = {};
   sorting: SortVerdict | undefined;
   etcdHeard = true;
@@ -86,7 +91,11 @@ class Host {
       get hang(): number {
         return host().hang;
       },
+      wal: this.files,
       server: {
+        get run() {
+          return host().state.kind === 'running' ? host().run : undefined;
+        },
         look: () => Promise.resolve(this.state),
         compare: () => Promise.resolve(this.comparison),
         recovery: () => Promise.resolve(this.recovery),
@@ -460,5 +469,189 @@ describe('a member that sorts text differently', () => {
     const host = await new Host('pg01').begin();
     [host.role, host.sorting] = [standby, barred];
     assert.equal(await host.decides(), 'lost');
+  });
+});
+
+describe('a member whose disk may have lost WAL', () => {
+  const stopped: ServerState = { kind: 'stopped', systemIdentifier: '7' };
+  const at = (position: bigint, more = {}): LocalRole => ({ ...standby, receives: false, position, ...more });
+  const says = (host: Host, name: string, more: Partial<MemberReport> = {}): void =>
+    host.reports({ name, state: 'standby', primaryOf: 0, ...more });
+
+  /** The decision after some looks, and after the turns of the other members. */
+  async function after(host: Host, ms = 1_000): Promise<DecisionName> {
+    for (const pause of [1, 1, ms]) await host.look().then(() => setTimeout(pause));
+    return host.decides();
+  }
+
+  async function restarted(member: string): Promise<Host> {
+    const host = await new Host(member).begin();
+    [host.run, host.role] = ['second', at(0x200n)];
+    return host;
+  }
+
+  for (const [member, other] of [
+    ['pg01', 'pg02'],
+    ['pg02', 'pg01'],
+  ] as const)
+    // oxfmt-ignore
+    it(`${member} yields to more WAL, and to nothing less`, async () => {
+      const host = await restarted(member);
+      says(host, other, { walEnd: 0x208n });
+      assert.equal(await after(host), 'restarted');
+      assert.equal(await host.advice(), `${other} has WAL up to 0/208, and this member only up to 0/200`);
+      says(host, other, { walEnd: 0x200n, record: member === 'pg01' ? 2 : 4 });
+      assert.equal(await after(host), 'restarted');
+      says(host, other, { walEnd: 0x200n });
+      assert.equal(await after(host), 'lost');
+    });
+
+  it('waits 30 s for a silent member, while etcd answers', async () => {
+    const host = await restarted('pg01');
+    host.etcdHeard = false;
+    await after(host, 60_000);
+    host.etcdHeard = true;
+    assert.equal(await after(host, 29_000), 'restarted');
+    assert.equal(await after(host), 'lost');
+  });
+
+  it('counts that time from the loss of the primary', async () => {
+    const host = await restarted('pg02');
+    host.reports({});
+    await after(host, 60_000);
+    host.host = 'silent';
+    assert.equal(await after(host, 29_000), 'restarted');
+    assert.equal(await after(host), 'lost');
+  });
+
+  it('waits for nobody if it alone is entitled', async () => {
+    const host = await restarted('pg01');
+    host.writes({ ...record, entitled: new Map([['pg01', 0x100n]]) });
+    assert.equal(await host.decides(), 'lost');
+  });
+
+  it('waits as long as the other replay advances, but not for one that begins again and again', async () => {
+    const host = await restarted('pg01');
+    for (const progress of ['1', '2', '3', '4']) {
+      says(host, 'pg02', { progress });
+      assert.equal(await after(host, 20_000), 'restarted');
+    }
+    says(host, 'pg02', { progress: '1' });
+    assert.equal(await after(host, 20_000), 'lost');
+  });
+
+  it('takes over from a member with more WAL that never claims', async () => {
+    const host = await restarted('pg01');
+    says(host, 'pg02', { walEnd: 0x300n });
+    assert.equal(await after(host, 89_000), 'restarted');
+    assert.equal(await after(host), 'lost');
+  });
+
+  it('takes over from one whose promotion fails three times', async () => {
+    const host = await restarted('pg01');
+    says(host, 'pg02', { walEnd: 0x300n });
+    for (const [highest, expected] of [
+      [4, 'restarted'],
+      [5, 'restarted'],
+      [6, 'lost'],
+    ] as const) {
+      // oxfmt-ignore
+      host.writes({ ...record, highest, claim: { member: 'pg02', timeline: highest } });
+      host.writes({ ...record, highest });
+      assert.equal(await after(host), expected);
+    }
+  });
+
+  it('reports only an end of its WAL that is final', async () => {
+    const host = await restarted('pg02');
+    const end = async (): Promise<bigint | undefined> => (await host.look()).walEnd;
+    const settled = (): Promise<bigint | undefined> => after(host).then(end);
+    host.reports({});
+    assert.equal(await settled(), undefined);
+    says(host, 'pg01');
+    assert.deepEqual([await end(), await end()], [undefined, 0x200n]);
+    host.role = at(0x200n, { readsOwnWal: true });
+    assert.equal(await end(), undefined);
+    host.role = at(0x80n);
+    assert.equal(await end(), 0n);
+    [host.role, host.files.end] = [{ kind: 'starting' }, 0x180n];
+    assert.equal(await settled(), undefined);
+    host.recovery = 'waits';
+    assert.equal(await settled(), 0x180n);
+    // The WAL of a promotion that has failed does not count.
+    host.writes({ ...record, highest: 4 });
+    [host.role, host.files.end] = [at(0x400n), 0x190n];
+    assert.deepEqual([await end(), await settled()], [undefined, 0x190n]);
+  });
+
+  it('is in doubt until it has all that the primary had flushed', async () => {
+    const host = await restarted('pg02');
+    host.reports({});
+    const isProvenAt = async (position: bigint, flushed: bigint | Error | undefined): Promise<boolean> => {
+      [host.role, host.files.flushed] = [at(position, { receives: true }), flushed];
+      await after(host, 2_000).then(() => after(host));
+      return host.observer.proof.isProven;
+    };
+    assert.equal(await isProvenAt(0x200n, new Error('no answer')), false);
+    assert.equal(await isProvenAt(0x200n, undefined), false);
+    assert.equal(await isProvenAt(0x2f8n, 0x300n), false);
+    assert.equal(await isProvenAt(0x300n, 0x900n), true);
+    assert.equal(host.files.proven, 'second');
+    host.host = 'silent';
+    assert.equal(await host.decides(), 'lost');
+  });
+
+  it('ignores an answer of the primary that was meant for an earlier run', async () => {
+    const host = await restarted('pg02');
+    host.files.flushedOn = () => setTimeout(100, 0x200n);
+    host.role = standby;
+    await host.look();
+    [host.run, host.role] = ['third', at(0x200n)];
+    await after(host);
+    assert.equal(host.observer.proof.isProven, false);
+  });
+
+  it('needs no such proof if the primary has entitled it since its start', async () => {
+    const host = await restarted('pg02');
+    host.writes({ ...record, entitled: new Map([['pg01', 0x100n]]) });
+    for (const hears of [false, true]) {
+      host.etcdHeard = hears;
+      await host.look();
+      assert.equal(host.observer.proof.isProven, hears);
+    }
+    host.state = stopped;
+    await host.look();
+    assert.equal(host.observer.proof.isProven, false);
+  });
+
+  for (const [how, position, expected] of [
+    ['a stop by pgcm', 0x200n, 'lost'],
+    ['a stop by pgcm', 0x1f8n, 'restarted'],
+    ['a crash', 0x200n, 'restarted'],
+  ] as const)
+    it(`after ${how}, a primary that returns with ${position} of 512 bytes: ${expected}`, async () => {
+      const host = await new Host('pg01').begin();
+      host.files.proven = undefined;
+      host.observer.proof.expectStop();
+      await host.look();
+      if (how !== 'a crash') host.observer.proof.expectStop();
+      host.state = stopped;
+      await host.look();
+      [host.state, host.run, host.role] = [running, 'second', at(position)];
+      assert.equal(await after(host), expected);
+    });
+
+  it('keeps its commits until they are given up, or it is the primary', async () => {
+    const host = await new Host('pg02').begin();
+    [host.role, host.files.note] = [at(0x200n), { ...commits(3), isGivenUp: false }];
+    host.reports({});
+    assert.equal(await host.decides(), 'kept-commits');
+    assert.match((await host.look()).keptCommits ?? '', /^pg02 has 3 commits/);
+    host.files.note = { ...commits(3), isGivenUp: true };
+    assert.equal(await host.decides(), 'differs');
+    host.role = primary;
+    host.writes({ ...record, primary: 'pg02' });
+    await host.look();
+    assert.equal(host.files.note, undefined);
   });
 });

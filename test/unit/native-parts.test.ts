@@ -11,6 +11,7 @@ import { SharedState } from '../../src/member/shared.js';
 import { memberReport } from '../fakes/checkup.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
+import { FakeOwnWal } from '../fakes/own-wal.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime({ limit: 120_000 });
@@ -51,6 +52,7 @@ function primary({ streaming = ['pg02'], reachesEtcd = false, stubs = {} } = {})
   void shared.run(new AbortController().signal);
   const options = {
     ...{ isolation: 10_000, hang: 60_000, silence: 100, backups: {}, operations: {} },
+    wal: new FakeOwnWal(),
     server: {
       look: () => Promise.resolve({ kind: 'running' }),
       oldPrimary: { drain: () => Promise.resolve() },

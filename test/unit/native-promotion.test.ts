@@ -62,6 +62,7 @@ describe('the promotion of a member', () => {
         },
       },
       seen: () => Promise.resolve(seen),
+      isProven: () => true,
       latest: () => undefined,
       onPromoted: () => undefined,
       onWritten: (reading) => told.push(reading),
@@ -80,6 +81,20 @@ describe('the promotion of a member', () => {
     assert.deepEqual([primary, timeline, claim, highest], ['pg02', 5, undefined, 5]);
     assert.deepEqual([...entitled], [['pg02', 0x200n]]);
   });
+
+  for (const [who, change, isProven, expected] of [
+    ['a standby that has kept its WAL', {}, true, undefined],
+    ['a standby that has restarted', {}, false, [{ first: 3, last: 4 }]],
+    ['the last primary', { primary: 'pg02' }, true, [{ first: 3, last: 4 }]],
+    ['the choice of pgcm adopt', { primary: 'pg02', adopted: 3 }, false, undefined],
+    ['an earlier choice of pgcm adopt', { primary: 'pg02', adopted: 2 }, false, [{ first: 3, last: 4 }]],
+  ] as const)
+    it(`the promotion of ${who} is ${expected ? '' : 'not '}noted as unproven`, async () => {
+      store.put({ ...record, ...change });
+      options = { ...options, isProven: () => isProven };
+      await promote();
+      assert.deepEqual(store.record.unproven, expected);
+    });
 
   it('a primary that has returned while the member waited for etcd keeps its role', async () => {
     options = { ...options, hasReturned: () => true };

@@ -11,6 +11,7 @@ import type { LocalView } from '../../src/member/observe/local-view.js';
 import { AgentOrders } from '../../src/managers/pacemaker/orders.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
+import { walParts } from '../fakes/own-wal.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
 
@@ -32,7 +33,7 @@ describe('the actions that Pacemaker requests through the resource agent', () =>
   beforeEach(async () => {
     folder = mkdtempSync(join(tmpdir(), 'pgcm-orders-'));
     [ending, stops, stopping] = [new AbortController(), 0, Promise.resolve()];
-    observer = { unansweredSince: undefined, hasOwnChanges: false };
+    observer = { ...walParts(), unansweredSince: undefined, hasOwnChanges: false };
     let isListening = false;
     orders = new AgentOrders({
       ...{ member: 'pg01', log: new FakeLog() },

@@ -10,6 +10,7 @@ import type { DirectedParts } from '../../src/member/director.js';
 import type { LocalView } from '../../src/member/observe/local-view.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
+import { walParts } from '../fakes/own-wal.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { useVirtualTime } from '../support/virtual-time.js';
@@ -69,10 +70,10 @@ class Member {
     };
     const parts = {
       ...{ loop: { run }, server, shared: this.shared },
-      observer: { look: () => Promise.resolve({ view: this.view }) },
+      observer: { ...walParts(), look: () => Promise.resolve({ view: this.view }) },
       promotion: {
         ...{ member: 'pg02', store, server, replication: postgres, strict: false },
-        ...{ seen: () => Promise.resolve([]), latest: () => undefined },
+        ...{ seen: () => Promise.resolve([]), latest: () => undefined, isProven: () => true },
         ...{ onPromoted: () => undefined, onWritten: () => undefined },
       },
     };

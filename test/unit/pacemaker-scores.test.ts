@@ -19,11 +19,11 @@ const record: Entitlement = {
 /** "The record" is the key in etcd that names the primary and the members that may be promoted. */
 describe('the score with which Pacemaker chooses the next primary', () => {
   const score = (
-    { state = 'standby', timeline = 0, streams = false }: Partial<ScoreSituation['local']>,
+    { state = 'standby', timeline = 0, streams = false, ...rest }: Partial<ScoreSituation['local']>,
     more: Partial<ScoreSituation> = {},
   ): unknown =>
     rate({
-      local: { state, timeline, streams, position: 0n, isKnown: true },
+      local: { state, timeline, streams, position: 0n, isKnown: true, ...rest },
       ...{ member: 'pg02', record, comesBack: false, hasSuccessor: false },
       ...more,
     })?.score;
@@ -37,6 +37,11 @@ describe('the score with which Pacemaker chooses the next primary', () => {
     // one, so the primary keeps its score.
     // `undefined` means "do not change the score".
     assert.equal(score(primary, { record: undefined }), undefined);
+  });
+
+  it('a member that may have lost WAL gets -INFINITY', () => {
+    for (const local of [{}, { streams: true }, { state: 'starting', recovery: 'waits' }] as const)
+      assert.equal(score({ ...local, mayLackWal: true }), '-INFINITY');
   });
 
   it('only a member with every acknowledged commit may be promoted; a streaming standby scores higher', () => {

@@ -36,8 +36,8 @@ export const subjects: readonly Subject[] = [
   subject(
     'failover',
     [
-      'native|native-(hazards|logins|lost-slot|rebuild|network|serving|settings|starting|twin|without-etcd)',
-      'torture|standby-lost|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
+      'native|native-(hazards|logins|lost-slot|lost-wal|rebuild|network|serving|settings|starting|twin|without-etcd)',
+      'torture|standby-lost|reverted-disks|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),

@@ -69,11 +69,14 @@ import type { ReplacePermit } from '../../domain/permits/member-data.js';
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
 
+const identityOf = ({ pid, started }: DataProcess): string => `${pid} ${started}`;
+
 /** Starts, stops, promotes and repairs the local PostgreSQL. */
 export class PostgresServer implements Server {
   readonly archive: ArchiveKeeper;
   readonly oldPrimary: LocalOldPrimary;
   readonly work: Server['work'];
+  run: string | undefined;
   readonly #options: ServerOptions;
   readonly #log: Log;
   /**
@@ -128,9 +131,10 @@ export class PostgresServer implements Server {
     // Not from the cache: a file system that has failed may still answer `stat`.
     const postmaster = await findPostmaster(dataDirectory, readFile);
     this.#running = undefined;
+    this.run = postmaster && identityOf(postmaster);
     if (postmaster !== undefined) {
       if (this.#systemIdentifier === undefined) await this.#remember(await systemIdentifierOf(dataDirectory));
-      const identity = `${postmaster.pid} ${postmaster.started}`;
+      const identity = identityOf(postmaster);
       if (identity !== this.#guarded && (await isRemembered(this.#options, postmaster)))
         this.#guarded = identity;
       const state = { kind: 'running', isGuarded: identity === this.#guarded } as const;
@@ -253,7 +257,7 @@ export class PostgresServer implements Server {
     }
   }
 
-  async start(from: Upstream | undefined, signal: AbortSignal): Promise<void> {
+  async start(from: Upstream | undefined, signal: AbortSignal, isSealed = false): Promise<void> {
     const { member, dataDirectory, local } = this.#options;
     const state = await this.look(signal);
     if (state.kind === 'running') {
@@ -276,7 +280,9 @@ export class PostgresServer implements Server {
     await checkFolder(this.#options);
     await forgetNew(this.#options);
     const isRepaired = from !== undefined && (await labelledStart(dataDirectory)) !== undefined;
-    const starting = this.archive.during(() => start(patient(this.#options), from, this.#log, signal));
+    const starting = this.archive.during(() =>
+      start(patient(this.#options), from, this.#log, signal, isSealed),
+    );
     const acceptsConnections = await (isRepaired ? fetchingWal(this.#options, from, starting) : starting);
     // After a slow start, `keepSettings` does this.
     if (acceptsConnections) {

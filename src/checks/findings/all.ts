@@ -18,6 +18,7 @@ import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './los
 import {
   alarmFindings,
   commitFindings,
+  missingCommitFindings,
   outdatedFindings,
   postgresErrorFindings,
   successorFindings,
@@ -110,6 +111,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
 function serverFindings(facts: Facts): readonly Finding[] {
   return [
     ...commitFindings(facts),
+    ...missingCommitFindings(facts),
     ...postgresErrorFindings(facts),
     ...outdatedFindings(facts),
     ...checkupFindings(facts),

@@ -1,6 +1,7 @@
 import { whyOutdated } from '../../domain/checks/checkup.js';
 import { switchoverTarget } from '../../domain/cluster/cluster.js';
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
+import { adviceForKept } from '../../domain/replication/lost-wal.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
 
@@ -25,6 +26,15 @@ export function commitFindings(facts: Facts): readonly Finding[] {
     findings.push(finding('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
   }
   return findings;
+}
+
+/** Shows each member that keeps its data, because the primary has started without some of its commits. */
+export function missingCommitFindings(facts: Facts): readonly Finding[] {
+  return (valueOf(facts.coordination)?.reports ?? []).flatMap(({ name, keptCommits }) => {
+    if (keptCommits === undefined) return [];
+    const text = `${keptCommits}. They may have been acknowledged, because the member that took over may have lost WAL`;
+    return [finding('missing-commits', name, text, adviceForKept(name))];
+  });
 }
 
 /** ALTER SYSTEM would override `pgcm config` on one member, and leave the others read-only. */

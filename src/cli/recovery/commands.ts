@@ -41,7 +41,7 @@ export interface DataOwner {
   readonly signal: AbortSignal;
 }
 
-export type DataAction = 'look' | 'seal' | 'seal-with-archive' | 'remember' | 'discard';
+export type DataAction = 'look' | 'seal' | 'seal-with-archive' | 'remember' | 'discard' | 'give-up';
 
 /** Root must not write into folders of PostgreSQL's user, who could have put a link there. @returns the output */
 export async function asDataOwner(

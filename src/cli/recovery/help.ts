@@ -24,6 +24,7 @@ export const recoveryTexts = {
     about: [
       'Run this command as root on a host that `pgcm recover` has declared lost. It says which commits the cluster lacks, and ' +
         'starts a read-only server on the data of this host, so that you can save the rows. Only this host can connect to it.',
+      'On a member that keeps commits which the primary has lost, it says how to read them there.',
     ],
     statuses,
   },
@@ -32,6 +33,7 @@ export const recoveryTexts = {
     about: [
       'Run this command as root on a host that `pgcm recover` has declared lost. The host copies the data of the primary, and ' +
         'becomes a standby. If it has commits that the cluster lacks, the command asks first.',
+      'On a member that keeps commits which the primary has lost, it asks, and then lets pgcm repair that member.',
     ],
     statuses,
   },

@@ -10,6 +10,7 @@ import {
   sealData,
   type OwnData,
 } from '../../operations/recovery/own-data.js';
+import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { recordIn, recoveryPlan } from '../../operations/recovery/plan.js';
 import type { Command } from '../context.js';
@@ -35,6 +36,11 @@ export const run: Command<'recover-data'> = ({ config, words = [], log, signal, 
         await storeSeenRecord(options.stateDirectory, { system, timeline, counter });
     },
     discard: () => discardData(options, signal),
+    async 'give-up'() {
+      const file = keptCommitsFile(options.stateDirectory);
+      const kept = await file.read();
+      await file.write(kept && { ...kept, isGivenUp: true });
+    },
   };
   const [, action] = Object.entries(actions).find(([name]) => name === words.join(' ')) ?? [];
   if (action === undefined)

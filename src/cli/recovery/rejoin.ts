@@ -4,6 +4,7 @@ import { silentLog } from '../../domain/log.js';
 import { describeLostCommits, isHarmless } from '../../domain/replication/recovery.js';
 import { removeDurably } from '../../adapters/postgres/files.js';
 import { installedNotices, ownLoss, storedLostCommits } from '../../operations/recovery/installed.js';
+import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
 import { takeOwnSeat } from '../../operations/recovery/repair-etcd.js';
 import { admitHost, requireAdmissible } from '../../setup/join/admission.js';
 import { keyHash } from '../../setup/join/app-names.js';
@@ -21,6 +22,7 @@ import { requireYes } from '../confirm.js';
 import type { Command } from '../context.js';
 import { coordinationStore, isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { asDataOwner, refusing, unfinished } from './commands.js';
+import { giveUpCommits } from './kept-commits.js';
 import { requireRoot, showPlan, thisHost } from '../setup/setup.js';
 
 export const run: Command<'rejoin'> = async (context) => {
@@ -28,6 +30,9 @@ export const run: Command<'rejoin'> = async (context) => {
   requireRoot('rejoin');
   const [system, log] = [new System(signal), silentLog];
   const notices = await installedNotices(log);
+  const kept = await keptCommitsFile(config['agent-state-dir']).read();
+  if (kept !== undefined && (await ownLoss(notices, places.state)) === undefined)
+    return refusing(stderr, () => giveUpCommits(context, kept));
   const etcd = await openEtcd(config, log, undefined, notices);
   const rejoin = async (): Promise<void> => {
     const [lost, authority, host] = [

@@ -98,7 +98,7 @@ async function ownData(
   }
   const control = await readControlFile(directory, { binDir: config['postgres-bin-dir'], timeout }, signal);
   const { systemIdentifier: system, timeline, checkpoint: position, state } = control;
-  if (state !== 'in production') return { system, timeline, position, state };
+  if (state !== 'in production') return { system, timeline, position, state, needsPromotion: true };
   const postgres = new LocalPostgres(postgresOptions(config, await postgresTls(config)));
   try {
     const probe = await postgres.probe(signal);

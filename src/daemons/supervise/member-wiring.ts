@@ -34,6 +34,7 @@ type PassedOn =
   | 'self'
   | 'server'
   | 'local'
+  | 'wal'
   | 'prepare'
   | 'disks'
   | 'diskProbe'

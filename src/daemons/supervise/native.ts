@@ -40,6 +40,7 @@ import type { LocalParts } from '../../managers/registry.js';
 import type { LocalBackups } from '../../operations/backup/local.js';
 import type { PresenceParts } from '../../operations/backup/presence.js';
 import type { LocalImport } from '../../operations/import/local.js';
+import { ownWal } from '../../operations/recovery/own-wal.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
 import { places } from '../../setup/places.js';
 import { markFormat, requireKnownFormat } from '../../util/files/state-format.js';
@@ -109,6 +110,7 @@ export async function nativeOptions(
     build: await buildId(),
     server,
     local: (onEnd) => new LocalRoleReader(local, onEnd),
+    wal: ownWal(options),
     prepare: async (work, signal) =>
       (await import('../../adapters/postgres/preparation/prepare.js')).prepare(options, work, signal),
     disks: {

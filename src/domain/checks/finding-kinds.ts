@@ -51,7 +51,7 @@ export const findingKinds = {
   'strict-mode': { switchover: 'notice' },
   nosync: { switchover: 'notice' },
   // Hosts and members
-  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['postgres-error', 'disk-fault', ETCD], planned: true },
+  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['missing-commits', 'postgres-error', 'disk-fault', ETCD], planned: true },
   'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, JUST_LOST, ETCD], planned: true },
   'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST, ETCD, 'etcd-silent'], planned: true },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
@@ -69,6 +69,7 @@ export const findingKinds = {
   'returned-host': { status: 'note' },
   'needless-failovers': { status: 'note' },
   // Commits and replication
+  'missing-commits': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'data' },
   'commits-wait': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, harms: 'writes' },
   'read-only': { status: 'needed', switchover: 'target', alert: 'critical', harms: 'writes' },
   'no-sync-standby': { status: 'problem', switchover: 'forbids', alert: 'critical', transient: true, wait: 5_000, harms: 'failover', follows: [PRIMARY], planned: true },

@@ -61,6 +61,13 @@ export interface MemberReport {
   /** This standby's WAL position when it last lost contact with the primary, or 0 if unknown. */
   readonly position: bigint;
   /**
+   * Set on an entitled member that misses the primary, once it has read all its WAL: where that ends on the timeline
+   * `record`. It is 0 if the member cannot take over. Absent in the reports of earlier releases.
+   */
+  readonly walEnd?: bigint | undefined;
+  /** Describes the commits that the primary lacks, and for which this member keeps its data. */
+  readonly keptCommits?: string | undefined;
+  /**
    * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
    * is the sequence number of the last such liveness check, or 0 if there has been none.
    */

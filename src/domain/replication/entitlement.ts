@@ -24,6 +24,16 @@ export interface Entitlement {
   readonly highest: number;
   /** The earlier values of `system`, oldest first. A major upgrade adds one, and so does the way back. */
   readonly formerSystems?: readonly string[] | undefined;
+  /** The timelines that were ended by a member that may have lost WAL, oldest first. See lost-wal.ts. */
+  readonly unproven?: readonly TimelineRange[] | undefined;
+  /** Equals `timeline` until the standby that `pgcm adopt` has chosen is promoted. The others' commits are given up. */
+  readonly adopted?: number | undefined;
+}
+
+/** The timeline of a primary, and those of the promotions that failed after it. */
+export interface TimelineRange {
+  readonly first: number;
+  readonly last: number;
 }
 
 export interface Claim {

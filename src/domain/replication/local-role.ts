@@ -16,6 +16,8 @@ export type LocalRole =
       readonly position: bigint;
       /** How far a standby has replayed WAL. */
       readonly replayed?: bigint | undefined;
+      /** True while a standby that has just started may have more WAL in its files than `position` shows. */
+      readonly readsOwnWal?: boolean;
       /** See `Replication`. */
       readonly lag?: number | undefined;
       /** Whether this PostgreSQL is a standby that receives WAL. */

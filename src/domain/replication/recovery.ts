@@ -1,4 +1,4 @@
-import type { TimelineSwitch } from '../postgres.js';
+import type { TimelineSwitch } from './wal-position.js';
 
 /** The timelines of some data, oldest first, each with the position at which that data leaves it or ends. */
 export type Lineage = readonly TimelineSwitch[];

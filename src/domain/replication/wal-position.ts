@@ -8,3 +8,10 @@ export function parsePosition(text: string): bigint | undefined {
 export function formatPosition(position: bigint): string {
   return `${(position >> 32n).toString(16)}/${(position & 0xffff_ffffn).toString(16)}`.toUpperCase();
 }
+
+/** An earlier timeline, from one line of a timeline history file. */
+export interface TimelineSwitch {
+  readonly timeline: number;
+  /** The WAL position at which this timeline ended and the next timeline began. */
+  readonly position: bigint;
+}

@@ -112,9 +112,10 @@ export class AgentOrders implements Director {
 
   onReport(local: LocalView, doing: string, problem: string | undefined, isTimeout = false): void {
     this.#isSlow = isTimeout;
+    const hasWaited = this.#lastReport.value?.mayLackWal === true && local.mayLackWal !== true;
     this.#lastReport.set({ ...local, problem: problem ?? (this.#isBlocked ? doing : undefined) });
-    // PostgreSQL has died. Tell Pacemaker now, instead of waiting for the next monitor action.
-    if (isDown(local.state) && !this.#mayStart) this.#rate(local);
+    // PostgreSQL has died, or may be promoted at last. Tell Pacemaker now, instead of waiting for the next monitor action.
+    if ((isDown(local.state) && !this.#mayStart) || hasWaited) this.#rate(local);
   }
 
   /**
@@ -180,6 +181,7 @@ export class AgentOrders implements Director {
           this.#isPromotable = false;
           this.#lastReport.set(undefined);
         };
+        this.#parts?.observer.proof.expectStop();
         return work().finally(forget).then(resolve, reject);
       });
       this.#interrupt.abort();
@@ -362,7 +364,7 @@ export class AgentOrders implements Director {
       const entitled = [...(shared.trusted?.entitled.keys() ?? [])];
       if (monotonic() > end || view.local !== 'standby' || !entitled.includes(this.#options.member)) {
         const only = entitled.includes(this.#options.member)
-          ? 'the local PostgreSQL has lost some of its WAL, or pgcm has not started it as a standby'
+          ? 'the local PostgreSQL may have lost some of its WAL, or pgcm has not started it as a standby'
           : `the record in etcd allows only the promotion of ${entitled.join(' and ')}`;
         const why = shared.trusted
           ? only

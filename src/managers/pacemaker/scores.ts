@@ -37,6 +37,7 @@ export interface Rating {
 /** @returns what to send to Pacemaker, or undefined if nothing should be sent now */
 export function rate({ member, record, local, comesBack, hasSuccessor }: ScoreSituation): Rating | undefined {
   const isEntitled = record?.entitled.has(member) === true;
+  const isCandidate = isEntitled && local.mayLackWal !== true;
   switch (local.state) {
     case 'primary': {
       const isConfirmed = record?.primary === member && record.timeline === local.timeline;
@@ -48,9 +49,9 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: ScoreSi
     case 'standby': {
       if (local.streams) {
         const dataStatus = `STREAMING|${isEntitled ? 'SYNC' : 'ASYNC'}`;
-        return { score: isEntitled ? 100 : '-INFINITY', state: 'running', dataStatus };
+        return { score: isCandidate ? 100 : '-INFINITY', state: 'running', dataStatus };
       }
-      const score = isEntitled ? (hasSuccessor ? 80 : 90) : '-INFINITY';
+      const score = isCandidate ? (hasSuccessor ? 80 : 90) : '-INFINITY';
       return { score, state: 'wal receiver not streaming', dataStatus: 'DISCONNECT' };
     }
     default: {
@@ -58,7 +59,7 @@ export function rate({ member, record, local, comesBack, hasSuccessor }: ScoreSi
       // Pacemaker's scheduler run, and that run could keep the paused clients waiting longer.
       if (comesBack && hasSuccessor) return undefined;
       // This member can be promoted although it accepts no connections. Every standby that does comes first.
-      if (isEntitled && local.recovery === 'waits')
+      if (isCandidate && local.recovery === 'waits')
         return { score: 70, state: 'starting up', dataStatus: 'DISCONNECT' };
       // In all other cases, send -INFINITY. If the primary has died, this makes Pacemaker promote another member.
       const state = local.state === 'starting' ? 'starting up' : comesBack ? 'coming back' : 'down';

@@ -45,6 +45,9 @@ const URGENT: readonly Action[] = ['promote', 'hand-over'];
 /** These actions are safe with any record, so they do not wait until this member has stored the newest one. */
 const PLAIN_STOPS: readonly Action[] = ['stop', 'hand-over'];
 
+/** After these actions, PostgreSQL may be stopped without a crash, and start again on the same data. */
+const OWN_STOPS: readonly Action[] = [...PLAIN_STOPS, 'restart', 'promote'];
+
 const GIVING_UP: DecisionName = 'giving-up';
 
 /** These actions stop a standby that still works, so its readers can leave first. */
@@ -229,6 +232,7 @@ export class ControlLoop implements Service {
     await this.#endBackgroundWork();
     [this.#action, this.#actsOn] = [action, shared.trusted?.timeline];
     this.#progress.reset();
+    if (OWN_STOPS.includes(action)) this.#options.observer.proof.expectStop();
     await withHeartbeat(() => void this.#showProgress(), this.#carryOut(action, view, local, signal));
     return action;
   }
@@ -271,8 +275,9 @@ export class ControlLoop implements Service {
         return;
       case 'start': {
         await orders?.beforeStart(view);
-        const from = shared.source;
-        await server.start(from, signal);
+        const isSealed = await this.#data.keepsCommits(view, signal);
+        const from = isSealed ? undefined : shared.source;
+        await server.start(from, signal, isSealed);
         observer.stream.follows = from;
         return;
       }

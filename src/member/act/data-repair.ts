@@ -2,6 +2,9 @@ import type { LocalBackups } from '../../operations/backup/local.js';
 import type { OldData } from '../../operations/restore/member-data.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
 import type { EntitlementReading, EntitlementStore } from '../../domain/replication/entitlement.js';
+import { adviceForKept } from '../../domain/replication/lost-wal.js';
+import { describeLostCommits } from '../../domain/replication/recovery.js';
+import type { View } from '../decide/decide.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -17,7 +20,12 @@ import { leaveRecord } from './leave-record.js';
 import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
 import { withEither } from '../../util/time/deadline.js';
-import { mayReplaceData, type ReplacePermit } from '../../domain/permits/member-data.js';
+import {
+  mayReplaceData,
+  type DataEvidence,
+  type ReplaceEvidence,
+  type ReplacePermit,
+} from '../../domain/permits/member-data.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -58,26 +66,59 @@ export class DataRepair {
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     await this.#leaveRecord(signal);
-    const permit = await this.#permit(primary, false, signal);
+    const permit = await this.#permit(primary, local, {}, signal);
+    if (permit === undefined) return;
     const old = local.state === 'empty' ? 'keep' : 'unusable';
     const isIntact = old === 'unusable' && this.#options.observer.hasOwnChanges;
     if (isIntact || !(await this.#fromBackup(permit, primary, local, old, signal)))
       await this.#copy(permit, primary, local, signal);
   }
 
+  /** Call this before a start: with a restore_command, PostgreSQL would skip commits that the primary has lost. */
+  async keepsCommits({ primary, keepsCommits }: View, signal: AbortSignal): Promise<boolean> {
+    const record = this.#options.shared.trusted;
+    if (keepsCommits === true || primary !== 'works' || record?.unproven === undefined)
+      return keepsCommits === true;
+    // This member may be needed at once if the primary does not answer. A repair would look again.
+    const found = await this.#examine(record.primary, false, signal).catch(() => undefined);
+    return found?.kind === 'kept';
+  }
+
+  async #examine(source: string, hasDiverged: boolean, signal: AbortSignal): Promise<DataEvidence> {
+    const { shared, observer, chronicle, onTurn } = this.#options;
+    const record = shared.trusted;
+    if (record === undefined) return { kind: 'unreadable', why: 'etcd has no record to trust' };
+    const wasKept = (await observer.commits.kept()) !== undefined;
+    const examining = observer.commits.examine(record, upstreamOf(shared, source), hasDiverged, signal);
+    const found = await withHeartbeat(onTurn, examining);
+    if (found.kind === 'kept' && !wasKept)
+      chronicle?.note('repair', `pgcm keeps data: ${describeLostCommits(found.commits)}`);
+    return found;
+  }
+
   /**
    * Call this once the member has left the record, and PostgreSQL has stopped.
-   * @throws PgcmError `conflict` if the data must stay
+   * @returns undefined if the member has commits to keep. The control loop's next look finds them.
+   * @throws PgcmError `conflict` if the data must stay for another reason, and `refused` to end an order
    */
-  async #permit(source: string, isOrdered: boolean, signal: AbortSignal): Promise<ReplacePermit> {
-    const { member, shared } = this.#options;
+  async #permit(
+    source: string,
+    { state }: LocalView,
+    { order, hasDiverged = false }: { order?: ReplaceEvidence['order']; hasDiverged?: boolean },
+    signal: AbortSignal,
+  ): Promise<ReplacePermit | undefined> {
+    const { member, shared, observer } = this.#options;
+    const isGone = state === 'empty' || (state === 'unfinished' && !observer.hasOwnChanges);
+    const data: DataEvidence = isGone ? { kind: 'none' } : await this.#examine(source, hasDiverged, signal);
     signal.throwIfAborted();
-    const permit = mayReplaceData({ member, source, record: shared.trusted, isOrdered });
-    if (typeof permit !== 'string') return Promise.resolve(permit);
-    throw new PgcmError(
-      'conflict',
-      `the data of ${member} must not be replaced, because ${permit}. See: pgcm status`,
-    );
+    const restoredAfter = shared.coordination?.spec?.restored?.before;
+    const permit = mayReplaceData({ member, source, record: shared.trusted, data, order, restoredAfter });
+    if (typeof permit !== 'string') return permit;
+    const text = `the data of ${member} must not be replaced, because ${permit}`;
+    if (data.kind !== 'kept' || data.commits.isGivenUp)
+      throw new PgcmError('conflict', `${text}. See: pgcm status`);
+    if (order === undefined) return undefined;
+    throw new PgcmError('refused', `${text}. ${adviceForKept(member)}`);
   }
 
   /** @returns false if there is no suitable backup, or its restore has failed */
@@ -109,6 +150,7 @@ export class DataRepair {
         ),
       );
       if (!isFilled) return false;
+      await this.#options.observer.commits.forget();
     } catch (error) {
       signal.throwIfAborted();
       log.warn(
@@ -147,7 +189,8 @@ export class DataRepair {
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
       await server.stop('fast', signal);
-      const permit = await this.#permit(primary, true, on);
+      const permit = await this.#permit(primary, local, { order: discards ? 'discard' : 'rebuild' }, on);
+      if (permit === undefined) return;
       await this.#keepsOldData(signal);
       const stopped = { ...local, state: 'stopped', streams: false } as const;
       if (
@@ -181,7 +224,8 @@ export class DataRepair {
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
-    const permit = await this.#permit(primary, false, signal);
+    const permit = await this.#permit(primary, local, { hasDiverged: lacksWalAfter === undefined }, signal);
+    if (permit === undefined) return;
     const isKept = await this.#keepsOldData(signal);
     if (
       !isKept &&
@@ -192,6 +236,7 @@ export class DataRepair {
     if (isKept || needsCopy || !allowed.rewind) return this.#copy(permit, primary, local, signal);
     try {
       await this.#transfer(signal, (on) => server.rewind(upstreamOf(shared, primary), on, permit));
+      await observer.commits.forget();
       log.info(
         events.nativeRepaired,
         { primary, why },
@@ -239,6 +284,7 @@ export class DataRepair {
       this.#noRoom = { error, until: monotonic() + ROOM_RETRY };
       throw error;
     }
+    await this.#options.observer.commits.forget();
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note(
       'repair',

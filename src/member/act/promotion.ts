@@ -9,6 +9,7 @@ import {
   type EntitlementStore,
   type SeenRecord,
 } from '../../domain/replication/entitlement.js';
+import { unprovenAfter } from '../../domain/replication/lost-wal.js';
 import type { ReplicationControl, ReplicationSession } from '../../domain/replication/replication.js';
 import { formatPosition } from '../../domain/replication/wal-position.js';
 import type { Revision } from '../../domain/routing/route.js';
@@ -31,6 +32,8 @@ export interface PromotionOptions {
   readonly latest: () => EntitlementReading | undefined;
   /** Whether a primary that seemed lost works again. */
   readonly hasReturned?: () => boolean;
+  /** See `WalProof`. */
+  readonly isProven: () => boolean;
   /** True with sync-mode=strict, where commits wait until a standby is streaming. */
   readonly strict: boolean;
   /** See `Server.promote`. */
@@ -265,7 +268,7 @@ async function claimWith(
  * A handover is confirmed only while its request is valid. Afterwards, clients may be back on the old primary.
  */
 async function confirm(
-  { member, store, onWritten }: PromotionOptions,
+  { member, store, onWritten, isProven }: PromotionOptions,
   claimed: Claimed & { readonly position: bigint; readonly request: MoveRequest | undefined },
   patience: Milliseconds,
   signal: AbortSignal,
@@ -273,8 +276,10 @@ async function confirm(
   const { timeline, position, request } = claimed;
   let end = monotonic() + patience;
   for (let { record, revision } = claimed; ;) {
+    const unproven = unprovenAfter(record, { member, timeline, isProven: isProven() });
     const next: Entitlement = {
       ...record,
+      ...(unproven && { unproven }),
       counter: record.counter + 1,
       primary: member,
       timeline,

@@ -59,8 +59,13 @@ export interface View {
    * - pgcm itself started this PostgreSQL. This matters because pgcm sets synchronous_standby_names to a value that no
    *   standby matches. After a promotion, this setting blocks commits until the record confirms the new primary.
    * - The standby accepts connections, or has replayed all WAL that it has.
+   * - `mayLackWal` is not set.
    */
   readonly isPromotable: boolean;
+  /** This member has restarted, so its disk may have lost WAL, and another entitled member may have more. */
+  readonly mayLackWal?: boolean;
+  /** This member has commits that the primary lacks, and clients may have been told that they are safe. */
+  readonly keepsCommits?: boolean;
   /**
    * This standby is replaying a large backlog of WAL. Its promotion would end no sooner, and its claim would keep out
    * a member that is ready earlier.
@@ -268,6 +273,18 @@ export const decisions = [
     why: 'PostgreSQL accepts writes, but the record does not confirm this member as the primary. Stopping is safe',
   },
   {
+    name: 'ordered-discard',
+    when: { keepsCommits: true, order: 'rebuild', primary: 'works' },
+    action: 'rebuild',
+    why: 'an administrator has ordered a new copy of the data',
+  },
+  {
+    name: 'kept-commits',
+    when: { keepsCommits: true, primary: 'works' },
+    action: 'wait',
+    why: 'the primary may have lost acknowledged commits',
+  },
+  {
     name: 'no-data',
     when: { local: ['empty', 'unfinished'], primary: 'works' },
     action: 'copy',
@@ -321,6 +338,12 @@ export const decisions = [
     when: { isPromotable: true, primary: 'lost' },
     action: 'promote',
     why: 'the primary is lost',
+  },
+  {
+    name: 'restarted',
+    when: { primary: 'lost', mayLackWal: true },
+    action: 'wait',
+    why: 'the primary is lost, but this member has restarted, and may have lost WAL',
   },
   {
     name: 'ordered-restart',

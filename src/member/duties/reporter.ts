@@ -60,6 +60,8 @@ export class Reporter {
       record: shared.trusted?.timeline ?? shared.seen?.timeline ?? 0,
       asks: 0,
       answers: 0,
+      ...(local.walEnd !== undefined && { walEnd: local.walEnd }),
+      ...(local.keptCommits !== undefined && { keptCommits: local.keptCommits }),
       ...(local.progress !== undefined && { progress: local.progress }),
       ...(local.isPromoting === true && { isPromoting: true }),
       ...(isOldProgram === true && { isOldProgram }),

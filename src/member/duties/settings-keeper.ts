@@ -54,12 +54,12 @@ export class SettingsKeeper {
   }
 
   /** Undefined if pgcm must change nothing. */
-  #dutyIn({ maintenance, record, local, isConfirmed, primary }: View): Duty | undefined {
+  #dutyIn({ maintenance, record, local, isConfirmed, primary, keepsCommits }: View): Duty | undefined {
     const { shared } = this.#options;
     if (maintenance || record === 'missing' || record === 'untrusted') return undefined;
     if (local === 'primary')
       return isConfirmed ? { role: 'primary', hearsEtcd: record === 'good' } : undefined;
-    const isKnown = record === 'good' && primary === 'works';
+    const isKnown = record === 'good' && primary === 'works' && keepsCommits !== true;
     return { role: 'standby', from: isKnown ? shared.upstream(shared.trusted?.primary ?? '') : undefined };
   }
 

@@ -32,6 +32,10 @@ export interface LocalView {
   readonly exposure?: Exposure;
   /** See `MemberReport`. */
   readonly sortsOtherwise?: string;
+  readonly walEnd?: bigint | undefined;
+  readonly keptCommits?: string | undefined;
+  /** See `View`. */
+  readonly mayLackWal?: boolean;
   readonly progress?: string | undefined;
   readonly isPromoting?: boolean;
 }

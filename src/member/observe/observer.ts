@@ -4,16 +4,21 @@ import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalRole, LocalRoles, PostgresSnapshot } from '../../domain/replication/local-role.js';
+import type { OwnWal } from '../../domain/replication/own-wal.js';
+import { describeLostCommits } from '../../domain/replication/recovery.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Backlog } from '../decide/backlog.js';
 import type { View } from '../decide/decide.js';
 import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
+import { OwnCommits } from './own-commits.js';
 import { UNKNOWN, type LocalView } from './local-view.js';
 import type { LoginCheck } from './login-check.js';
 import type { SecondOpinion } from './second-opinion.js';
 import { StreamCheck } from './stream-check.js';
+import { WalContest, type ContestEntry } from './wal-contest.js';
+import { WalProof } from './wal-proof.js';
 import type { SharedState } from '../shared.js';
 import { tryPort } from '../../util/net/listens.js';
 import { formatDuration } from '../../domain/spans.js';
@@ -23,7 +28,8 @@ import { Latest } from '../../util/tasks/latest.js';
 export interface ObserverOptions {
   readonly member: string;
   readonly shared: SharedState;
-  readonly server: Pick<Server, 'look' | 'compare' | 'recovery' | 'hasWal'>;
+  readonly server: Pick<Server, 'look' | 'compare' | 'recovery' | 'hasWal' | 'run'>;
+  readonly wal: OwnWal;
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
   readonly local: Pick<LocalRoles, 'read'>;
@@ -73,6 +79,9 @@ const MINUTE: Milliseconds = 60_000;
 export class Observer {
   readonly #options: ObserverOptions;
   readonly stream: StreamCheck;
+  readonly proof: WalProof;
+  readonly commits: OwnCommits;
+  readonly #contest: WalContest;
   readonly #backlog = new Backlog();
   /** PostgreSQL's last answer. While PostgreSQL is unresponsive, pgcm assumes that its role has not changed. */
   #answered: LocalView | undefined;
@@ -127,6 +136,10 @@ export class Observer {
   constructor(options: ObserverOptions) {
     this.#options = options;
     this.stream = new StreamCheck(options);
+    const { member, shared, wal, onCompared: onChange } = options;
+    this.proof = new WalProof({ member, shared, wal, onChange });
+    this.commits = new OwnCommits(wal);
+    this.#contest = new WalContest({ member, shared, wal, onChange });
   }
 
   async look(signal: AbortSignal): Promise<{ readonly view: View; readonly local: LocalView }> {
@@ -135,6 +148,7 @@ export class Observer {
     const isolation = this.#options.isolation + extraSilence(host.silence);
     // In an upgrade, the data directory has a server of pg_upgrade, or lacks its control file.
     this.#foreign = undefined;
+    const missedPrimary = this.#lostSince !== undefined;
     const before = this.#options.upgrade?.();
     const looked = before === undefined ? await this.#lookLocally(signal) : undefined;
     const upgrade = before ?? this.#options.upgrade?.(this.#foreign);
@@ -153,17 +167,30 @@ export class Observer {
     const sorting = this.#options.sorting?.();
     // A primary that returns is no worse than it would be without pgcm.
     const barred = record?.primary === member ? undefined : sorting?.barred;
+    const isConfirmed = record?.primary === member && record.timeline === local.timeline;
+    const isEligible =
+      barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal));
+    const end = await this.#seeWal(found, isConfirmed, upgrade !== undefined);
+    const missesPrimary = missedPrimary && this.#lostSince !== undefined;
+    // If pgcm has not started this PostgreSQL, it is about to restart it.
+    const couldServe = (isEligible || !found.isGuarded) && !shared.own.maintenance;
+    const { walEnd, awaited } = this.#contest.look(record, { missesPrimary, couldServe, end }, signal);
+    const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
+    if (isConfirmed) await this.commits.forget();
+    const kept = await this.commits.kept();
+    const keptCommits = kept?.isGivenUp === false ? describeLostCommits(kept) : undefined;
     const view: View = {
       maintenance: shared.maintenance,
       record: this.#recordState(),
       local: local.state,
       isFrozen: this.#options.logins.isFrozen,
-      isConfirmed: record?.primary === member && record.timeline === local.timeline,
+      isConfirmed,
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
-      stream: this.stream.look(local, record, primary, signal),
-      isPromotable:
-        barred === undefined && found.isGuarded && (await this.#isPromotable(record, local, role, signal)),
+      stream: kept === undefined ? this.stream.look(local, record, primary, signal) : 'differs',
+      isPromotable: isEligible && !mayLackWal,
+      ...(mayLackWal && { mayLackWal }),
+      ...(keptCommits !== undefined && { keepsCommits: true }),
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),
       needsRestart: fitness.needsRestart === true,
       isClaimed,
@@ -178,12 +205,32 @@ export class Observer {
       order: this.#options.order?.(),
       isHalted: this.#options.isHalted?.() === true,
     };
-    const advice = local.advice ?? this.#adviceAbout(view, found.clockAhead) ?? fitness.advice;
+    const advice =
+      local.advice ??
+      keptCommits ??
+      (mayLackWal && missesPrimary ? awaited : undefined) ??
+      this.#adviceAbout(view, found.clockAhead) ??
+      fitness.advice;
     const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
     const { isOldProgram, exposure } = fitness;
     const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
     const sorts = sorting && { sortsOtherwise: sorting.difference };
-    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts } };
+    const wal = { walEnd, keptCommits, mayLackWal };
+    return { view, local: { ...local, advice, unfit: barred ?? unfit, ...code, ...sorts, ...wal } };
+  }
+
+  async #seeWal(
+    { local, role }: { readonly local: LocalView; readonly role: LocalRole | undefined },
+    isConfirmed: boolean,
+    isUpgrading: boolean,
+  ): Promise<ContestEntry['end']> {
+    const answer = role?.kind === 'answered' ? role : undefined;
+    const sighting = { run: isUpgrading ? undefined : this.#options.server.run, position: answer?.position };
+    if (isUpgrading) this.proof.expectStop();
+    // Without an answer, `local` may still describe an earlier postmaster.
+    await this.proof.see({ ...sighting, isConfirmed: isConfirmed && !!answer, streams: local.streams });
+    const hasReadAll = answer === undefined ? local.recovery === 'waits' : answer.readsOwnWal !== true;
+    return hasReadAll ? sighting : undefined;
   }
 
   /**
@@ -330,6 +377,7 @@ export class Observer {
     const { member } = this.#options;
     if (record === undefined || local === 'primary') {
       this.#options.host.watch(undefined);
+      this.#lostSince = undefined;
       return 'unknown';
     }
     const state = record.primary === member ? 'lost' : await this.#otherPrimary(record, signal);

@@ -36,6 +36,7 @@ export function decidingParts(
       const works = primary !== member && shared.report(primary)?.primaryOf === timeline;
       return director === undefined && works && (host.state === 'answers' || opinion.isAnswered);
     },
+    isProven: () => observer.proof.isProven,
     latest: () => shared.record,
     onPromoted: (timeline) => own.note(timeline),
     onWritten: (reading) => {

@@ -93,6 +93,7 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     member,
     shared,
     server,
+    wal: options.wal,
     local,
     host,
     opinion,

@@ -1,5 +1,5 @@
 import { forkOf, type LostCommits, type LostHost } from '../../domain/replication/recovery.js';
-import type { WalFiles, WalRecord } from './wal-files.js';
+import { OPEN_END, type WalFiles, type WalRecord } from './wal-files.js';
 
 /** Finds commits in the WAL. */
 
@@ -68,16 +68,18 @@ class Changes {
   }
 }
 
-/** Counts the commits that the recovered cluster lacks, and that changed a table. */
+/** Counts the commits before `end` that the cluster lacks, and that changed a table. */
 export async function countLostCommits(
   wal: WalFiles,
-  { name, system, kept }: LostHost,
+  { name, system, kept }: Pick<LostHost, 'name' | 'system' | 'kept'>,
   signal: AbortSignal,
+  end = OPEN_END,
 ): Promise<LostCommits> {
   const none = { name, count: 0, first: undefined, last: undefined };
   const fork = wal.control.systemIdentifier === system ? forkOf(wal.lineage, kept) : undefined;
   if (fork === undefined)
     return { ...none, doubt: 'its data is too old to compare it with that of the cluster' };
+  if (fork >= end) return { ...none, doubt: '' };
   const { first: oldest, last } = await wal.span();
   const doubt = fork < oldest ? 'PostgreSQL has removed the first WAL that it wrote after the loss' : '';
   let found: LostCommits = { ...none, doubt };
@@ -87,7 +89,7 @@ export async function countLostCommits(
   const onRecord = (record: WalRecord): void => {
     changes.see(record, record.position < fork);
     const commit = commitIn(record);
-    if (commit !== undefined && changes.madeBy(commit) && record.position >= fork)
+    if (commit !== undefined && changes.madeBy(commit) && record.position >= fork && record.position < end)
       found = { ...found, count: found.count + 1, first: found.first ?? commit.at, last: commit.at };
   };
   await wal.read({ first: before > oldest ? before : oldest, last }, onRecord, signal);

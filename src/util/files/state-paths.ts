@@ -13,6 +13,7 @@ export type StateEntry =
   | 'unfinished' // the work that has left the data unusable
   | 'programs' // copies of the programs and libraries with which PostgreSQL was started
   | 'postmaster' // the postmaster that pgcm has started
+  | 'proven-run' // the postmaster that is known to have all WAL that this member has confirmed
   | 'slots' // the replication slots that pgcm has created
   | 'configuration' // a copy of this member's configuration files, while its data is replaced
   | 'moved-from' // the postgresql.conf that a major upgrade has moved into the data directory
@@ -36,6 +37,7 @@ export type StateEntry =
   | 'etcd-members.json' // on an application host, the members of etcd
   | 'etcd-copy.json' // the keys from which pgcm recover starts a new etcd
   | 'lost-commits.json' // the commits of this returned member that the cluster lacks
+  | 'kept-commits.json' // the commits that a primary has lost, and for which this member keeps its data
   | 'notify.json' // the URLs for notifications, for a start without etcd
   | 'salvage' // the socket and the log of pgcm salvage
   | `restored-${string}` // a file that restore_command has just fetched

@@ -14,6 +14,7 @@ import type {
   Upstream,
 } from '../../../src/domain/server.js';
 import type { Configurator } from '../../../src/domain/operations/spec.js';
+import type { KeptCommits } from '../../../src/domain/replication/lost-wal.js';
 import { barrierAround } from '../../../src/domain/replication/synchronous-names.js';
 import { abortError, sleep, untilAborted } from '../../../src/util/time/deadline.js';
 import { until } from '../../../src/util/time/until.js';
@@ -31,6 +32,9 @@ export const AT_START = 'shared_buffers';
 export class Installation {
   readonly host: Host;
   data: Data | undefined;
+  starts = 0;
+  provenRun: string | undefined;
+  kept: KeptCommits | undefined;
   #postmaster: Postmaster | undefined;
   /** pgcm's state files. */
   readonly #files = new Map<string, unknown>();
@@ -44,6 +48,7 @@ export class Installation {
   }
 
   launch(world: World, data: Data): Postmaster {
+    this.starts += 1;
     return (this.#postmaster = new Postmaster(new Process(world, this.host, 'postgres'), data));
   }
 
@@ -66,6 +71,7 @@ export class FakeServer implements Server, OldPrimary {
     run: (_standing: unknown, signal: AbortSignal): Promise<void> => untilAborted(signal),
   };
   readonly oldPrimary: OldPrimary = this;
+  run: string | undefined;
   readonly #own: Installation;
   readonly #login: Login;
   #target = '';
@@ -78,6 +84,7 @@ export class FakeServer implements Server, OldPrimary {
   async look(signal: AbortSignal): Promise<ServerState> {
     await this.#spend(0.1, 1, signal);
     const { postmaster, data } = this.#own;
+    this.run = postmaster && String(this.#own.starts);
     if (postmaster !== undefined) return { kind: 'running', isGuarded: true };
     if (data === undefined) return { kind: 'empty' };
     return data.isUnfinished

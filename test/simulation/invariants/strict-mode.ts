@@ -17,7 +17,10 @@ export function watchStrictMode(cluster: Cluster, fail: (why: string) => void): 
     if (text === 'THE CLUSTER IS WHOLE') isInForce = isWanted;
   });
   ledger.onAcknowledged.add((record) => {
-    if (isInForce && members.filter(({ data }) => data?.has(record)).length < 2)
+    if (
+      isInForce &&
+      members.filter((one) => one === cluster.forgetful?.own || one.data?.has(record)).length < 2
+    )
       fail(`commit ${nameOf(record)} was acknowledged with sync-mode=strict, but no standby has it`);
   });
 }

@@ -1,5 +1,6 @@
 import type { Shape } from '../cluster.js';
 import { maintenance, rollingRestart } from './administration.js';
+import { forgetfulDisk, lateProof } from './bad-disks.js';
 import * as failovers from './failovers.js';
 import { scenarioNameOf, type ScenarioName } from './names.js';
 import type { Stage } from './stage.js';
@@ -33,6 +34,8 @@ const scenarios: Readonly<Record<ScenarioName, Scenario>> = {
   maintenance: { play: maintenance },
   'rolling-restart': { play: rollingRestart, shape: notStrict },
   'slow-hardware': { play: slowHardware },
+  'forgetful-disk': { play: forgetfulDisk },
+  'late-proof': { play: lateProof, shape: { options: { 'sync-standbys': 1 } } },
   ambush: { play: ambush },
   storm: { play: storm },
 };

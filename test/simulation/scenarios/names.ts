@@ -23,6 +23,8 @@ export const ROTATION = [
   'slow-hardware',
   'ambush',
   'storm',
+  'forgetful-disk',
+  'late-proof',
   'ambush',
   'storm',
   'ambush',

@@ -18,8 +18,14 @@ const QUERY = `
          CASE WHEN pg_is_in_recovery() THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
               ELSE pg_current_wal_flush_lsn() END::text AS position, pg_last_wal_replay_lsn()::text AS replayed,
          CASE WHEN r.status = 'streaming' THEN r.received_tli END AS received,
+         pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NULL AS before_stream,
          1000 * extract(epoch FROM r.last_msg_receipt_time - r.last_msg_send_time)::float AS clock_ahead, ${LAG}
   FROM ${RECEIVER}`;
+
+/** A standby starts its WAL receiver only when it has read its own files to their end. Without a source, it idles then. */
+const IS_IDLE = `
+  SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+  AND wait_event IN ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval')`;
 
 const STANDBYS = `
   SELECT current_setting('synchronous_standby_names') AS names,
@@ -45,7 +51,13 @@ export class LocalRoleReader implements LocalRoles {
 
   async read(signal: AbortSignal): Promise<LocalRole> {
     try {
-      const [row] = await this.#role.query(QUERY, signal);
+      let [row] = await this.#role.query(QUERY, signal);
+      let readsOwnWal = row?.['before_stream'] === true;
+      if (readsOwnWal && (await this.#role.query(IS_IDLE, signal)).length > 0) {
+        // The replay may have gone on since the first answer.
+        [row] = await this.#role.query(QUERY, signal);
+        readsOwnWal = false;
+      }
       return {
         kind: 'answered',
         system: textOf(row?.['system']),
@@ -53,6 +65,7 @@ export class LocalRoleReader implements LocalRoles {
         timeline: Number(row?.['timeline'] ?? 0),
         position: parsePosition(textOf(row?.['position'])) ?? 0n,
         replayed: parsePosition(textOf(row?.['replayed'])),
+        ...(readsOwnWal && { readsOwnWal }),
         receives: typeof row?.['received'] === 'number',
         received: Number(row?.['received'] ?? 0),
         lag: lagIn(row),

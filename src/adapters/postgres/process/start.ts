@@ -47,6 +47,7 @@ export async function start(
   from: Upstream | undefined,
   log: Log,
   signal: AbortSignal,
+  isSealed = false,
 ): Promise<boolean> {
   const how = await prepare(options, from, log, signal);
   const { dataDirectory, binDir, local } = options;
@@ -58,7 +59,7 @@ export async function start(
     );
   for (let settings = await settingsNow(); ;) {
     try {
-      return await run(options, how, settings, signal);
+      return await run(options, how, isSealed ? { ...settings, restore_command: '' } : settings, signal);
     } catch (error) {
       // If the WAL says that the primary has raised a limit, PostgreSQL notes this in the control file, and exits.
       const next = hasCode(error, 'unavailable') ? await settingsNow() : settings;

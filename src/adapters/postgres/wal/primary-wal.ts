@@ -76,6 +76,19 @@ export async function readPrimaryWal(
   };
 }
 
+/** See `OwnWal.flushedOn`. Unlike `readPrimaryWal`, this needs no right to read files. */
+export async function readFlushed(
+  options: ServerOptions,
+  primary: Upstream,
+  timeline: number,
+  signal: AbortSignal,
+): Promise<bigint | undefined> {
+  const { flushed } = await askMember(options, primary, z.object({ flushed: position.nullable() }), signal, {
+    flushed: `CASE WHEN pg_is_in_recovery() THEN NULL WHEN ${WRITTEN_TIMELINE} = ${timeline} THEN pg_current_wal_flush_lsn() END`,
+  });
+  return flushed ?? undefined;
+}
+
 /** A part of a file in pg_wal. */
 export interface WalPart {
   readonly file: string;

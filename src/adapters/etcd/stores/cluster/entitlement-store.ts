@@ -45,6 +45,22 @@ const json = z.object({
     description:
       'The earlier system identifiers, oldest first. Omitted until a major upgrade. With this field, the record has format 2.',
   }),
+  unproven: z
+    .array(
+      z.object({
+        first: timeline('The timeline of the former primary.'),
+        last: timeline('The highest timeline before that of its successor.'),
+      }),
+    )
+    .readonly()
+    .optional()
+    .meta({
+      description:
+        'The last promotions of members that had restarted, and so may have lost WAL. Data of these timelines is not rewound if it has commits that the primary lacks. Omitted if there is none.',
+    }),
+  adopted: timeline(
+    'Set by `pgcm adopt`: the promotion that ends this timeline does not count as unproven.',
+  ).optional(),
 });
 
 /** The first resource agent accepts no further field in this record, so format 1 is stated by omitting `format`. */

@@ -18,6 +18,11 @@ import { exposures } from '../../../../domain/server.js';
 
 const name = (description: string): z.ZodString => z.string().regex(MEMBER_NAME).meta({ description });
 
+const position = (description: string): z.ZodCodec<z.ZodString, z.ZodBigInt> =>
+  z
+    .codec(z.string(), z.bigint(), { decode: (value) => parsePosition(value) ?? 0n, encode: formatPosition })
+    .meta({ description });
+
 export const listedMember = new StoredRecord<ListedMember>(
   'entry',
   4_096,
@@ -49,15 +54,16 @@ export const memberReport = new StoredRecord<MemberReport>(
       ),
       streams: flag('Whether the member is a standby that receives WAL.'),
       record: count('The timeline in the newest entitlement record that the member has seen.'),
-      position: z
-        .codec(z.string(), z.bigint(), {
-          decode: (value) => parsePosition(value) ?? 0n,
-          encode: formatPosition,
-        })
-        .meta({
-          description:
-            'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
-        }),
+      position: position(
+        'The WAL position of the standby when it last lost contact with the primary, or 0/0 if unknown.',
+      ),
+      wal_end: position(
+        'While there is no primary: where the WAL of this entitled member ends, or 0/0 if it cannot take over. Omitted until it has read all its WAL, and by earlier builds.',
+      ).optional(),
+      kept_commits: text(
+        400,
+        'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
+      ).optional(),
       asks: count(
         'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
       ),
@@ -210,6 +216,8 @@ export const memberReport = new StoredRecord<MemberReport>(
       }),
     }),
     'job',
+    'walEnd',
+    'keptCommits',
     'rehearsal',
     'limits',
     'size',

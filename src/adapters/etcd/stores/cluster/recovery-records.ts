@@ -1,13 +1,14 @@
 import { z } from 'zod';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import type { Log } from '../../../../domain/log.js';
+import type { KeptCommits } from '../../../../domain/replication/lost-wal.js';
 import type { LostCommits, RecoveryNotice } from '../../../../domain/replication/recovery.js';
 import type { Registration } from '../../../../domain/stores.js';
 import { formatPosition, parsePosition } from '../../../../domain/replication/wal-position.js';
 import type { Etcd } from '../../client/client.js';
 import { LeasedRegistration } from '../../client/registration.js';
 import { readMarker } from '../change-marker.js';
-import { count, date, decimal, id, object, RecordReader, text } from '../json-record.js';
+import { count, date, decimal, flag, id, object, RecordReader, text } from '../json-record.js';
 import { recoveryKeys } from '../keys.js';
 import { StoredRecord } from '../stored-record.js';
 
@@ -67,16 +68,24 @@ export const signedNotice = new StoredRecord<{ readonly notice: string; readonly
   }),
 );
 
+const commitFields = {
+  name: name('The name that the host had in the cluster.'),
+  count: count('How many of its commits the cluster lacks. Only commits that changed a table count.'),
+  first: date('The time of the first one. Omitted if there is none.').optional(),
+  last: date('The time of the last one. Omitted if there is none.').optional(),
+  doubt: text(500, 'Why there may be more. Empty if `count` is exact.'),
+};
+
 export const lostCommits = new StoredRecord<LostCommits>(
   'report of a host that has returned',
   2_000,
-  object({
-    name: name('The name that the host had in the cluster.'),
-    count: count('How many of its commits the cluster lacks. Only commits that changed a table count.'),
-    first: date('The time of the first one. Omitted if there is none.').optional(),
-    last: date('The time of the last one. Omitted if there is none.').optional(),
-    doubt: text(500, 'Why there may be more. Empty if `count` is exact.'),
-  }),
+  object(commitFields),
+);
+
+export const keptCommits = new StoredRecord<KeptCommits>(
+  'note about commits that the primary lacks',
+  2_000,
+  object({ ...commitFields, is_given_up: flag('Whether an administrator has agreed to their loss.') }),
 );
 
 export function returnRegistration(etcd: Etcd, host: string, log: Log): Registration<LostCommits> {

@@ -1,0 +1,29 @@
+import type { Upstream } from '../server.js';
+import type { KeptCommits } from './lost-wal.js';
+import type { LostCommits } from './recovery.js';
+
+/** What this member's files say about its WAL. */
+export interface OwnWal {
+  /** The newest timeline of the data. */
+  timeline(signal: AbortSignal): Promise<number>;
+
+  /**
+   * Where the valid WAL ends, without that of any later timeline.
+   * @param position the end of all WAL, according to PostgreSQL. Without it, the WAL is read, which can take long.
+   */
+  endOf(timeline: number, position: bigint | undefined, signal: AbortSignal): Promise<bigint>;
+
+  /** How far `primary` has flushed WAL. Undefined unless it is the primary of this timeline. */
+  flushedOn(primary: Upstream, timeline: number, signal: AbortSignal): Promise<bigint | undefined>;
+
+  /** Counts no commit of a later timeline. @throws PgcmError if the primary does not answer */
+  commitsMissingOn(primary: Upstream, timeline: number, signal: AbortSignal): Promise<LostCommits>;
+
+  /** The `Server.run` that is known to have all WAL that this member has confirmed. A boot voids it. */
+  readonly provenRun: { read(): Promise<string | undefined>; write(run: string): Promise<void> };
+
+  readonly kept: {
+    read(): Promise<KeptCommits | undefined>;
+    write(kept: KeptCommits | undefined): Promise<void>;
+  };
+}

@@ -1,0 +1,62 @@
+import { describeError, hasCode } from '../../domain/errors.js';
+import type { DataEvidence } from '../../domain/permits/member-data.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { timelineInDoubt, type KeptCommits } from '../../domain/replication/lost-wal.js';
+import type { OwnWal } from '../../domain/replication/own-wal.js';
+import { isHarmless } from '../../domain/replication/recovery.js';
+import type { Upstream } from '../../domain/server.js';
+
+/**
+ * Finds the commits of this member that a primary has lost. It notes them on disk, because the evidence does not last:
+ * PostgreSQL recycles WAL, and an administrator can replace the record.
+ */
+export class OwnCommits {
+  readonly #wal: Pick<OwnWal, 'timeline' | 'commitsMissingOn' | 'kept'>;
+  /** Only this process creates the note, so its absence needs no second look. */
+  #hasNone = false;
+
+  constructor(wal: Pick<OwnWal, 'timeline' | 'commitsMissingOn' | 'kept'>) {
+    this.#wal = wal;
+  }
+
+  /** The note, which `pgcm rejoin` may have changed. */
+  async kept(): Promise<KeptCommits | undefined> {
+    const kept = this.#hasNone ? undefined : await this.#wal.kept.read();
+    this.#hasNone = kept === undefined;
+    return kept;
+  }
+
+  /**
+   * Compares the files of the stopped PostgreSQL with the primary, if the record leaves a doubt.
+   * @throws PgcmError if the primary does not answer
+   */
+  async examine(
+    record: Entitlement,
+    primary: Upstream,
+    hasDiverged: boolean,
+    signal: AbortSignal,
+  ): Promise<DataEvidence> {
+    const known = await this.kept();
+    if (known !== undefined) return { kind: 'kept', commits: known };
+    let timeline: number;
+    try {
+      timeline = await this.#wal.timeline(signal);
+    } catch (error) {
+      if (hasCode(error, 'aborted', 'timed-out')) throw error;
+      return { kind: 'unreadable', why: describeError(error) };
+    }
+    const doubted = timelineInDoubt(record, timeline, hasDiverged);
+    const missing =
+      doubted === undefined ? undefined : await this.#wal.commitsMissingOn(primary, doubted, signal);
+    if (missing === undefined || isHarmless(missing)) return { kind: 'read', timeline, hasDiverged, missing };
+    const commits = { ...missing, isGivenUp: false };
+    this.#hasNone = false;
+    await this.#wal.kept.write(commits);
+    return { kind: 'kept', commits };
+  }
+
+  /** Call this when the data has been replaced, or has become that of the cluster. */
+  async forget(): Promise<void> {
+    if ((await this.kept()) !== undefined) await this.#wal.kept.write(undefined);
+  }
+}

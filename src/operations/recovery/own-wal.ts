@@ -1,0 +1,91 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { keptCommits } from '../../adapters/etcd/stores/cluster/recovery-records.js';
+import { removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
+import { readFlushed, readPrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
+import { describeError, hasCode } from '../../domain/errors.js';
+import type { OwnWal } from '../../domain/replication/own-wal.js';
+import type { LostCommits } from '../../domain/replication/recovery.js';
+import type { Upstream } from '../../domain/server.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { statePath } from '../../util/files/state-paths.js';
+import { countLostCommits } from './commits.js';
+import { OPEN_END, WalFiles } from './wal-files.js';
+
+export function ownWal(options: ServerOptions): OwnWal {
+  return {
+    timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
+    endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
+    flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
+    commitsMissingOn: (primary, timeline, signal) => commitsMissingOn(options, primary, timeline, signal),
+    provenRun: provenRunFile(options.stateDirectory),
+    kept: keptCommitsFile(options.stateDirectory),
+  };
+}
+
+const leftAt = ({ lineage }: WalFiles, timeline: number): bigint =>
+  lineage.findLast((one) => one.timeline <= timeline)?.position ?? OPEN_END;
+
+async function endOf(
+  options: ServerOptions,
+  timeline: number,
+  position: bigint | undefined,
+  signal: AbortSignal,
+): Promise<bigint> {
+  const wal = await WalFiles.open(options, signal);
+  if (wal.timeline > timeline) return leftAt(wal, timeline);
+  if (position !== undefined) return position;
+  // Like a replay, this stops at a bad sector, whatever follows it.
+  const { redo, segmentSize } = wal.control;
+  let last = redo;
+  const range = { first: wal.segmentOf(redo), last: (await wal.span()).last };
+  await wal.read(range, (record) => (last = record.position), signal);
+  const end = await new LocalWal(options.dataDirectory, segmentSize).endOfNextRecord(wal.timeline, last);
+  // PostgreSQL's own positions are multiples of eight.
+  return ((end ?? last) + 7n) & ~7n;
+}
+
+async function commitsMissingOn(
+  options: ServerOptions,
+  primary: Upstream,
+  timeline: number,
+  signal: AbortSignal,
+): Promise<LostCommits> {
+  const theirs = await readPrimaryWal(options, primary, signal);
+  const wal = await WalFiles.open(options, signal);
+  const name = options.member;
+  const unknown = (doubt: string): LostCommits => ({ name, count: 0, first: undefined, last: undefined, doubt }); // oxfmt-ignore
+  const isSameHistory = wal.timeline === theirs.timeline && isDeepStrictEqual(wal.lineage.slice(0, -1), theirs.history); // oxfmt-ignore
+  if (isSameHistory) return unknown(`${primary.name} no longer has the WAL that it has sent to this member`);
+  const lost = { name, system: theirs.systemIdentifier, kept: theirs.history };
+  return countLostCommits(wal, lost, signal, leftAt(wal, timeline)).catch((error: unknown) => {
+    if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));
+    throw error;
+  });
+}
+
+/** The file need not be durable, because it is void after a boot. */
+function provenRunFile(stateDirectory: string): OwnWal['provenRun'] {
+  const file = statePath(stateDirectory, 'proven-run');
+  const boot = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
+  return {
+    async read() {
+      const [text, prefix] = [await ifExists(readFile(file, 'utf8')), await boot()];
+      return text?.startsWith(prefix) === true ? text.slice(prefix.length) : undefined;
+    },
+    write: async (run) => writeFile(file, (await boot()) + run, { mode: 0o600 }),
+  };
+}
+
+export function keptCommitsFile(stateDirectory: string): OwnWal['kept'] {
+  const file = statePath(stateDirectory, 'kept-commits.json');
+  return {
+    async read() {
+      const bytes = await ifExists(readFile(file));
+      return bytes && keptCommits.parse(bytes, file);
+    },
+    write: (kept) => (kept ? replaceDurably(file, keptCommits.stored(kept)) : removeDurably(file)),
+  };
+}

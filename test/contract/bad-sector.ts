@@ -1,0 +1,28 @@
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { eventually } from '../support/eventually.js';
+import type { NativeMember } from './native-member.js';
+
+export const ROWS = 100;
+
+export const rowsOn = (member: NativeMember, table: string): Promise<unknown> =>
+  member.ask(`SELECT count(*)::int FROM ${table}`).catch(() => 'down');
+
+/** Commits ROWS rows to a new table, and spoils an early sector of their WAL on `victim`. That shows at its next start. */
+export async function commitOnBadSector(
+  primary: NativeMember,
+  victim: NativeMember,
+  table: string,
+): Promise<void> {
+  await primary.ask(`CREATE TABLE ${table} (id int)`);
+  await primary.ask('CHECKPOINT');
+  const place = await primary.ask('SELECT to_json(pg_walfile_name_offset(pg_current_wal_lsn() + 2048))');
+  const { file_name: name, file_offset: offset } = place as { file_name: string; file_offset: number };
+  await primary.ask(
+    `DO $$ BEGIN FOR id IN 1..${ROWS} LOOP INSERT INTO ${table} VALUES (id); COMMIT; END LOOP; END $$`,
+  );
+  await eventually(async () => (await rowsOn(victim, table)) === ROWS, { limit: 30_000 });
+  const file = openSync(join(victim.data, 'pg_wal', name), 'r+');
+  writeSync(file, Buffer.alloc(512, 0x55), 0, 512, offset - (offset % 512));
+  closeSync(file);
+}

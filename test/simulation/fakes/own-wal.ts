@@ -1,0 +1,34 @@
+import type { OwnWal } from '../../../src/domain/replication/own-wal.js';
+import type { Installation } from './postgres-server.js';
+import { askOnce, type Login } from './postgres-sessions.js';
+import { positionOf, type WalRecord } from './postgres.js';
+
+/** Every record of the fake's WAL counts as a commit. */
+export function ownWalOf(own: Installation, login: Login): OwnWal {
+  const upTo = (timeline: number): readonly WalRecord[] =>
+    own.data?.wal.filter((record) => record.timeline <= timeline) ?? [];
+  return {
+    timeline: () => Promise.resolve(own.data?.last.timeline ?? 0),
+    endOf: (timeline) => login.world.current.sleep(20).then(() => positionOf(upTo(timeline).length)),
+    flushedOn: ({ address }, timeline, signal) =>
+      askOnce(
+        { ...login, address },
+        ({ inRecovery, data: { last } }) =>
+          !inRecovery && last.timeline === timeline ? positionOf(last.end) : undefined,
+        signal,
+      ),
+    async commitsMissingOn({ address }, timeline, signal) {
+      const data = await askOnce({ ...login, address }, (server) => server.data, signal);
+      const count = upTo(timeline).filter((record) => !data.has(record)).length;
+      return { name: own.host.name, count, first: undefined, last: undefined, doubt: '' };
+    },
+    provenRun: {
+      read: () => Promise.resolve(own.provenRun),
+      write: (run) => Promise.resolve(void (own.provenRun = run)),
+    },
+    kept: {
+      read: () => Promise.resolve(own.kept),
+      write: (kept) => login.world.current.flush(4).then(() => void (own.kept = kept)),
+    },
+  };
+}

@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
+import {
+  mayReplaceData,
+  type DataEvidence,
+  type ReplaceEvidence,
+} from '../../src/domain/permits/member-data.js';
+import type { Entitlement } from '../../src/domain/replication/entitlement.js';
+import { timelineInDoubt, unprovenAfter } from '../../src/domain/replication/lost-wal.js';
+import { commits } from '../fakes/own-wal.js';
+
+const record: Entitlement = {
+  ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },
+  entitled: new Map([['pg01', 0x100n]]),
+  unproven: [{ first: 2, last: 2 }, { first: 4, last: 6 }], // oxfmt-ignore
+};
+
+describe('the timelines on which a primary may have lost commits', () => {
+  it('are those that a restarted member has ended, without the promotions that failed', () => {
+    const doubted = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10].map((own) => timelineInDoubt(record, own, false) ?? 0);
+    assert.deepEqual(doubted, [0, 2, 0, 4, 4, 4, 0, 0, 0, 0]);
+  });
+
+  it('include the present one, if a standby has diverged on it', () => {
+    assert.deepEqual([8, 9].map((own) => timelineInDoubt(record, own, true)), [undefined, 9]); // oxfmt-ignore
+  });
+
+  it('outlast an ordinary failover, and storage', () => {
+    const unproven = unprovenAfter(record, { member: 'pg02', timeline: 10, isProven: true });
+    const stored = Buffer.from(entitlement.stored({ ...record, unproven, adopted: 1 }));
+    assert.deepEqual(entitlement.parse(stored, 'key'), { ...record, adopted: 1 });
+  });
+
+  it('stay in doubt after so many restarts that the record drops them', () => {
+    let now = record;
+    for (let timeline = 10; timeline <= 400; timeline += 2)
+      now = { ...now, timeline: timeline + 1, unproven: unprovenAfter(now, { member: 'pg01', timeline, isProven: true }) }; // oxfmt-ignore
+    assert.equal(now.unproven?.length, 50);
+    assert.deepEqual([2, 299, 301, 302, 399].map((own) => timelineInDoubt(now, own, false)), [2, 299, 301, undefined, 399]); // oxfmt-ignore
+  });
+});
+
+describe("the permit to replace a member's data", () => {
+  const read = (timeline: number, missing?: ReturnType<typeof commits>, hasDiverged = true): DataEvidence => ({ kind: 'read', timeline, missing, hasDiverged }); // oxfmt-ignore
+  const kept = (isGivenUp: boolean): DataEvidence => ({
+    kind: 'kept',
+    commits: { ...commits(3), isGivenUp },
+  });
+  const unreadable = { kind: 'unreadable', why: 'no control file' } as const;
+  const cases: Record<string, [Partial<ReplaceEvidence>, string]> = {
+    'an ordinary failover': [{}, 'never-acknowledged'],
+    'a standby that is only behind': [{ data: read(9, undefined, false) }, 'never-acknowledged'],
+    'no data': [{ data: { kind: 'none' } }, 'exists-elsewhere'],
+    'no record': [{ record: undefined, order: 'discard' }, 'no'],
+    'a source that is not the primary': [{ source: 'pg03', order: 'discard' }, 'no'],
+    'the last primary itself': [{ member: 'pg01', record: { ...record, entitled: new Map() } }, 'no'],
+    'an entitled member': [
+      { record: { ...record, entitled: new Map([['pg02', 1n]]) }, order: 'discard' },
+      'no',
+    ],
+    'its own claim': [{ record: { ...record, claim: { member: 'pg02', timeline: 10 } } }, 'no'],
+    'a doubt without a count': [{ data: read(4) }, 'no'],
+    'a doubt, and one commit': [{ data: read(4, commits(1)) }, 'no'],
+    'a doubt, and an inexact count': [{ data: read(4, commits(0, 'WAL is gone')) }, 'no'],
+    'a doubt, but no commit': [{ data: read(4, commits(0)) }, 'exists-elsewhere'],
+    'a doubt from before a restore': [{ data: read(4), restoredAfter: 8 }, 'no'],
+    'other WAL on the timeline of the primary': [{ data: read(9) }, 'no'],
+    'data from before a restore': [{ restoredAfter: 8 }, 'given-up'],
+    'data from after a restore': [{ restoredAfter: 7 }, 'never-acknowledged'],
+    'data from before pgcm adopt': [{ record: { ...record, adopted: 8 } }, 'given-up'],
+    'unreadable data': [{ data: unreadable }, 'no'],
+    'unreadable data, and a rebuild': [{ data: unreadable, order: 'rebuild' }, 'given-up'],
+    'kept commits': [{ data: kept(false) }, 'no'],
+    'kept commits, and a rebuild': [{ data: kept(false), order: 'rebuild' }, 'no'],
+    'kept commits, and --discard-data': [{ data: kept(false), order: 'discard' }, 'given-up'],
+    'kept commits, and pgcm rejoin': [{ data: kept(true) }, 'given-up'],
+  };
+  for (const [name, [change, expected]] of Object.entries(cases))
+    it(`${name}: ${expected}`, () => {
+      const usual = { member: 'pg02', source: 'pg01', record, data: read(8), order: undefined };
+      const permit = mayReplaceData({ ...usual, ...change });
+      assert.equal(typeof permit === 'string' ? 'no' : permit.ground, expected);
+    });
+});

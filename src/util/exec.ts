@@ -7,7 +7,7 @@ import { watchProgress, type Advancing, type Gauge } from './time/advancing.js';
 import { abortError } from './time/deadline.js';
 import { describeLimit, spanOf, type Limit } from './time/limits.js';
 import type { Milliseconds } from '../domain/time.js';
-import { timerSpan } from './time/clock.js';
+import { startTimer } from './time/clock.js';
 import { exposeToOomKiller } from './memory.js';
 
 /** How long to wait for a killed program to exit. */
@@ -163,8 +163,7 @@ function enforce(
         `${what}: killed by pgcm, because it did not end within ${describeLimit(limit)}`,
       ),
     );
-  const timer = setTimeout(late, timerSpan(spanOf(limit)));
-  return () => clearTimeout(timer);
+  return startTimer(spanOf(limit), late);
 }
 
 function nameOf(file: string, args: readonly string[], { what }: ExecOptions): string {

@@ -1,4 +1,4 @@
-import { timerSpan } from '../time/clock.js';
+import { startTimer } from '../time/clock.js';
 
 /** A value that changes. Readers can wait for the next change. A slow reader sees only the newest value. */
 export class Latest<T> {
@@ -47,13 +47,13 @@ export function anyChanged(
   if (signal.aborted) return Promise.resolve('aborted');
   return new Promise((resolve) => {
     const done = (how: 'changed' | 'timed-out' | 'aborted'): void => {
-      clearTimeout(timer);
+      cancel?.();
       signal.removeEventListener('abort', onAbort);
       for (const takeBack of listening) takeBack();
       resolve(how);
     };
     const onAbort = (): void => done('aborted');
-    const timer = ms === undefined ? undefined : setTimeout(() => done('timed-out'), timerSpan(ms));
+    const cancel = ms === undefined ? undefined : startTimer(ms, () => done('timed-out'));
     signal.addEventListener('abort', onAbort, { once: true });
     const listening = latests.map((latest) => latest.onNext(() => done('changed')));
   });

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { timerSpan } from './clock.js';
+import { startTimer } from './clock.js';
 import { describeLimit, spanOf, type Limit } from './limits.js';
 
 /** On a timeout, runWithDeadline() and runUntil() set this error as the `reason` of their AbortSignal. */
@@ -41,7 +41,7 @@ export async function runWithDeadline<T>(
   const controller = new AbortController();
   return new Promise<T>((resolve, reject) => {
     const stop = (): void => {
-      clearTimeout(timer);
+      cancel();
       signal.removeEventListener('abort', onAbort);
     };
     const end = (error: PgcmError): void => {
@@ -50,10 +50,10 @@ export async function runWithDeadline<T>(
       reject(error);
     };
     const onTime = (): void => {
-      if (isExcused?.() === true) timer = setTimeout(onTime, timerSpan(spanOf(ms)));
+      if (isExcused?.() === true) cancel = startTimer(spanOf(ms), onTime);
       else end(new DeadlinePassed(what, ms));
     };
-    let timer = setTimeout(onTime, timerSpan(spanOf(ms)));
+    let cancel = startTimer(spanOf(ms), onTime);
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
     // The async wrapper turns a synchronous exception from `work` into a rejected promise.
@@ -76,11 +76,11 @@ export async function runUntil<T>(
   work: (signal: AbortSignal, late: () => boolean) => Promise<T>,
 ): Promise<T> {
   const limit = new AbortController();
-  const timer = setTimeout(() => limit.abort(new DeadlinePassed(what, ms)), timerSpan(spanOf(ms)));
+  const cancel = startTimer(spanOf(ms), () => limit.abort(new DeadlinePassed(what, ms)));
   try {
     return await work(AbortSignal.any([signal, limit.signal]), () => limit.signal.aborted);
   } finally {
-    clearTimeout(timer);
+    cancel();
   }
 }
 
@@ -122,13 +122,13 @@ export function sleep(ms: Milliseconds, signal: AbortSignal): Promise<'elapsed' 
   if (signal.aborted) return Promise.resolve('aborted');
   return new Promise((resolve) => {
     const onAbort = (): void => {
-      clearTimeout(timer);
+      cancel();
       resolve('aborted');
     };
-    const timer = setTimeout(() => {
+    const cancel = startTimer(ms, () => {
       signal.removeEventListener('abort', onAbort);
       resolve('elapsed');
-    }, timerSpan(ms));
+    });
     signal.addEventListener('abort', onAbort, { once: true });
   });
 }

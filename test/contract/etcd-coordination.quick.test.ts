@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, beforeEach, describe, it, type TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { describeError, hasCode } from '../../src/domain/errors.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import type { Txn } from '../../src/adapters/etcd/client/kv.js';
@@ -118,6 +119,12 @@ describe('what the members share in etcd', () => {
     const arrive = await lateCopy(t, () => store.requestMove(move, forever), true);
     await etcd.txn({ compare: [], then: [{ delete: '/master/1' }] }, forever);
     await arrive();
+    assert.deepEqual((await store.read(forever)).moves, []);
+  });
+
+  it('a request is not stored while the last WAL is on its way, nor if it never arrives', async () => {
+    const drained = delay(300).then(() => Promise.reject(new Error('the commit hangs')));
+    await assert.rejects(store.requestMove(move, forever, drained), /the commit hangs/);
     assert.deepEqual((await store.read(forever)).moves, []);
   });
 

@@ -109,6 +109,42 @@ describe('pgcm recover refuses', () => {
     it(name, () => assert.match(whyRefused(given) ?? '', why));
 });
 
+it('pgcm recover goes on only on the most advanced of many survivors, in any order', () => {
+  // From the least to the most advanced. A number could not tell the last two apart.
+  const ends = [[2, 2n ** 61n], [3, 99n], [3, 100n], [4, 2n ** 60n], [4, 2n ** 60n + 1n]] as const; // oxfmt-ignore
+  const all = ends.map(([timeline, position], rank) => ({ timeline, position, rank }));
+  const triples = all.flatMap((a) => all.flatMap((b) => all.map((c) => [a, b, c])));
+  for (const own of all)
+    for (const survivors of triples) {
+      const others = survivors.map(({ rank, timeline, position }) => standby(`s${rank}`, timeline, position));
+      const best = Math.max(...survivors.map(({ rank }) => rank));
+      for (const [isPrimary, isForced] of [
+        [false, false],
+        [true, false],
+        [false, true],
+      ] as const) {
+        const given = {
+          own: { ...own, isPrimary, votes: true },
+          others: [gone('pg01'), ...others],
+          isForced,
+        };
+        assert.equal(
+          whyRefused(situation(given))?.split(' ').at(-1),
+          best > own.rank ? `s${best}` : undefined,
+        );
+      }
+    }
+});
+
+it('pgcm recover on a primary overlooks only the standbys that stream from it', () => {
+  const own = { timeline: 3, position: 100n, isPrimary: true, votes: true };
+  const why = (...more: Sighting[]): string =>
+    whyRefused(situation({ own, others: [gone('pg01'), standby('pg02', 3, 200n, true), ...more] })) ?? '';
+  assert.equal(why(), '');
+  assert.match(why(gone('pg04', { votes: false, hasPgcm: true })), /^pg04 is up, and may have more/);
+  assert.match(why(standby('pg04', 3, 201n)), /^pg04 has more WAL/);
+});
+
 it('pgcm recover promises no more than it knows', () => {
   const entitled = ['pg01', 'pg03'];
   assert.match(

@@ -16,6 +16,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
       ...{ configErrors: [], pendingRestart: [], settings: [], uncompared: [], weakCommits: [] },
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
       ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [] },
+      checksumFailures: [],
       connections: { used: 10, total: 500, reserved: 3 },
       ...server,
     },

@@ -65,6 +65,7 @@ const server = object({
     }),
   ),
   logins: many(object({ user: text, database: text, address: text })),
+  checksum_failures: many(object({ database: text, count: integer, last_at: text })),
   session_uses: many(
     object({
       pid: integer,

@@ -51,6 +51,15 @@ export interface ServerCheckup {
   /** Who is connected from other hosts. */
   readonly logins: readonly RemoteLogin[];
   readonly sessionUses: readonly SessionUse[];
+  readonly checksumFailures: readonly ChecksumFailures[];
+}
+
+/** How often PostgreSQL has read a page with a wrong checksum, since its statistics were reset. */
+export interface ChecksumFailures {
+  /** Empty for the shared catalogs. */
+  readonly database: string;
+  readonly count: number;
+  readonly lastAt: string;
 }
 
 /** A row of pg_hba_file_rules. */

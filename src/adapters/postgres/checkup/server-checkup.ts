@@ -9,6 +9,7 @@ import {
 } from '../client/connection.js';
 import { accessRules, remoteLogins } from './access.js';
 import { archiveQueue, replays, slots, weakCommits, whyCommitsWait } from './activity.js';
+import { checksumFailures } from './checksum-failures.js';
 import { hbaErrors, identErrors, readFileSettings, type FileSettings } from './config-errors.js';
 import { connectionSlots } from './connection-slots.js';
 import { closedAddresses, contradictions, missingFiles, nextSettings, slotConflicts } from './next-start.js';
@@ -84,6 +85,7 @@ export function checkServer(
       accessRules: hba?.length === 0 ? await accessRules(connection) : [],
       logins: await remoteLogins(connection),
       sessionUses: await sessionUses(connection),
+      checksumFailures: await checksumFailures(connection),
     };
     return { server, dataDirectory };
   });

@@ -11,7 +11,7 @@ import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
 import { answerOf, end, has, named, orders, present, reportOf, step, waitAtMost, wait } from './planning.js';
-import type { Next, Planner, World } from './planning.js';
+import { awaited, QUICK, type Next, type Planner, type World } from './planning.js';
 import { describeJob, isBrief, type ClusterJob } from '../domain/operations/jobs.js';
 
 /** To add an operation, write one file in kinds/, and add it here. */
@@ -34,13 +34,11 @@ const LATEST_START: Milliseconds = 30 * 60_000;
 /** Long enough for a member to restart its pgcm, and to validate a configuration. */
 const ANSWER_LIMIT: Milliseconds = 60_000;
 
-const QUICK: readonly string[] = ['look', 'check', 'reload', 'write-probe', 'read-probes', 'end-probe'];
-
 const PRIMARY_LIMIT: Milliseconds = 120_000;
 
 /** Chooses the next step of an operation. It depends only on `world`, so any member can continue at any time. */
 export function plan(world: World): Next {
-  const next = choose(world);
+  const next = unlessRemoved(world, choose(world));
   const { kind, proposal } = world.operation;
   // "Refused" promises that nothing is changed. But this restart follows a change that is stored.
   const followsChange = kind === 'restart' && proposal !== undefined && !has(world, 'dry-run');
@@ -50,6 +48,20 @@ export function plan(world: World): Next {
         `revision ${world.spec.revision} is stored, but no member was restarted: ${next.message}`,
       )
     : next;
+}
+
+/** Ends the wait for a member that will never return. An upgrade that holds clients has its own way back. */
+function unlessRemoved(world: World, next: Next): Next {
+  if (next.kind !== 'wait' || holdsClients(world.operation)) return next;
+  const removed = (next.members ?? awaited(world)).filter(
+    (name) => !world.members.includes(name) && !reportOf(world, name),
+  );
+  return removed.length === 0
+    ? next
+    : end(
+        'stopped',
+        `${named(removed)} was removed from the cluster. The steps so far stay in effect. See: pgcm status`,
+      );
 }
 
 /** What an operation does instead of its next step, if another job is in the way of that. */
@@ -63,7 +75,7 @@ function choose(world: World): Next {
   if (rival !== undefined)
     return end(
       'cancelled',
-      `this dry run has made way for "${rival.summary}", which ${rival.by} has requested`,
+      `this ${has(world, 'dry-run') ? 'dry run' : 'stuck operation'} has made way for "${rival.summary}", which ${rival.by} has requested`,
     );
   const hasBegun = operation.phase !== '';
   const cleansUp = operation.kind === 'import' && hasBegun;

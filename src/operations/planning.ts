@@ -33,8 +33,10 @@ export interface World {
   readonly isStrict: boolean;
   /** Whether the whole cluster is in maintenance mode. */
   readonly maintenance: boolean;
-  /** Only for a dry run: a real operation that is due. */
+  /** The operation for which a dry run, or one that is stuck, must end. */
   readonly rival?: Operation | undefined;
+  /** Only for a change of settings: the stuck operation that it passes. */
+  readonly passed?: Operation | undefined;
   /** The time since the last step of the operation. */
   readonly waited: Milliseconds;
   /** The time since each member has last reported progress. */
@@ -59,7 +61,7 @@ export type Next = Move & {
 type Change = Partial<Progress & Pick<Operation, 'upgrade' | 'flags'>>;
 
 type Move =
-  | { readonly kind: 'wait'; readonly what: string }
+  | { readonly kind: 'wait'; readonly what: string; readonly members?: readonly string[] }
   | {
       readonly kind: 'step';
       /** Empty if the step is of no interest to the administrator. */
@@ -83,7 +85,12 @@ type Move =
  */
 export type Planner = Readonly<Record<string, (world: World) => Next>> & { begin(world: World): Next };
 
-export const wait = (what: string): Next => ({ kind: 'wait', what });
+/** @param members those that the phase waits for, unless they are the `awaited` ones */
+export const wait = (what: string, members?: readonly string[]): Next => ({
+  kind: 'wait',
+  what,
+  ...(members && { members }),
+});
 
 export const end = (result: Result, message: string, spec?: Spec): Next =>
   spec === undefined ? { kind: 'end', result, message } : { kind: 'end', result, message, spec };
@@ -93,6 +100,16 @@ export function step(phase: string, text: string, change: Change = {}, spec?: Sp
   const next = { kind: 'step', text, change: { phase, orders: [], ...change } } as const;
   return spec === undefined ? next : { ...next, spec };
 }
+
+/** The orders that a member answers at once. */
+export const QUICK: readonly string[] = [
+  'look',
+  'check',
+  'reload',
+  'write-probe',
+  'read-probes',
+  'end-probe',
+];
 
 /** These grow with the data, but report no progress. Their member answers if they fail. */
 const SILENT_TASKS: readonly Order['kind'][] = ['survey', 'stage', 'vouch', 'forget', 'discard'];
@@ -108,7 +125,7 @@ export function stoodStill(world: World, members: readonly string[] = awaited(wo
   return Math.min(world.waited, ...members.map((name) => world.sinceProgress?.get(name) ?? Infinity));
 }
 
-function awaited(world: World): readonly string[] {
+export function awaited(world: World): readonly string[] {
   const owing = world.operation.orders.map(({ member }) => member).filter((name) => !answerOf(world, name));
   return world.primary === '' ? world.members : owing;
 }
@@ -119,7 +136,7 @@ export function waitAtMost(
   what: string,
   members?: readonly string[],
 ): Next {
-  if (stoodStill(world, members) < limit) return wait(what);
+  if (stoodStill(world, members) < limit) return wait(what, members);
   return end('stopped', `pgcm has waited in vain until ${what}. To see why, run: pgcm status`);
 }
 
@@ -164,9 +181,20 @@ export function problems(world: World): string {
 
 export const named = (names: readonly string[]): string => names.join(', ');
 
-/** The members that are neither in maintenance, nor the reserve of an upgrade. */
-export const active = ({ members, spec }: World): readonly string[] =>
-  members.filter((name) => !memberIn(spec, name).maintenance && name !== spec.upgraded?.reserve);
+/** The members that can take no order, because of the stuck operation that this one passes. */
+export const occupied = ({ members, primary, passed }: World): readonly string[] =>
+  members.filter(
+    (name) =>
+      passed?.orders.some(({ member }) => member === name) === true ||
+      (name !== primary && passed?.stuck?.members.includes(name)),
+  );
+
+/** The members that are not in maintenance, the reserve of an upgrade, or occupied. */
+export function active(world: World): readonly string[] {
+  const { members, spec } = world;
+  const excused = [spec.upgraded?.reserve, ...occupied(world)];
+  return members.filter((name) => !memberIn(spec, name).maintenance && !excused.includes(name));
+}
 
 export const present = (world: World): readonly string[] =>
   active(world).filter((name) => reportOf(world, name) !== undefined);

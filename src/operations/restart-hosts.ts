@@ -38,8 +38,9 @@ export function restartHosts(world: World, success: string): Next {
     const { answer, shutDown } = hosts.find(({ name }) => name === from) ?? {};
     if (shutDown !== undefined)
       return step('hosts', `${from} was shut down, and will start with the new code`);
+    // The host need not be a member, so it may never have a member's report.
     if (answer?.order !== order.id && waited < ANSWER_LIMIT)
-      return wait(`${from} has restarted its services`);
+      return wait(`${from} has restarted its services`, []);
     const problem =
       answer?.order === order.id
         ? answer.problem

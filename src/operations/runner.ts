@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { Coordination, CoordinationStore } from '../domain/cluster/coordination.js';
 import { standbysOf } from '../domain/replication/entitlement-plan.js';
 import type { Entitlement, EntitlementReading } from '../domain/replication/entitlement.js';
@@ -6,10 +7,10 @@ import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
 import {
+  begun,
   flagsAfter,
   isDryRun,
   MOVED_BACK,
-  running,
   unfinished,
   attemptOf,
 } from '../domain/operations/operation.js';
@@ -18,6 +19,8 @@ import type {
   Leadership,
   Operation,
   OperationStore,
+  OrderKind,
+  Standstill,
   SwitchoverJob,
   SwitchoverResult,
 } from '../domain/operations/operation.js';
@@ -30,7 +33,8 @@ import { LogOnce } from '../util/tasks/log-once.js';
 import type { Service } from '../util/tasks/service-group.js';
 import { WakeUp } from '../util/tasks/wake-up.js';
 import { plan, planBehind } from './plan.js';
-import type { Next, World } from './planning.js';
+import { awaited, type Next, type World } from './planning.js';
+import { StandstillWatch } from './standstill.js';
 import type { HostReports } from '../domain/operations/upkeep.js';
 import { Advances } from '../util/time/advances.js';
 import { BusyError, jobInWay, jobsIn, operationJob } from '../domain/operations/jobs.js';
@@ -70,6 +74,7 @@ export class OperationRunner implements Service {
   readonly #wake = new WakeUp();
   readonly #problems = new LogOnce();
   readonly #advances = new Advances();
+  readonly #standstill = new StandstillWatch();
   #pauser: Pauser | undefined;
   /** The step that the operation has reached, and when this member first saw it. */
   #reached = { step: '', since: 0 };
@@ -130,13 +135,13 @@ export class OperationRunner implements Service {
     if (operation === undefined) return false;
     const expected = shared.record?.revision ?? 0n;
     const hosts = operation.flags.includes('hosts') ? await this.#options.hosts?.list(signal) : undefined;
-    const rival = isDryRun(operation)
-      ? unfinished(known.operations).find((one) => !isDryRun(one) && isDue(one))
-      : undefined;
-    const take = async (next: Next): Promise<void> => {
+    const passed = begun(known.operations).find(({ id }) => id !== operation.id);
+    const world = { ...this.#world(operation, known), hosts, passed, rival: rivalOf(operation, known) };
+    const take = async (next: Next, stuck?: Standstill): Promise<void> => {
       const lines = (next.lines ?? []).map((line) => oneLine(line).slice(0, LONGEST_STEP));
       const told = lines.length === 0 ? operation : { ...operation, steps: [...operation.steps, ...lines] };
-      const after = await this.#carryOut(told, next, signal);
+      const marked = isDeepStrictEqual(stuck, told.stuck) ? told : { ...told, stuck };
+      const after = await this.#carryOut(marked, next, signal);
       const spec = 'spec' in next ? next.spec : undefined;
       if (after !== operation) {
         await this.#record(after, spec?.revision === (known.spec?.revision ?? 0) ? undefined : spec, signal);
@@ -148,7 +153,12 @@ export class OperationRunner implements Service {
       if (next.kind === 'wait') await this.#wake.wait(INTERVAL, signal);
     };
     try {
-      await take(plan({ ...this.#world(operation, known), hosts, rival }));
+      const next = plan(world);
+      const stuck =
+        next.kind === 'wait'
+          ? this.#standstill.see(world, next.members ?? awaited(world), known.imported?.trouble ?? '')
+          : undefined;
+      await take(next, stuck);
     } catch (error) {
       if (!(error instanceof BusyError)) throw error;
       await take(planBehind(operation, error.job));
@@ -254,8 +264,28 @@ function dueIn(known: Coordination | undefined): Operation | undefined {
   const open = unfinished(known?.operations);
   const due = open.filter(isDue);
   // A new setting may be the cure for the host that an earlier operation waits for.
-  const free = due.find((one) => jobInWay(operationJob(one), jobsIn(known ?? {})) === undefined);
-  return open.find(({ isCancelled }) => isCancelled) ?? running(open) ?? free ?? due[0];
+  const free = due.find((one) => mayBegin(one, known));
+  const current = begun(open).at(-1);
+  const ending = open.find(
+    (one) => one.isCancelled || (one === current && rivalOf(one, known) !== undefined),
+  );
+  return ending ?? free ?? current ?? due[0];
+}
+
+const mayBegin = (operation: Operation, known: Coordination | undefined): boolean =>
+  operation.phase === '' && jobInWay(operationJob(operation), jobsIn(known ?? {})) === undefined;
+
+/** These occupy all members, or check the settings, so no setting can pass them. But they are easy to repeat. */
+const REPEATABLE: readonly OrderKind[] = ['survey', 'rehearse', 'stage', 'vouch', 'forget', 'discard'];
+
+/** See `World.rival`. */
+function rivalOf(operation: Operation, known: Coordination | undefined): Operation | undefined {
+  const real = unfinished(known?.operations).filter(
+    (one) => one.phase === '' && !isDryRun(one) && isDue(one),
+  );
+  if (isDryRun(operation)) return real[0];
+  const makesWay = operation.orders.some(({ kind }) => REPEATABLE.some((one) => one === kind));
+  return makesWay ? real.find((one) => mayBegin(one, known)) : undefined;
 }
 
 const isDue = ({ at }: Operation): boolean => at === undefined || Date.parse(at) <= Date.now();

@@ -8,10 +8,17 @@ import { EtcdTurnStore } from '../../src/adapters/etcd/stores/hosts/turn-store.j
 import { operationKeys, recoveryKeys } from '../../src/adapters/etcd/stores/keys.js';
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { putRecord } from '../../src/adapters/etcd/stores/put-record.js';
-import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import type { Coordination, MemberReport } from '../../src/domain/cluster/coordination.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { silentLog as log } from '../../src/domain/log.js';
-import { jobInWay, jobKinds, jobsIn, switchoverJob } from '../../src/domain/operations/jobs.js';
+import {
+  isBrief,
+  operationJob,
+  jobInWay,
+  jobKinds,
+  jobsIn,
+  switchoverJob,
+} from '../../src/domain/operations/jobs.js';
 import { attemptOf, idInAttempt, type Operation } from '../../src/domain/operations/operation.js';
 import { OperationRunner } from '../../src/operations/runner.js';
 import { completePhase, type ProcessesAtStage } from '../../src/operations/upkeep/ca-phase.js';
@@ -29,6 +36,8 @@ import { FakeCluster } from '../fakes/switchover.js';
 import { EtcdKeys } from '../simulation/fakes/etcd-keys.js';
 import { begins, caChange, masterKey, moveIn, operationOf, takerPairs } from '../support/job-takers.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { awaitJobs, leaveInTurn } from '../../src/setup/await-jobs.js';
+import { memberReport } from '../fakes/checkup.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -50,6 +59,9 @@ describe('which job waits for which', () => {
       'turn move',
       'replace-ca replace-ca',
       'move move',
+      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'move', 'import', 'join'].map(
+        (one) => `${one} join`,
+      ),
       ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map(
         (one) => `${one} import`,
       ),
@@ -88,6 +100,35 @@ describe('which job waits for which', () => {
       all.flatMap((known) => jobInWay({ kind: 'turn' }, jobsIn(known))?.id ?? []),
       ['new'],
     );
+  });
+
+  it('a restore waits for a join only while its copy advances, and not with --force', () => {
+    const inWay = (report: Partial<MemberReport>, ...flags: string[]): boolean | undefined => {
+      const jobs = jobsIn({ reports: [memberReport('b', { state: 'empty', progress: '1', ...report })] });
+      const job = jobInWay(operationJob(operationOf('restore', { flags })), jobs);
+      return job && isBrief(job);
+    };
+    assert.equal(inWay({}), true);
+    assert.equal(
+      inWay({}, 'force') ?? inWay({ progress: undefined }) ?? inWay({ state: 'standby' }),
+      undefined,
+    );
+  });
+
+  it('no job keeps out the removal or the repair of the host that it waits for', () => {
+    const operations = [operationOf('restore', { phase: 'prepare', stuck: { step: 0, members: ['a'] } })];
+    const turn = { host: 'a', what: 'reboots' };
+    const waiting = (kind: 'leave' | 'etcd-change', known: Partial<Coordination>): string[] =>
+      ['a', 'b'].filter((host) => jobInWay({ kind, host }, jobsIn(known)));
+    assert.deepEqual([waiting('leave', { operations }), waiting('leave', { turn })], [['b'], ['b']]);
+    assert.deepEqual([waiting('etcd-change', { operations }), waiting('etcd-change', { turn })], [[], ['b']]);
+  });
+
+  it('an operation is no longer stuck after a step of an earlier release, which keeps the mark', () => {
+    const operations = [
+      operationOf('restore', { phase: 'start', steps: [''], stuck: { step: 0, members: [] } }),
+    ];
+    assert.equal(jobInWay({ kind: 'backup' }, jobsIn({ operations }))?.id, 'restore');
   });
 
   it('the record of a job that has ended keeps nothing out', () => {
@@ -218,6 +259,32 @@ describe('jobs in a cluster', () => {
       end.abort();
       await running;
     }
+  });
+
+  it('a host leaves after a rolling restart, keeps other jobs out meanwhile, and no longer after a failure', async () => {
+    const host = hostIn(new EtcdKeys(), 'b');
+    await new EtcdOperationStore(host.etcd, masterKey).request(
+      operationOf('restart', { phase: 'standby' }),
+      signal,
+    );
+    const others: boolean[] = [];
+    const leaving = leaveInTurn(host, { kind: 'leave', host: 'b' }, async () => {
+      others.push(await begins('upgrade', host.etcd));
+      throw new Error('b is the primary now');
+    });
+    await sleep(60_000, signal);
+    assert.deepEqual([others, host.said.length], [[], 1]);
+    await host.etcd.repeatableTxn(
+      { compare: [], then: [{ delete: `${operationKeys.operations}restart` }] },
+      signal,
+    );
+    await assert.rejects(leaving, /primary now/);
+    assert.deepEqual([others, await begins('reboot', host.etcd)], [[false], true]);
+  });
+
+  it('a repair does not wait for an etcd that is broken', async () => {
+    const etcd = memoryEtcd(new EtcdKeys(), () => Promise.reject(new PgcmError('unavailable', 'no leader')));
+    await awaitJobs({ etcd, masterKey, signal, say: () => assert.fail() }, { kind: 'etcd-change' });
   });
 
   it('reboots wait for an upgrade, say so once, and still take turns when they cannot wait longer', async () => {

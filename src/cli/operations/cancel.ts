@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { PgcmError } from '../../domain/errors.js';
-import type { ClusterJob } from '../../domain/operations/jobs.js';
+import { describeJob, type ClusterJob } from '../../domain/operations/jobs.js';
 import { newOperation, unfinished, type Outcome } from '../../domain/operations/operation.js';
 import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
@@ -77,6 +77,7 @@ async function cancelJob(job: ClusterJob, context: Context, { etcd, known }: Ope
     requireRoot('cancel replace-ca');
     return cancelReplacement(etcd, new System(signal), signal);
   }
+  if (job.kind === 'join') return refused(describeJob(job));
   if (job.kind === 'move')
     return refused(`${job.text}, and only each host can undo its part. Run on each: pgcm move-back`);
   const host = known.turn?.host ?? '';

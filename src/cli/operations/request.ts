@@ -19,7 +19,7 @@ import type { CommandContext } from '../context.js';
 import { coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { parseStart } from './time.js';
 import { showOutcome, watchOperation } from './watch.js';
-import { describeJob, isBrief, jobInWay, jobKindOf, jobsIn } from '../../domain/operations/jobs.js';
+import { describeJob, isBrief, jobInWay, jobKindOf, jobsIn, traitsOf } from '../../domain/operations/jobs.js';
 
 /** What all commands that request an operation have in common. */
 export type Context = Omit<CommandContext<'reload'>, 'config'> & { readonly config: ConfigOf<'reload'> };
@@ -130,7 +130,7 @@ function whyNot(known: Coordination, operation: Operation): string | undefined {
   if (operation.at !== undefined) return undefined;
   // A dry run makes way for a real operation, and another dry run waits for it.
   const jobs = jobsIn({ ...known, operations: operations.filter((one) => !isDry(one)) });
-  const other = jobInWay({ kind: jobKindOf(operation) }, jobs);
+  const other = jobInWay({ kind: jobKindOf(operation), traits: traitsOf(operation) }, jobs);
   return other === undefined || isBrief(other) ? undefined : describeJob(other);
 }
 

@@ -15,6 +15,8 @@ import { memberName } from '../../daemons/supervise/this-member.js';
 import { isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { refusing, unfinished } from './commands.js';
 import { requireRoot, showPlan } from '../setup/setup.js';
+import { readAlarms } from '../../adapters/etcd/alarms.js';
+import { awaitJobs } from '../../setup/await-jobs.js';
 
 export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) =>
   refusing(stderr, async () => {
@@ -44,6 +46,18 @@ export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) 
     const host = { name: memberName(config), address };
     const etcd = await openEtcd(config, log);
     try {
+      const waiter = {
+        etcd,
+        signal,
+        masterKey: config['etcd-postgres-master-key'],
+        say: (text: string) => stdout.write(`${text}\n`),
+      };
+      // During an alarm, or without a majority, no job can end.
+      const isWritable = await readAlarms(etcd, signal).then(
+        (alarms) => alarms.length === 0,
+        () => false,
+      );
+      if (isWritable && !config['dry-run']) await awaitJobs(waiter, { kind: 'etcd-change', host: host.name });
       const steps = await repairSteps(etcd, { host, system, log, signal }, before);
       if (steps.length === 0)
         stdout.write(`There is nothing to repair on ${host.name}. For the other hosts, see: pgcm status\n`);

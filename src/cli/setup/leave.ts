@@ -3,7 +3,7 @@ import { silentLog } from '../../domain/log.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import { handBackSteps, isLastHost, type HandBack } from '../../setup/hand-back/steps.js';
-import { leaveSteps } from '../../setup/leave/leave.js';
+import { leaveSteps, wasRemoved } from '../../setup/leave/leave.js';
 import { places } from '../../setup/places.js';
 import { runSteps } from '../../setup/steps.js';
 import { System } from '../../setup/system.js';
@@ -12,6 +12,7 @@ import type { Command, CommandOutput } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { requireRoot, showPlan } from './setup.js';
+import { awaitJobs, leaveInTurn } from '../../setup/await-jobs.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
@@ -22,6 +23,13 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   const isWitness = await system.exists(places.witness);
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
+  const waiter = {
+    etcd,
+    signal,
+    masterKey: config['etcd-postgres-master-key'],
+    say: (text: string) => stdout.write(`${text}\n`),
+  };
+  const job = { kind: isWitness ? 'etcd-change' : 'leave', host: name } as const;
   try {
     const secrets = await readSecrets(system);
     const isLast = await isLastHost(given, system).catch((error: unknown) => {
@@ -30,6 +38,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
       throw error;
     });
     if (secrets !== undefined && isLast) {
+      if (!config['dry-run']) await awaitJobs(waiter, job);
       const routeKey = config['etcd-postgres-master-key'];
       await handBack({ ...given, system, secrets, routeKey }, config['dry-run'], stdout);
       return 0;
@@ -40,7 +49,9 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
       showPlan(steps, stdout);
       return 0;
     }
-    await runSteps(steps, stdout);
+    // No job depends on an application host, or on a removed one.
+    const isNeeded = isWitness || (data !== '' && !(await wasRemoved(given, system)));
+    await (isNeeded ? leaveInTurn(waiter, job, () => runSteps(steps, stdout)) : runSteps(steps, stdout));
   } finally {
     etcd.close();
   }

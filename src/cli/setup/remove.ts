@@ -4,6 +4,7 @@ import { removeHost } from '../../setup/leave/remove.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import type { Command } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
+import { awaitJobs } from '../../setup/await-jobs.js';
 
 export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const { node: name } = config;
@@ -11,7 +12,15 @@ export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {
-    const removed = await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal });
+    const waiter = {
+      etcd,
+      signal,
+      masterKey: config['etcd-postgres-master-key'],
+      say: (text: string) => stdout.write(`${text}\n`),
+    };
+    const removed = await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal }, () =>
+      awaitJobs(waiter, { kind: 'etcd-change', host: name }),
+    );
     stdout.write(
       removed === 'namesake'
         ? `The application host ${name} no longer belongs to the cluster. The database host ${name} still runs, and stays.\n`

@@ -1,8 +1,9 @@
-import type { Coordination } from '../cluster/coordination.js';
+import type { Coordination, MemberReport } from '../cluster/coordination.js';
 import { PgcmError } from '../errors.js';
 import { isUnderWay, type MoveIn } from '../move/move-in.js';
 import { describeImport, type ImportState } from './import.js';
 import { attemptOf, idInAttempt, isDryRun, running, titleOf, type Operation } from './operation.js';
+import { begun, changesSettings, stuckOn } from './operation.js';
 import { holdsClients } from './upgrade.js';
 import type { Turn } from './upkeep.js';
 
@@ -17,25 +18,39 @@ import type { Turn } from './upkeep.js';
  */
 const OPERATIONS = ['settings', 'chore', 'restart', 'rebuild', 'restore', 'upgrade'] as const;
 
-/** These have a record in etcd while they run. In a `turn`, one host reboots, or restarts its services. */
-export const jobKinds = [...OPERATIONS, 'switchover', 'turn', 'replace-ca', 'move', 'import'] as const;
+/**
+ * These have a record in etcd while they run. In a `turn`, one host reboots, restarts its services, or leaves. In a
+ * `join`, a member without data reports that its copy advances.
+ */
+export const jobKinds = [
+  ...OPERATIONS,
+  'switchover',
+  'turn',
+  'replace-ca',
+  'move',
+  'import',
+  'join',
+] as const;
 
 type Recorded = (typeof jobKinds)[number];
 
-/** Nothing waits for these. An `overdue-turn` is a reboot that cannot wait much longer, and then runs as a `turn`. */
-type OnlyAsking = 'backup' | 'join' | 'app-join' | 'overdue-turn';
+/**
+ * Nothing waits for these. An `overdue-turn` is a reboot that cannot wait much longer. It runs as a `turn`, and so does a
+ * `leave`. An `etcd-change` removes or replaces a member of etcd, and stops no PostgreSQL.
+ */
+type OnlyAsking = 'backup' | 'app-join' | 'overdue-turn' | 'leave' | 'etcd-change';
 
 const WAITS_FOR: Readonly<Record<Recorded | OnlyAsking, readonly Recorded[]>> = {
   settings: OPERATIONS,
   chore: OPERATIONS,
   restart: [...OPERATIONS, 'switchover', 'turn', 'move'],
   rebuild: [...OPERATIONS, 'turn', 'move'],
-  restore: [...OPERATIONS, 'switchover', 'turn', 'move', 'import'],
-  upgrade: [...OPERATIONS, 'switchover', 'turn', 'move', 'replace-ca', 'import'],
+  restore: [...OPERATIONS, 'switchover', 'turn', 'move', 'import', 'join'],
+  upgrade: [...OPERATIONS, 'switchover', 'turn', 'move', 'replace-ca', 'import', 'join'],
   switchover: ['restart', 'restore', 'upgrade', 'switchover', 'turn', 'move'],
   turn: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'turn'],
   // It can wait days for a host, so it must not keep out a repair. Its restarts take turns.
-  'replace-ca': ['upgrade', 'move', 'import'],
+  'replace-ca': ['upgrade', 'move', 'import', 'join'],
   move: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'replace-ca', 'import'],
   // It lasts from the copy to its end. Each of its commands is an operation.
   import: ['restore', 'upgrade', 'replace-ca', 'move'],
@@ -43,13 +58,22 @@ const WAITS_FOR: Readonly<Record<Recorded | OnlyAsking, readonly Recorded[]>> = 
   join: ['restore', 'upgrade', 'replace-ca'],
   'app-join': ['replace-ca'],
   'overdue-turn': ['switchover', 'turn'],
+  leave: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'turn'],
+  // It may be the cure for an operation, so it waits only for jobs that have a time limit.
+  'etcd-change': ['switchover', 'turn'],
 };
+
+type Trait = 'backup' | 'setting' | 'forced';
 
 export interface WantedJob {
   readonly kind: Recorded | OnlyAsking;
   readonly id?: string;
   /** The id of the job that runs this one. */
   readonly partOf?: string | undefined;
+  /** The host that this job removes or repairs. */
+  readonly host?: string;
+  /** What it is, for `ClusterJob.letsPass`. */
+  readonly traits?: readonly Trait[];
 }
 
 export interface ClusterJob extends WantedJob {
@@ -59,19 +83,26 @@ export interface ClusterJob extends WantedJob {
   /** Such as `pg01 reboots`. */
   readonly text: string;
   readonly advice: string;
+  /** The exceptions from WAITS_FOR. */
+  readonly letsPass?: readonly Trait[];
+  /** The hosts that it waits for. Their removal or repair may be what ends it. */
+  readonly awaits?: readonly string[];
 }
 
 /** The running job that `wanted` must wait for, if there is one. */
 export function jobInWay(wanted: WantedJob, jobs: readonly ClusterJob[]): ClusterJob | undefined {
   // A job that has its place goes on, even if --force or an earlier release has put another one beside it.
   if (jobs.some(({ id, kind }) => id === wanted.id && kind === wanted.kind)) return undefined;
-  return jobs.find(
-    ({ id, kind }) => id !== wanted.id && id !== wanted.partOf && WAITS_FOR[wanted.kind].includes(kind),
-  );
+  return jobs.find((job) => WAITS_FOR[wanted.kind].includes(job.kind) && !passes(wanted, job));
 }
 
-/** Whether the job usually ends within minutes. An operation waits for such a job, and is refused for any other. */
-export const isBrief = ({ kind }: ClusterJob): boolean => kind === 'turn' || kind === 'switchover';
+function passes(wanted: WantedJob, { id, letsPass = [], awaits = [] }: ClusterJob): boolean {
+  if (id === wanted.id || id === wanted.partOf || awaits.some((host) => host === wanted.host)) return true;
+  return letsPass.some((trait) => trait === wanted.kind || wanted.traits?.includes(trait));
+}
+
+/** Whether the job ends without an administrator, usually within minutes. An operation waits for such a job, and is refused for any other. */
+export const isBrief = ({ kind }: ClusterJob): boolean => ['turn', 'switchover', 'join'].includes(kind);
 
 export const describeJob = ({ text, advice }: ClusterJob): string => `${text}. ${advice}`;
 
@@ -84,31 +115,49 @@ export class BusyError extends PgcmError {
   }
 }
 
-type JobRecords = Pick<Coordination, 'operations' | 'turn' | 'caChange' | 'moveIn' | 'imported'>;
+type JobRecords = Partial<
+  Pick<Coordination, 'operations' | 'turn' | 'caChange' | 'moveIn' | 'imported' | 'reports'>
+>;
 
 /** @param lock the failover lock, if somebody holds it */
 export function jobsIn(
   known: JobRecords,
   lock?: { readonly holder: { readonly id: string } | undefined },
 ): readonly ClusterJob[] {
-  const { operations, turn, caChange, moveIn, imported } = known;
+  const { operations, turn, caChange, moveIn, imported, reports = [] } = known;
   const operation = running(operations);
   return [
-    operation && operationJob(operation),
+    ...begun(operations).map((one) => ({ ...operationJob(one), letsPass: passing(one, reports) })),
     moveIn && isUnderWay(moveIn) ? moveJob(moveIn.direction) : undefined,
     caChange && caChange.phase !== 'done' ? CA_JOB : undefined,
     imported && imported.stage !== 'ended' ? importJob(imported) : undefined,
     turn && turnJob(turn),
     lock && switchoverJob(lock.holder?.id ?? 'switchover', known, holdsClients(operation)),
+    ...reports.filter((report) => isJoining(report) && report.name !== operation?.spared).map(joinJob),
   ].filter((job) => job !== undefined);
 }
 
+function passing(operation: Operation, reports: readonly MemberReport[]): readonly Trait[] {
+  const replacesData =
+    holdsClients(operation) || operation.orders.some(({ kind }) => kind === 'halt' || kind === 'swap');
+  if (stuckOn(operation) === undefined || replacesData) return [];
+  // A member with an earlier build would follow only one of two operations.
+  const isOneBuild = new Set(reports.map(({ build }) => build)).size === 1;
+  return isOneBuild && !operation.isCancelled ? ['backup', 'setting'] : ['backup'];
+}
+
+export const traitsOf = (operation: Operation): readonly Trait[] =>
+  changesSettings(operation) ? ['setting'] : operation.flags.includes('force') ? ['forced'] : [];
+
 export function operationJob(operation: Operation): ClusterJob {
-  const { id, by } = operation;
+  const { id, by, kind, members } = operation;
+  const stuck = stuckOn(operation);
   return {
     kind: isDryRun(operation) ? 'settings' : jobKindOf(operation),
     id,
-    text: `"${titleOf(operation)}" is running, for ${by}`,
+    traits: traitsOf(operation),
+    awaits: stuck ?? (kind === 'rebuild' ? members : []),
+    text: `"${titleOf(operation)}" is ${stuck === undefined ? 'running' : 'stuck'}, for ${by}`,
     advice: `To watch it, run: pgcm operations ${id}. To end it, run: pgcm cancel ${id}`,
   };
 }
@@ -161,8 +210,19 @@ export function switchoverJob(id: string, { operations }: JobRecords, isForUpgra
 export const turnJob = ({ host, what }: Turn): ClusterJob => ({
   kind: 'turn',
   id: `turn-${host}`,
+  awaits: [host],
   text: `${host} ${what}`,
   advice: `That ends when the host works again, or after 10 minutes without progress. To stop waiting for it, run: pgcm cancel turn-${host} --force`,
+});
+
+const isJoining = ({ state, progress }: MemberReport): boolean => state === 'empty' && progress !== undefined;
+
+const joinJob = ({ name }: MemberReport): ClusterJob => ({
+  kind: 'join',
+  id: `join-${name}`,
+  letsPass: ['forced'],
+  text: `${name} copies the data of the cluster`,
+  advice: `To give up that copy, run on ${name}: systemctl stop pgcm-supervise`,
 });
 
 export const CA_JOB: ClusterJob = {

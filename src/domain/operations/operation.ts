@@ -143,11 +143,21 @@ export const NOT_BEGUN: Progress = {
   failure: '',
 };
 
+/** An operation has stopped advancing. */
+export interface Standstill {
+  /** The number of its steps at that time. An earlier release takes the next step without removing this mark. */
+  readonly step: number;
+  /** The members that it waits for. */
+  readonly members: readonly string[];
+}
+
 /** Work in several steps on the whole cluster. It is stored in etcd, so it outlives its command and any one host. */
 export interface Operation extends Request, Progress {
   /** One line for each step so far. */
   readonly steps: readonly string[];
   readonly waitsFor: string;
+  /** Read it with `stuckOn`. */
+  readonly stuck?: Standstill | undefined;
   readonly isCancelled: boolean;
   /** Set at the end. etcd then deletes the operation within a minute. */
   readonly outcome: Outcome | undefined;
@@ -235,9 +245,29 @@ export function endingOf({ ending, failure }: Progress): Progress['ending'] {
   return failure === MOVED_BACK ? 'done' : failure.startsWith(AFTER_MOVE) ? 'failed-after-move' : 'failed';
 }
 
-/** The one operation that may change the cluster now. */
+/** The members that a stuck operation waits for. Undefined unless it is stuck. */
+export const stuckOn = ({ stuck, steps }: Operation): readonly string[] | undefined =>
+  stuck?.step === steps.length ? stuck.members : undefined;
+
+/** Only such an operation can pass one that is stuck. */
+export const changesSettings = ({ kind }: Request): boolean => kind === 'configure';
+
+/** The operation that runs, followed by the change of settings that passes it, if there is one. */
+export function begun(operations: readonly Operation[] = []): readonly Operation[] {
+  return operations
+    .filter(({ phase, outcome }) => phase !== '' && outcome === undefined)
+    .sort((a, b) => Number(changesSettings(a)) - Number(changesSettings(b)));
+}
+
+/**
+ * The one operation that members follow now. A change of settings that passes it adds orders for the other members.
+ * So the stuck operation loses no order, and with it no work.
+ */
 export function running(operations: readonly Operation[] = []): Operation | undefined {
-  return operations.find(({ phase, outcome }) => phase !== '' && outcome === undefined);
+  const [first, passing] = begun(operations);
+  if (first === undefined || passing === undefined) return first;
+  const { orders, proposal, trying } = passing;
+  return { ...first, orders: [...first.orders, ...orders], proposal, trying };
 }
 
 /** The operations that have not ended, in the order in which they are due. */

@@ -1,3 +1,4 @@
+import type { Milliseconds } from '../time.js';
 import type { ProgramVersions } from '../checks/versions.js';
 
 /** What `pgcm upkeep` does as root on each host of `pgcm init` and `pgcm join`, and what it reports. */
@@ -41,6 +42,9 @@ export interface Turn {
   /** Such as `reboots`. */
   readonly what: string;
 }
+
+/** A turn without progress ends after this time. */
+export const TURN_LIMIT: Milliseconds = 10 * 60_000;
 
 export interface HostReports {
   /** Sorted by name. Empty if the etcd role of an earlier release may not read them. */

@@ -1,8 +1,9 @@
+import { describeJob, operationJob } from '../../domain/operations/jobs.js';
 import { restartFlags } from '../../domain/operations/operation.js';
 import { configurationOf, settingsPartOf, type Spec } from '../../domain/operations/spec.js';
 import { isSameConfiguration } from '../../domain/operations/spec-changes.js';
 import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
-import { step, successors, type Next, type Planner, type World } from '../planning.js';
+import { occupied, step, successors, type Next, type Planner, type World } from '../planning.js';
 import { isAskedFor, pendingSettings, restartAdvice } from '../restart-needs.js';
 
 /** `pgcm config` and `pgcm member set`: every member validates a proposal, the standbys try it, and then it is stored. */
@@ -61,7 +62,15 @@ function inEffect(world: World): Next {
     const state = pendingSettings(world).length === 0 ? 'in effect' : 'stored';
     const absent = active(world).filter((name) => !present(world).includes(name));
     const later = absent.length === 0 ? '' : `. ${named(absent)} gets it when its pgcm supervise is back`;
-    return end('done', `${stored} ${state}${later}${restartAdvice(world)}`);
+    const unasked =
+      occupied(world).length === 0 ? '' : `. ${named(occupied(world))} gets it as soon as it can`;
+    return end('done', `${stored} ${state}${later}${unasked}${restartAdvice(world)}`);
+  }
+  if (world.passed !== undefined) {
+    const why = `${describeJob(operationJob(world.passed))}. Then run: pgcm restart --pending`;
+    return has(world, 'dry-run')
+      ? end('refused', why)
+      : end('stopped', `${stored} stored, but no member was restarted: ${why}`);
   }
   const flags = ['pending', ...world.operation.flags];
   const change = { kind: 'restart', phase: 'begin', members: [], flags };
@@ -90,6 +99,11 @@ function whyNot(world: World, proposal: Spec): Next | undefined {
     );
   }
   if (has(world, 'force')) return undefined;
+  const unasked = affected(world, occupied(world));
+  if (world.passed !== undefined && unasked.length > 0 && affected(world, present(world)).length === 0) {
+    const why = `${named(unasked)} cannot validate the change: ${describeJob(operationJob(world.passed))}`;
+    return end('refused', `${why}. To store the change unchecked, add --force`);
+  }
   const ahead = answers(world).filter(({ revision }) => revision > spec.revision);
   if (ahead.length > 0) {
     const why = `${named(ahead.map(({ member }) => member))} got newer settings than etcd has. Was etcd restored?`;

@@ -23,7 +23,7 @@ export const importing: Planner = {
   },
 
   work({ primary, operation: { isCancelled, waitsFor } }) {
-    if (primary !== '') return wait(waitsFor === NO_PRIMARY ? '' : waitsFor);
+    if (primary !== '') return wait(waitsFor === NO_PRIMARY ? '' : waitsFor, [primary]);
     return isCancelled
       ? end('stopped', 'the cluster has no primary, so pgcm could not clean up yet. See: pgcm status')
       : wait(NO_PRIMARY);

@@ -41,7 +41,7 @@ export const maintain: Planner = {
   rejoin: (world) =>
     streams(world, memberOf(world)) || stoodStill(world, [memberOf(world)]) >= LIMIT
       ? step('spare', '')
-      : wait(`${memberOf(world)} is a standby`),
+      : wait(`${memberOf(world)} is a standby`, [memberOf(world)]),
 
   spare(world) {
     const member = memberOf(world);

@@ -48,7 +48,7 @@ export const rebuild: Planner = {
     if (spared === world.primary)
       return end('stopped', `${spared} has become the primary, and keeps its data`);
     const answer = answerOf(world, spared);
-    // A copy may take days, and begins again when its host returns. So only `pgcm cancel` ends this wait.
+    // A copy may take days, and begins again when its host returns. So this wait has no limit.
     if (answer === undefined) return wait(`${spared} has the copy`);
     if (answer.problem !== '') return end('stopped', `${spared}: ${answer.problem}`);
     return step('start', `the copy is complete, and ${spared} starts`);

@@ -53,8 +53,8 @@ export const restore: Planner = {
 
   prepare(world) {
     const { to } = world.operation;
-    // A restore may take days, and begins again when its host returns. So only `pgcm cancel` ends this wait.
-    if (answerOf(world, to) === undefined) return wait(`${to} has restored the data`);
+    // A restore may take days, and begins again when its host returns. So this wait has no limit.
+    if (answerOf(world, to) === undefined) return wait(`${to} has restored the data`, [to]);
     if (problems(world) !== '') return end('refused', problems(world));
     const lines = (answerOf(world, to)?.warnings ?? []).map((text) => `Warning: ${text}`);
     const next = has(world, 'dry-run')
@@ -76,7 +76,7 @@ export const restore: Planner = {
     );
     if (busy.length > 0) {
       return stoodStill(world, busy) < STOP_LIMIT
-        ? wait(`${named(busy)} has stopped`)
+        ? wait(`${named(busy)} has stopped`, busy)
         : end('undone', `${named(busy)} did not stop. The cluster continues with its present data`);
     }
     const others = operation.orders.filter(({ member }) => member !== operation.to);
@@ -92,7 +92,7 @@ export const restore: Planner = {
 
   swap(world) {
     const { to } = world.operation;
-    if (answerOf(world, to) === undefined) return wait(`${to} has replaced its data`);
+    if (answerOf(world, to) === undefined) return wait(`${to} has replaced its data`, [to]);
     return problems(world) === ''
       ? step('start', '')
       : end('stopped', `${problems(world)}. See: pgcm status`);
@@ -110,7 +110,7 @@ export const restore: Planner = {
         name !== primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
     );
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
-    if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`);
+    if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
     const kept = `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
     const data = has(world, 'undo') ? 'the data from before the restore' : 'the restored data';
     return end('done', `all members have ${data}, and a new backup begins. ${kept}`);

@@ -135,7 +135,7 @@ export const endings: Omit<Planner, 'begin'> = {
   },
 
   copy(world) {
-    if (behind(world).length > 0) return wait(`the WAL streams to ${named(behind(world))}`);
+    if (behind(world).length > 0) return wait(`the WAL streams to ${named(behind(world))}`, behind(world));
     const { from = 0, to = 0 } = world.spec.upgraded ?? {};
     return end(
       'done',
@@ -144,7 +144,7 @@ export const endings: Omit<Planner, 'begin'> = {
   },
 
   rejoin(world) {
-    if (behind(world).length > 0) return wait(`the WAL streams to ${named(behind(world))}`);
+    if (behind(world).length > 0) return wait(`the WAL streams to ${named(behind(world))}`, behind(world));
     return step('forget', 'deleting the data that is no longer used', {
       orders: orders(world, 'forget', present(world)),
     });

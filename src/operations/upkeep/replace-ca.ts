@@ -21,10 +21,11 @@ import { until } from '../../util/time/until.js';
 import { allHosts } from './cluster-jobs.js';
 import { describeAuthority, readOwnAuthority } from './own-authority.js';
 import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
-import { CA_JOB } from '../../domain/operations/jobs.js';
+import { BusyError, CA_JOB } from '../../domain/operations/jobs.js';
 import type { Outcome } from '../../domain/operations/operation.js';
 import type { LostHost } from '../../domain/replication/recovery.js';
 import { lostHostsAtRisk } from './lost-hosts.js';
+import { awaitJobs } from '../../setup/await-jobs.js';
 
 export interface Replacement {
   readonly system: Pick<System, 'run'>;
@@ -74,7 +75,15 @@ export async function replaceAuthority(given: Replacement): Promise<void> {
         new EtcdCertificateStore(etcd).updateCaChange((now) => now && { ...now, givenUp }, signal),
       );
   } else {
-    await withEtcd((etcd) => jobGate({ etcd, masterKey }, CA_JOB)(signal));
+    try {
+      await withEtcd((etcd) => jobGate({ etcd, masterKey }, CA_JOB)(signal));
+    } catch (error) {
+      if (!(error instanceof BusyError) || error.job.kind !== 'join') throw error;
+      if (!isDryRun) {
+        await withEtcd((etcd) => awaitJobs({ ...given, etcd }, CA_JOB));
+        return replaceAuthority(given);
+      }
+    }
     const silent = hosts.filter((host) => !reports.some(({ name }) => name === host));
     if (silent.length > 0)
       throw new PgcmError(

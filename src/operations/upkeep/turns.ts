@@ -13,10 +13,10 @@ import { jobGate } from '../../adapters/etcd/stores/operations/job-gate.js';
 import { BusyError, turnJob } from '../../domain/operations/jobs.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import { monotonic } from '../../util/time/clock.js';
+import { TURN_LIMIT } from '../../domain/operations/upkeep.js';
 
 /** Hosts go down on purpose one at a time. A turn ends when its host works again, or after TURN_LIMIT without progress. */
 
-const TURN_LIMIT: Milliseconds = 10 * 60_000;
 const INTERVAL: Milliseconds = 1_000;
 
 /** An election, or the reboot of a host, silences etcd only for a moment. */

@@ -21,6 +21,7 @@ import type { System } from '../system.js';
 import type { LeaveOptions } from './leave-options.js';
 import { EtcdHostReports } from '../../adapters/etcd/stores/hosts/host-reports.js';
 import { commonNameOf } from '../certificates/certificates.js';
+import { EtcdTurnStore } from '../../adapters/etcd/stores/hosts/turn-store.js';
 
 /** @throws PgcmError with the code `refused` if the host is the primary, or is being promoted */
 export async function requireOtherPrimary(
@@ -50,6 +51,7 @@ export async function forget({ name, etcd, isExternalEtcd, log, signal }: LeaveO
     await registry.forget(id, signal);
   }
   await new EtcdHostReports(etcd).remove(name, signal);
+  await new EtcdTurnStore(etcd).release(name, signal);
   if (isExternalEtcd) return;
   const admin = new EtcdAdmin(etcd);
   const isRemoved = async (): Promise<boolean> => {

@@ -15,9 +15,10 @@ export type Removed = 'whole' | 'namesake';
 
 /**
  * Removes a host from the cluster, and records that it must stay out. It is safe to repeat an interrupted removal.
+ * @param awaitJobs called before etcd can lose a member. The host is shut out by then, because a theft cannot wait.
  * @throws PgcmError `refused` if the host is unknown, still runs pgcm, or is still listed in etcd as the primary
  */
-export async function removeHost(given: LeaveOptions): Promise<Removed> {
+export async function removeHost(given: LeaveOptions, awaitJobs?: () => Promise<void>): Promise<Removed> {
   const { name, etcd, isExternalEtcd, log, signal } = given;
   const store = hostStore(given);
   const records = await store.read(signal);
@@ -56,7 +57,10 @@ export async function removeHost(given: LeaveOptions): Promise<Removed> {
       `there is no host ${name}. These hosts belong to the cluster: ${known}${anyway}`,
     );
   }
-  if (isDatabase && !isExternalEtcd) await dropAbandoned(etcd, signal);
+  if (isDatabase && !isExternalEtcd) {
+    await awaitJobs?.();
+    await dropAbandoned(etcd, signal);
+  }
   await forget(given);
   return 'whole';
 }

@@ -150,6 +150,14 @@ export const operationRecord = new StoredRecord<Operation>(
       refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
       steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
       waits_for: text(500, 'What the operation waits for.'),
+      stuck: object({
+        step: count(
+          'The number of steps at that time. After another step, the operation is no longer stuck.',
+        ),
+        members: names('The members that it waits for.'),
+      })
+        .optional()
+        .meta({ description: 'Omitted unless the operation has stopped advancing.' }),
       is_cancelled: flag('Set by `pgcm cancel`.'),
       outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
     }),
@@ -157,6 +165,7 @@ export const operationRecord = new StoredRecord<Operation>(
     'upgrade',
     'ending',
     'refusals',
+    'stuck',
   ),
 );
 

@@ -1,6 +1,6 @@
 import type { Coordination } from '../domain/cluster/coordination.js';
 import { importFindings } from '../domain/operations/import.js';
-import { titleOf, unfinished } from '../domain/operations/operation.js';
+import { stuckOn, titleOf, unfinished, type Operation } from '../domain/operations/operation.js';
 import { MEMBER_DEFAULTS } from '../domain/operations/spec.js';
 import type { Upgraded } from '../domain/operations/upgrade-state.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
@@ -17,14 +17,16 @@ export function operationNotes({
     .map(({ name }) => name);
   const update = `PostgreSQL, an extension or a library was updated, but the old version still runs on ${old.join(', ')}. Run: pgcm restart --pending`;
   const work = [
-    ...unfinished(operations).map((operation) => {
-      const [{ id, by, phase, at, waitsFor }, summary] = [operation, titleOf(operation)];
-      if (phase === '' && waitsFor !== '')
-        return `"${summary}" waits for another job. To cancel it, run: pgcm cancel ${id}`;
-      return phase === '' && at !== undefined
-        ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
-        : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;
-    }),
+    ...unfinished(operations)
+      .filter((one) => stuckOn(one) === undefined)
+      .map((operation) => {
+        const [{ id, by, phase, at, waitsFor }, summary] = [operation, titleOf(operation)];
+        if (phase === '' && waitsFor !== '')
+          return `"${summary}" waits for another job. To cancel it, run: pgcm cancel ${id}`;
+        return phase === '' && at !== undefined
+          ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
+          : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;
+      }),
     ...(spec?.upgraded === undefined ? [] : [upgradeNote(spec.upgraded)]),
   ];
   const settings = [
@@ -47,10 +49,25 @@ export function operationNotes({
   const isPending = old.length > 0 && reports.every(({ obeys }) => obeys !== undefined);
   return [
     ...work.map((text) => finding('operation', '', text)),
+    ...unfinished(operations).flatMap((one) => stuckFinding(one, reports) ?? []),
     ...importFindings(imported),
     ...settings.map((text) => finding('member-setting', '', text)),
     ...(isPending ? [finding('old-code', '', update)] : []),
   ];
+}
+
+function stuckFinding(operation: Operation, reports: Coordination['reports']): Finding | undefined {
+  const awaited = stuckOn(operation);
+  if (awaited === undefined) return undefined;
+  const { id, waitsFor } = operation;
+  const down = awaited.find((name) => !reports.some((one) => one.name === name));
+  const why = down === undefined ? 'it shows no progress' : `pgcm supervise on ${down} is down`;
+  const cure =
+    down === undefined
+      ? `to see why, run on ${awaited.join(', ') || 'the members'}: journalctl -u pgcm-supervise`
+      : `start ${down}. If it is lost for good, run: pgcm remove ${down}`;
+  const text = `"${titleOf(operation)}" is stuck, because ${why}${waitsFor && `. It waits until ${waitsFor}`}`;
+  return finding('operation-stuck', '', text, `${cure}. To end the operation, run: pgcm cancel ${id}`);
 }
 
 function upgradeNote({ reserve, from, to }: Upgraded): string {

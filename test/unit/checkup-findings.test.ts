@@ -66,6 +66,8 @@ const replay = (name: string, megabytes: number, delay: number): Change =>
   on('pg01', { replays: [{ name, address: '', backlog: megabytes * MEGABYTE, delay }] });
 const disk = (name: string, free: number, size = 10_000): Change =>
   on(name, {}, { disks: [{ holds: 'wal', path: '/wal', free: free * MEGABYTE, size: size * MEGABYTE }] });
+const badPage = (name: string): Change =>
+  on(name, { checksumFailures: [{ database: 'shop', count: 2, lastAt: '2030-01-31T03:00:00Z' }] });
 const capture = slotWith('capture', { logical: true });
 const copied = { ...capture, copied: true };
 
@@ -82,6 +84,22 @@ type Weight = Finding['weight'] | undefined;
 
 /** The situation, the kind of finding, its text, and its weight in `pgcm status` and in a switchover. */
 const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight])[] = [
+  [
+    'a bad page on the primary',
+    all(badPage('pg01'), reports('pg01', { obeys: true })),
+    'bad-page',
+    /^pg01: .*2 in the database shop.*failover --to pg02.*pgcm rebuild pg01/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a bad page on a standby',
+    badPage('pg03'),
+    'bad-page',
+    /^pg03: .*check that pg01 can read/,
+    'forbids',
+    'notice',
+  ],
   [
     'a broken file on the primary',
     on('pg01', error('reload')),
@@ -559,4 +577,11 @@ describe('a slot that pgcm manages', () => {
       assert.doesNotMatch(text, /drop|unused/);
     }
   });
+});
+
+it('the advice for a bad page never leads to a member that has one too', async () => {
+  const advice = async (...bad: string[]): Promise<string> =>
+    (await judge(all(...bad.map(badPage)))).status.map(({ wayOut }) => wayOut).join('\n');
+  assert.match(await advice('pg01', 'pg02'), /failover --to pg03.*\nkeep this data/);
+  assert.match(await advice(...names), /in a backup.*\nkeep this data.*\nkeep this data/);
 });

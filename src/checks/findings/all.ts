@@ -2,6 +2,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
 import { topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
+import { badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
 import { differenceFindings } from './differences.js';
 import {
@@ -113,6 +114,7 @@ function serverFindings(facts: Facts): readonly Finding[] {
     ...postgresErrorFindings(facts),
     ...outdatedFindings(facts),
     ...checkupFindings(facts),
+    ...badPageFindings(facts),
     ...accessFindings(facts),
     ...uncheckedFindings(facts),
     ...differenceFindings(facts),

@@ -99,6 +99,7 @@ export const findingKinds = {
   'not-rehearsed': { status: 'needed', switchover: 'notice', alert: 'warning' },
   // Disks and backups
   'disk-fault': { status: 'problem', switchover: 'notice', alert: 'critical' },
+  'bad-page': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'data' },
   'layout-changed': { status: 'note', switchover: 'notice', alert: 'warning' },
   'disk-slow': { status: 'note', switchover: 'notice' },
   'disk-full': { status: 'needed', switchover: 'target', alert: 'critical' },
@@ -149,6 +150,7 @@ export const findingKinds = {
   'ca-change': { status: 'note' },
   turn: { status: 'note' },
   operation: { status: 'note' },
+  'operation-stuck': { status: 'problem', alert: 'warning', harms: 'spare' },
   'import-stalled': { status: 'problem', alert: 'warning', harms: 'spare' },
   moving: { status: 'problem', alert: { none: 'it is planned work' } },
   'notify-failing': { status: 'problem', alert: 'warning', harms: 'spare' },

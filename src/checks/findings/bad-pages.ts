@@ -1,0 +1,43 @@
+import { finding, type Finding } from '../../domain/checks/finding.js';
+import type { NodeFacts } from '../node-facts.js';
+import { checkupOf, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
+
+/** The members whose PostgreSQL has read a page with a wrong checksum. */
+export function badPageFindings(facts: Facts): readonly Finding[] {
+  return facts.nodes.flatMap((node) => {
+    const places = (checkupOf(node)?.server?.checksumFailures ?? []).map(
+      ({ database, count, lastAt }) =>
+        `${count} in ${database === '' ? 'the shared catalogs' : `the database ${database}`}, the last at ${lastAt}`,
+    );
+    if (places.length === 0) return [];
+    const text = `the data has a bad page. Checksum failures: ${places.join('; ')}`;
+    return finding(
+      'bad-page',
+      node.name,
+      text,
+      `${cure(node, facts)}. See "A bad page" in docs/troubleshooting.md`,
+    );
+  });
+}
+
+const seemsGood = (node: NodeFacts): boolean => checkupOf(node)?.server?.checksumFailures.length === 0;
+
+/** A member without failures may just not have read the page. So the advice begins with a check. */
+function cure({ name }: NodeFacts, facts: Facts): string {
+  const primary = primaryNode(facts);
+  const rebuild =
+    reportOf(facts, name)?.obeys === true
+      ? `run: pgcm rebuild ${name}`
+      : `copy ${name} anew with the cluster manager`;
+  if (primary !== undefined && seemsGood(primary))
+    return `check that ${primary.name} can read the data, then ${rebuild}`;
+  if (primary?.name !== name) return 'keep this data until the cluster has a primary without bad pages';
+  const standbys = facts.nodes.filter(
+    (one) => seemsGood(one) && valueOf(one.inspection)?.postgres?.receiving,
+  );
+  const synchronous = topologyOf(facts)?.members.find(({ syncState }) => syncState === 'sync')?.name;
+  const good = standbys.find((one) => one.name === synchronous) ?? standbys[0];
+  return good === undefined
+    ? 'rebuild no standby. Look for a good copy on each of them, or in a backup from before the damage'
+    : `rebuild no standby. Check that ${good.name} can read the data, and run: pgcm failover --to ${good.name}. Then ${rebuild}`;
+}

@@ -10,6 +10,7 @@ import {
   type ImportState,
 } from '../../domain/operations/import.js';
 import { isDryRun } from '../../domain/operations/operation.js';
+import { mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { exec } from '../../util/exec.js';
@@ -19,7 +20,7 @@ import { sleep } from '../../util/time/deadline.js';
 import { until } from '../../util/time/until.js';
 import { AUTHORITY_FILE, conninfo, saveAuthority, sourceAddress, subscriptionAddress } from './addresses.js';
 import { checkImport } from './check.js';
-import { createDatabase, databaseIn, dropDatabase } from './databases.js';
+import { createDatabase, databaseIn, describeDropped, dropDatabase } from './databases.js';
 import { copyRoles, copySettings, rolesOf } from './roles.js';
 import { acceptDifferences, objectsOf } from './schema.js';
 import { literal, OWN, some, type Flow } from './servers.js';
@@ -91,12 +92,14 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
   await copyRoles(task, names);
   const canLogIn = sleep(NEW_ROLES, signal);
   const roles = (await rolesOf(task, names)).map(({ name }) => name);
+  const dropped: DropDatabasePermit[] = [];
   for (const flow of flowsOf(task, state)) {
     const address = subscriptionAddress(task.access, flow.database);
     if ((await isSubscribed(flow)) && (await hasSlot(flow))) {
       await cluster.rows(flow.database, `ALTER SUBSCRIPTION ${OWN} CONNECTION ${literal(address)}`);
     } else {
-      await copyDatabase(task, flow, roles);
+      const permit = await copyDatabase(task, flow, roles);
+      if (permit !== undefined) dropped.push(permit);
       await subscribe(flow, address, true);
     }
   }
@@ -112,7 +115,9 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
     ? await proxyObstacles(task)
     : ['not every proxy sends clients to the source. See: pgcm status'];
   await canLogIn;
-  const copied = `the cluster has ${some(names)}, and follows the source`;
+  const copied = [`the cluster has ${some(names)}, and follows the source`, ...describeDropped(dropped)].join(
+    '. ',
+  );
   if (problems.length > 0) return ['stopped', `${copied}. But ${problems.join('. ')}`];
   return [
     'done',
@@ -123,14 +128,21 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
 /**
  * pg_dump reads the snapshot at which the slot begins. The subscription's own copy would update every index row by row,
  * and would retry a table that fails forever, with the reason only in the server's log.
+ * @returns the permit with which it has dropped a database of that name
  */
-async function copyDatabase(task: ImportTask, flow: Flow, roles: readonly string[]): Promise<void> {
+async function copyDatabase(
+  task: ImportTask,
+  flow: Flow,
+  roles: readonly string[],
+): Promise<DropDatabasePermit | undefined> {
   const [{ source, cluster, signal }, { database, slot }] = [task, flow];
   const size = Number(await source.value(database, 'SELECT pg_database_size(current_database())'));
   await task.say(`copying ${database} (${roundedSize(size)})`);
   await unsubscribe(flow);
   await unpublish(flow, signal);
-  if (['copy', 'empty'].includes(await databaseIn(cluster, database))) await dropDatabase(cluster, database);
+  const evidence = { action: 'copy', side: flow.from.side, isOnSource: size > 0 } as const;
+  const permit = mayDropDatabase(database, await databaseIn(cluster, database), evidence);
+  if (permit !== undefined) await dropDatabase(cluster, permit);
   await createDatabase(task, database);
   await task.progress('the transactions that are open on the source have ended');
   await publish(flow);
@@ -149,6 +161,7 @@ async function copyDatabase(task: ImportTask, flow: Flow, roles: readonly string
   source.disconnect();
   await acceptDifferences(flow, objects);
   await copySettings(task, database, roles, 'database');
+  return permit;
 }
 
 const PIPELINE = `"$1" --dbname="$2" --snapshot="$3" --no-password --no-publications --no-subscriptions --no-tablespaces |

@@ -1,12 +1,9 @@
+import type { DropDatabasePermit, FoundDatabase } from '../../domain/permits/import-copy.js';
 import { DATABASE_RIGHTS } from './admission.js';
 import { FUNCTIONS, RELATIONS } from './schema.js';
-import { ident, literal, OWN, type ImportServer, type ImportServers } from './servers.js';
+import { ident, literal, OWN, some, type ImportServer, type ImportServers } from './servers.js';
 
-/** `copy`: this import has created it. Once it is `opened`, it may have commits of its own, whatever etcd says. */
-export async function databaseIn(
-  cluster: ImportServer,
-  name: string,
-): Promise<'missing' | 'copy' | 'opened' | 'empty' | 'used'> {
+export async function databaseIn(cluster: ImportServer, name: string): Promise<FoundDatabase> {
   if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
   const admitted = await cluster.list(
     'postgres',
@@ -23,9 +20,17 @@ export const isEmpty = async (server: ImportServer, name: string): Promise<boole
     `${RELATIONS} c UNION ALL SELECT FROM ${FUNCTIONS} p UNION ALL SELECT FROM pg_largeobject_metadata`,
   ));
 
-export async function dropDatabase(cluster: ImportServer, name: string): Promise<void> {
+export async function dropDatabase(cluster: ImportServer, { scope }: DropDatabasePermit): Promise<void> {
   cluster.disconnect();
-  await cluster.rows('postgres', `DROP DATABASE ${ident(name)} WITH (FORCE)`);
+  await cluster.rows('postgres', `DROP DATABASE ${ident(scope)} WITH (FORCE)`);
+}
+
+/** Sentences for the result of the operation, which the history keeps. */
+export function describeDropped(permits: readonly DropDatabasePermit[]): readonly string[] {
+  return [...new Set(permits.map(({ reason }) => reason))].map((reason) => {
+    const names = permits.filter((one) => one.reason === reason).map(({ scope }) => scope);
+    return `pgcm has dropped the cluster's former ${some(names)}, because ${reason}`;
+  });
 }
 
 /** The columns of pg_database differ between the versions. */

@@ -2,10 +2,11 @@ import { join } from 'node:path';
 import { describeError } from '../../domain/errors.js';
 import type { ImportState } from '../../domain/operations/import.js';
 import { isDryRun } from '../../domain/operations/operation.js';
+import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './addresses.js';
 import { openingOf } from './admission.js';
-import { databaseIn, dropDatabase } from './databases.js';
+import { databaseIn, describeDropped, dropDatabase } from './databases.js';
 import { ident, OWN, reversed, type Flow } from './servers.js';
 import { setPatience, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
@@ -23,8 +24,9 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       'stopped',
       `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`,
     ];
-  // Only a cancel drops them. Without the source, the cluster may have the last copy.
-  const dropsCopies = state.side === 'source' && silence === '' && operation.flags[0] !== 'finish';
+  const action = operation.flags[0] === 'finish' ? 'finish' : 'cancel';
+  const evidence = { action, side: state.side, isOnSource: silence === '' } as const;
+  const dropsCopies = givesUpCopies(evidence);
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
@@ -34,6 +36,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   );
   if (isDryRun(operation)) return ['done', `the clients would stay on ${task[state.side].title}`];
 
+  const dropped: DropDatabasePermit[] = [];
   for (const flow of flows) {
     await unsubscribe(flow);
     if (silence === '') {
@@ -43,8 +46,11 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     const found = await databaseIn(cluster, flow.database);
     if (found !== 'copy' && found !== 'opened') continue;
     await clear(reversed(flow), signal);
-    if (dropsCopies && found === 'copy') await dropDatabase(cluster, flow.database);
-    else await cluster.rows(flow.database, `REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`);
+    const permit = mayDropDatabase(flow.database, found, evidence);
+    if (permit !== undefined) {
+      await dropDatabase(cluster, permit);
+      dropped.push(permit);
+    } else await cluster.rows(flow.database, `REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`);
   }
   await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);
   await removeFile(join(task.options.dataDirectory, AUTHORITY_FILE));
@@ -56,6 +62,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   await setPatience(cluster, false);
   const ending = [
     'the import has ended',
+    ...describeDropped(dropped),
     state.side === 'cluster' &&
       `The source stays closed to the applications. To open it, run in its database postgres: ${state.databases.map(openingOf).join('; ')}`,
     state.side === 'source' &&

@@ -10,6 +10,7 @@ import { PLACEHOLDER } from '../../src/adapters/postgres/wal/histories.js';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { WalSpool } from '../../src/adapters/postgres/archive/wal-spool.js';
+import { mayUnspoolDelivered } from '../../src/domain/permits/unarchived-wal.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -62,7 +63,7 @@ describe('the wait for the spool', () => {
     });
     for (const name of [historyName(17), segment(17, 5n)]) {
       assert.equal(await untilDelivered(options, spool, 17, 0, signal), false);
-      await spool.remove(name);
+      await spool.remove(mayUnspoolDelivered({ accepted: name }));
     }
     assert.equal(await untilDelivered(options, spool, 17, 0, signal), true);
   });
@@ -73,7 +74,7 @@ describe('the wait for the spool', () => {
     assert.equal(await untilLeft(spool, segment(17, 6n), 0, signal), false);
     await assert.rejects(untilLeft(spool, name, 0, signal), /still waits/);
     const waiting = untilLeft(spool, name, 60_000, signal);
-    await delay(50).then(() => spool.remove(name));
+    await delay(50).then(() => spool.remove(mayUnspoolDelivered({ accepted: name })));
     await waiting;
     assert.deepEqual(await spool.names(), []);
   });

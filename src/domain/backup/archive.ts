@@ -20,6 +20,11 @@ export interface ArchiveKeeping {
   /**
    * Looks after the WAL archive until the signal is aborted.
    * @param standing returns undefined until etcd has been read
+   * @param note adds an entry to the cluster's history
    */
-  run(standing: () => ArchiveStanding | undefined, signal: AbortSignal): Promise<void>;
+  run(
+    standing: () => ArchiveStanding | undefined,
+    signal: AbortSignal,
+    note?: (kind: string, text: string) => void,
+  ): Promise<void>;
 }

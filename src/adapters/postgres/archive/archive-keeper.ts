@@ -1,6 +1,7 @@
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { ArchiveKeeping, ArchiveStanding } from '../../../domain/backup/archive.js';
+import type { Permit } from '../../../domain/permits/permit.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { withEither } from '../../../util/time/deadline.js';
@@ -18,6 +19,7 @@ import { superviseRounds } from '../../../util/tasks/rounds.js';
 import { untilBeat } from '../../../util/time/beat.js';
 
 type Standing = () => ArchiveStanding | undefined;
+type Note = (kind: string, text: string) => void;
 
 const LONGEST_REST: Milliseconds = 1_500;
 const RETRY: Backoff = { min: 500, max: 10_000 };
@@ -33,6 +35,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   readonly #room: WalRoom;
   /** The running steps that may change the data directory. */
   readonly #steps = new Map<AbortController, Promise<unknown>>();
+  #note: Note | undefined;
   #operations = 0;
   #restsUntil: Milliseconds = 0;
   /** The timeline for which this primary has kept the forks. */
@@ -42,17 +45,18 @@ export class ArchiveKeeper implements ArchiveKeeping {
   constructor(options: ServerOptions, log: Log) {
     this.#options = options;
     this.#log = log;
-    this.#room = new WalRoom(options);
+    this.#room = new WalRoom(options, (permit) => this.#record('its full disk', permit));
   }
 
-  async run(standing: Standing, signal: AbortSignal): Promise<void> {
+  async run(standing: Standing, signal: AbortSignal, note?: Note): Promise<void> {
+    this.#note = note;
     const ender = new PauseEnder(this.#options);
     const archiver = new SpoolArchiver(this.#options);
     const stuck: Stuck = { since: 0 };
     const endPauses = async (spool: WalSpool, on: AbortSignal): Promise<void> => {
       const now = standing();
       // This comes first, because the number of an abandoned timeline may need a placeholder.
-      await discardAbandoned(this.#options, spool, now);
+      await discardAbandoned(this.#options, spool, now, (permit) => this.#record('its spool', permit));
       await ender.check(spool, now, on);
       if (now?.isPrimary !== true || now.timeline === undefined || now.timeline === this.#forksOf) return;
       if (now.managedSystem !== spool.systemIdentifier) return;
@@ -87,6 +91,11 @@ export class ArchiveKeeper implements ArchiveKeeping {
   /** Leaves the disk to the clients for this long, but at most for `LONGEST_REST`. */
   rest(span: Milliseconds): void {
     this.#restsUntil = monotonic() + Math.min(span, LONGEST_REST);
+  }
+
+  #record(place: string, { scope, reason }: Permit<string, readonly string[]>): void {
+    const text = `${this.#options.member} has removed WAL files (${scope.length}) from ${place}, because ${reason}`;
+    this.#note?.('wal-removal', text);
   }
 
   async #upkeep(spool: WalSpool, standing: Standing, stuck: Stuck, signal: AbortSignal): Promise<void> {

@@ -1,5 +1,6 @@
-import { readdir, writeFile } from 'node:fs/promises';
+import { readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { ReleasePermit } from '../../../domain/permits/unarchived-wal.js';
 import { moveTree, removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { syncFolder } from '../files.js';
@@ -33,7 +34,20 @@ export class ArchiveStatus {
     return files.filter((name) => ARCHIVED_NAME.test(name) && !marked.has(name)).sort();
   }
 
+  /** A file that waits for the archiver keeps waiting. Only `release` ends that. */
   async mark(names: readonly string[], status: 'ready' | 'done'): Promise<void> {
+    const waiting = await Promise.all(names.map((name) => ifExists(stat(this.#path(name, 'ready')))));
+    await this.#set(
+      names.filter((_, at) => waiting[at] === undefined),
+      status,
+    );
+  }
+
+  release({ scope }: ReleasePermit): Promise<void> {
+    return this.#set(scope, 'done');
+  }
+
+  async #set(names: readonly string[], status: 'ready' | 'done'): Promise<void> {
     if (names.length === 0) return;
     for (const name of names) {
       const path = this.#path(name, status);

@@ -1,14 +1,12 @@
-import { join } from 'node:path';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { ArchiveStanding } from '../../../domain/backup/archive.js';
-import { ifExists } from '../../../util/files/if-exists.js';
 import { textOf, withConnection } from '../client/connection.js';
 import { archiveReader } from './archive.js';
 import { ARCHIVING, Pauses } from './archive-pauses.js';
 import { ArchiveStatus } from './archive-status.js';
 import { readControlFile } from '../data/control-file.js';
-import { spoolReady } from './left-wal.js';
+import { moveToSpool, spoolReady } from './left-wal.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster } from '../process/processes.js';
 import { spoolMissing } from './spool-histories.js';
@@ -74,8 +72,7 @@ export async function relieveArchiver(
     }
     if (count - stuck.since < (row?.['is_idle'] === true ? 1 : MANY_FAILURES)) return;
   }
-  await ifExists(spool.add(name, join(status.wal, name)));
-  await status.mark([name], 'done');
+  await moveToSpool(status, spool, name);
   await wakeArchiver(options, signal);
 }
 

@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
+import type { WalReceipt } from '../../../domain/permits/unarchived-wal.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { encodeExactly, FOREIGN_BYTE } from '../../../util/files/editable-text.js';
 import { exec, execOk, type ExecOptions, WHILE_ADVANCING } from '../../../util/exec.js';
@@ -27,11 +28,12 @@ export async function runArchiveCommand(
   command: string,
   { folder, name }: { readonly folder: string; readonly name: string },
   signal: AbortSignal,
-): Promise<void> {
+): Promise<WalReceipt> {
   // The error message leaves the command out, because a command can contain a password.
   const how = { signal, timeout: COMMAND_LIMIT, what: 'archive_command' };
   const direct = directCommand(options, command, join(folder, name));
   await execOk('env', inShell(options, direct, name, folder, name), how);
+  return { accepted: name };
 }
 
 /** Fetches a file from the archive. Returns undefined if restore_command fails. */

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
+import { mayReleaseRewound, mayReleaseSpooled } from '../../../domain/permits/unarchived-wal.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError } from '../../../util/time/deadline.js';
@@ -88,8 +89,23 @@ export async function forgetSourceStatus(options: ServerOptions, signal: AbortSi
   await Pauses.endAll(options.dataDirectory);
   const status = new ArchiveStatus(options.dataDirectory);
   const ready = await status.names('ready');
-  if (ready.length === 0 || (await configuredValue(options, 'archive_mode', signal)) === 'always') return;
-  await status.mark(ready, 'done');
+  if (ready.length === 0) return;
+  const permit = mayReleaseRewound(ready, await configuredValue(options, 'archive_mode', signal));
+  if (permit !== undefined) await status.release(permit);
+}
+
+/** Copies a waiting file to the spool, and then lets PostgreSQL recycle it. */
+export async function moveToSpool(status: ArchiveStatus, spool: WalSpool, name: string): Promise<void> {
+  const isCopied = await ifExists(spool.add(name, join(status.wal, name)).then(() => true));
+  await releaseSpooled(status, name, isCopied === true);
+}
+
+async function releaseSpooled(status: ArchiveStatus, name: string, isInSpool: boolean): Promise<void> {
+  const isInWal = (await ifExists(stat(join(status.wal, name)))) !== undefined;
+  const permit = mayReleaseSpooled(name, { isInWal, isInSpool });
+  if (permit === undefined)
+    throw new PgcmError('unavailable', `the folder of the spool was missing while pgcm copied ${name}`);
+  await status.release(permit);
 }
 
 /**
@@ -112,13 +128,12 @@ export async function spoolReady(
       const text = await ifExists(readFile(join(status.wal, name), 'utf8'));
       if (text !== undefined) await spool.addText(name, text);
       await spoolSkipped(options, spool, timelineOf(name));
-      await status.mark([name], 'done');
+      await releaseSpooled(status, name, text !== undefined);
     }
     for (const name of ready.filter((one) => !isHistory(one))) {
       if (signal.aborted) throw abortError(signal, `copying WAL to ${spool.folder}`);
       if (monotonic() > end) return;
-      await ifExists(spool.add(name, join(status.wal, name)));
-      await status.mark([name], 'done');
+      await moveToSpool(status, spool, name);
     }
   } catch (error) {
     if (signal.aborted) throw error;

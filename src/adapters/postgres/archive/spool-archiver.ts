@@ -2,6 +2,13 @@ import { copyFile, open, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { ArchiveStanding } from '../../../domain/backup/archive.js';
+import {
+  mayUnspoolDelivered,
+  mayUnspoolDuplicate,
+  type ArchivedTwin,
+  type UnspoolPermit,
+  type WalReceipt,
+} from '../../../domain/permits/unarchived-wal.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { moveTree, removeFile } from '../../../util/files/folders.js';
 import { withConnection, WRITTEN_TIMELINE } from '../client/connection.js';
@@ -43,31 +50,45 @@ export class SpoolArchiver {
     const name = await this.#choose(spool, sorted, signal);
     // During a rewind, the configuration files can be those of the source.
     if (name === undefined || (await unfinishedWork(options)) !== undefined) return false;
+    const isPlaceholder = sorted.placeholders.includes(name);
+    let permit: UnspoolPermit | undefined;
     try {
-      const isSuperfluous = sorted.placeholders.includes(name) && (await this.#wouldOverwrite(name, signal));
-      if (!isSuperfluous && !(await this.#archive(spool, name, standing, signal))) return false;
+      // pgBackRest overwrites history files, and a number may have a real one from before a restore was undone.
+      if (isPlaceholder && isOwnArchive(options, await configuredValue(options, 'archive_command', signal)))
+        permit = mayUnspoolDuplicate(name, { twin: await this.#twinOf(spool, name, signal), isPlaceholder });
+      if (permit === undefined) {
+        const receipt = await this.#archive(spool, name, standing, signal);
+        if (receipt === undefined) return false;
+        permit = mayUnspoolDelivered(receipt);
+      }
     } catch (error) {
       if (signal.aborted) throw error;
-      const isNeeded = !sorted.placeholders.includes(name) && !name.endsWith('.partial');
-      const problem = await this.#problemAfter(error, spool, name, isNeeded, signal);
-      if (problem !== undefined) {
+      // A careful archive_command refuses a file that the archive already has. That happens if a crash came between the
+      // command and the removal of the file.
+      const twin = await this.#twinOf(spool, name, signal).catch((): ArchivedTwin => 'none');
+      permit = mayUnspoolDuplicate(name, { twin, isPlaceholder });
+      if (permit === undefined) {
+        const problem =
+          twin === 'none'
+            ? `${describeError(error)}. Check the archive. If it has this file already, run: rm ${spool.path(name)}`
+            : 'the archive has a different file of this name, perhaps an incomplete copy. If so, remove that copy';
         this.#failures.set(name, (this.#failures.get(name) ?? 0) + 1);
         const text = `${options.member} could not archive ${spool.path(name)}, and will try again: ${problem}`;
         await spool.setError(text);
         throw new PgcmError('unavailable', text);
       }
     }
-    await spool.remove(name);
+    await spool.remove(permit);
     this.#failures.delete(name);
     if (this.#failures.size === 0) await spool.setError(undefined);
     return true;
   }
 
-  /** pgBackRest overwrites history files, and a number may have a real one from before a restore was undone. */
-  async #wouldOverwrite(name: string, signal: AbortSignal): Promise<boolean> {
-    const options = this.#options;
-    if (!isOwnArchive(options, await configuredValue(options, 'archive_command', signal))) return false;
-    return (await (await archiveReader(options, 'for-spool', signal))?.(name, signal)) !== undefined;
+  async #twinOf(spool: WalSpool, name: string, signal: AbortSignal): Promise<ArchivedTwin> {
+    const fetch = await archiveReader(this.#options, 'for-spool', signal);
+    const archived = await fetch?.(name, signal);
+    if (archived === undefined) return 'none';
+    return archived.equals(await readFile(spool.path(name))) ? 'equal' : 'different';
   }
 
   async #choose(
@@ -94,13 +115,13 @@ export class SpoolArchiver {
     return wanted.filter((name) => !waits(name)).sort((a, b) => rank(a) - rank(b))[0];
   }
 
-  /** @returns false if the file has to wait */
+  /** @returns undefined if the file has to wait */
   async #archive(
     spool: WalSpool,
     name: string,
     standing: ArchiveStanding | undefined,
     signal: AbortSignal,
-  ): Promise<boolean> {
+  ): Promise<WalReceipt | undefined> {
     const options = this.#options;
     const isPaused = async (): Promise<boolean> =>
       (await Pauses.read(options.dataDirectory)).has(...ARCHIVING);
@@ -112,15 +133,14 @@ export class SpoolArchiver {
     if (command === undefined)
       throw new PgcmError('refused', 'a configuration file of PostgreSQL has an error');
     if (command === '') {
-      if (wasPaused || (await isPaused())) return false;
+      if (wasPaused || (await isPaused())) return undefined;
       throw new PgcmError('refused', 'archive_command is empty');
     }
     // On a full disk, the command gets its chance without the status file.
     await markAsOnlyReady(spool, name).catch((error: unknown) => {
       if (!(error instanceof Error && 'code' in error && error.code === 'ENOSPC')) throw error;
     });
-    await withGrace(signal, (on) => runArchiveCommand(options, command, { folder: spool.folder, name }, on));
-    return true;
+    return withGrace(signal, (on) => runArchiveCommand(options, command, { folder: spool.folder, name }, on));
   }
 
   /** Only PostgreSQL can call an archive_library. So the file goes back to pg_wal once this member is the primary. */
@@ -129,19 +149,19 @@ export class SpoolArchiver {
     name: string,
     standing: ArchiveStanding | undefined,
     signal: AbortSignal,
-  ): Promise<boolean> {
+  ): Promise<WalReceipt | undefined> {
     const { dataDirectory, local, member } = this.#options;
     if (standing?.isPrimary !== true) {
       const remedy = `make ${member} the primary for a while, or copy the file to the archive`;
       throw new PgcmError('refused', `only a primary can use archive_library: ${remedy}`);
     }
     const status = new ArchiveStatus(dataDirectory);
-    if ((await status.names('ready')).length > 0) return false;
+    if ((await status.names('ready')).length > 0) return undefined;
     return withConnection(local, local.timeout, signal, async (connection) => {
       const [row] = await connection.query(
         `SELECT ${WRITTEN_TIMELINE} AS timeline WHERE NOT pg_is_in_recovery()`,
       );
-      if (row === undefined || row['timeline'] !== standing.timeline) return false;
+      if (row === undefined || row['timeline'] !== standing.timeline) return undefined;
       const temporary = join(status.wal, 'pgcm_incoming');
       await copyFile(spool.path(name), temporary);
       const file = await open(temporary, 'r+');
@@ -152,31 +172,8 @@ export class SpoolArchiver {
       await status.mark([name], 'ready');
       // A reload wakes the archiver.
       await connection.query('SELECT pg_reload_conf()');
-      return true;
+      return { accepted: name };
     });
-  }
-
-  /**
-   * A careful archive_command refuses a file that the archive already has. That happens if a crash came between the
-   * command and the removal of the file.
-   * @param isNeeded false if any file of this name in the archive will do
-   * @returns undefined if the archive has the file
-   */
-  async #problemAfter(
-    error: unknown,
-    spool: WalSpool,
-    name: string,
-    isNeeded: boolean,
-    signal: AbortSignal,
-  ): Promise<string | undefined> {
-    const fetch = await archiveReader(this.#options, 'for-spool', signal);
-    const archived = await fetch?.(name, signal).catch(() => undefined);
-    if (archived === undefined) {
-      const remedy = `Check the archive. If it has this file already, run: rm ${spool.path(name)}`;
-      return `${describeError(error)}. ${remedy}`;
-    }
-    if (!isNeeded || archived.equals(await readFile(spool.path(name)))) return undefined;
-    return 'the archive has a different file of this name, perhaps an incomplete copy. If so, remove that copy';
   }
 }
 
@@ -189,14 +186,14 @@ async function markAsOnlyReady(spool: WalSpool, name: string): Promise<void> {
 }
 
 /** Runs `work` with a signal that follows `signal` after STOP_GRACE. */
-async function withGrace(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
+async function withGrace<T>(signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   signal.throwIfAborted();
   const late = new AbortController();
   let timer: NodeJS.Timeout | undefined;
   const onAbort = (): void => void (timer = setTimeout(() => late.abort(signal.reason), STOP_GRACE));
   signal.addEventListener('abort', onAbort, { once: true });
   try {
-    await work(late.signal);
+    return await work(late.signal);
   } finally {
     signal.removeEventListener('abort', onAbort);
     clearTimeout(timer);

@@ -1,6 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ArchiveStanding } from '../../../domain/backup/archive.js';
+import {
+  mayUnspoolAbandoned,
+  type SpooledPromotion,
+  type UnspoolPermit,
+} from '../../../domain/permits/unarchived-wal.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import type { Fetch } from './archive.js';
 import { Pauses } from './archive-pauses.js';
@@ -59,13 +64,13 @@ export interface SortedSpool {
   readonly wanted: readonly string[];
   /** Those of the wanted files that are placeholders. */
   readonly placeholders: readonly string[];
-  /** The files of failed promotions, in the order in which to remove them. */
-  readonly abandoned: readonly string[];
+  /** The promotions that have failed, or may still fail. */
+  readonly unconfirmed: readonly Omit<SpooledPromotion, 'runsWithoutIt'>[];
 }
 
 /**
  * Sorts the files in the spool. A real history file in the spool stands for a promotion that may have failed. The files
- * of such a promotion are in neither list until the outcome is known: the member may still be promoted again, and
+ * of such a promotion are not wanted until the outcome is known: the member may still be promoted again, and
  * continue from the timeline that it began.
  * @param confirmed the timeline of the confirmed primary, or undefined if it is not known
  */
@@ -81,12 +86,14 @@ export async function sortSpool(
   }
   const placeholders = [...parents].filter(([, parent]) => parent === undefined).map(([name]) => name);
   const unwanted = new Set<string>();
-  const abandoned: string[] = [];
+  const unconfirmed: SortedSpool['unconfirmed'][number][] = [];
   for (const [history, parent] of parents) {
     const timeline = timelineOf(history);
     if (parent === undefined) continue;
-    const outcome = await outcomeOf(options, timeline, confirmed);
-    if (outcome === 'confirmed') continue;
+    const line = confirmed === undefined ? '' : await localHistory(options, confirmed);
+    const isAncestor =
+      parentIn(line) === undefined ? undefined : ancestorHistory(line, timeline) !== undefined;
+    if (timeline === confirmed || isAncestor === true) continue;
     const files = [
       ...placeholders.filter((name) => timelineOf(name) > parent && timelineOf(name) < timeline),
       ...names.filter((name) => name.endsWith('.partial') && timelineOf(name) === parent),
@@ -94,10 +101,10 @@ export async function sortSpool(
       history,
     ];
     for (const name of files) unwanted.add(name);
-    if (outcome === 'abandoned') abandoned.push(...files);
+    unconfirmed.push({ timeline, files, confirmed, isAncestor });
   }
   const isWanted = (name: string): boolean => !unwanted.has(name);
-  return { wanted: names.filter(isWanted), placeholders: placeholders.filter(isWanted), abandoned };
+  return { wanted: names.filter(isWanted), placeholders: placeholders.filter(isWanted), unconfirmed };
 }
 
 /** Removes the files of failed promotions from the spool. */
@@ -105,30 +112,19 @@ export async function discardAbandoned(
   options: ServerOptions,
   spool: WalSpool,
   standing: ArchiveStanding | undefined,
+  onRemoved: (permit: UnspoolPermit) => void,
 ): Promise<void> {
-  const { abandoned } = await sortSpool(options, spool, standing?.timeline);
-  if (abandoned.length === 0) return;
-  // More files of the promotion may be on their way from pg_wal. Only its history file holds them back.
-  const isMoving =
-    standing?.isPrimary !== true && (await Pauses.read(options.dataDirectory)).has('wal_keep_size');
-  if (!isMoving) for (const name of abandoned) await spool.remove(name);
-}
-
-async function outcomeOf(
-  options: ServerOptions,
-  timeline: number,
-  confirmed: number | undefined,
-): Promise<'confirmed' | 'abandoned' | 'open'> {
-  if (confirmed === undefined) return 'open';
-  if (timeline === confirmed) return 'confirmed';
-  if (timeline < confirmed) {
-    const text = await localHistory(options, confirmed);
-    if (parentIn(text) === undefined) return 'open';
-    return ancestorHistory(text, timeline) === undefined ? 'abandoned' : 'confirmed';
+  const { dataDirectory } = options;
+  for (const promotion of (await sortSpool(options, spool, standing?.timeline)).unconfirmed) {
+    const runsWithoutIt =
+      (await findPostmaster(dataDirectory)) !== undefined &&
+      parentIn(await localHistory(options, promotion.timeline)) === undefined;
+    const isMoving = standing?.isPrimary !== true && (await Pauses.read(dataDirectory)).has('wal_keep_size');
+    const permit = mayUnspoolAbandoned({ ...promotion, runsWithoutIt }, isMoving);
+    if (permit === undefined) continue;
+    await spool.remove(permit);
+    onRemoved(permit);
   }
-  // Once PostgreSQL runs without the history file, nobody can continue this timeline.
-  if ((await findPostmaster(options.dataDirectory)) === undefined) return 'open';
-  return parentIn(await localHistory(options, timeline)) === undefined ? 'abandoned' : 'open';
 }
 
 /** The text of a history file in pg_wal. Empty if there is no such file. */

@@ -1,6 +1,7 @@
 import { constants, copyFile, open, readdir, readFile, stat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
+import type { UnspoolPermit } from '../../../domain/permits/unarchived-wal.js';
 import { moveTree, removeFile } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably, syncFolder } from '../files.js';
@@ -84,8 +85,8 @@ export class WalSpool {
     if ((await ifExists(stat(this.path(name)))) === undefined) await replaceDurably(this.path(name), content);
   }
 
-  remove(name: string): Promise<void> {
-    return removeDurably(this.path(name));
+  async remove({ scope }: UnspoolPermit): Promise<void> {
+    for (const name of scope) await removeDurably(this.path(name));
   }
 
   /** Why the last attempt to archive a file failed. */

@@ -1,10 +1,19 @@
 import { readdir, readFile, stat, statfs, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ArchiveStanding } from '../../../domain/backup/archive.js';
-import { NO_ARCHIVE } from '../../../domain/backup/backup.js';
+import { DAY, NO_ARCHIVE } from '../../../domain/backup/backup.js';
+import {
+  isSpent,
+  mayTrimWal,
+  type LocalSegment,
+  type TrimPermit,
+  type WalNeeds,
+} from '../../../domain/permits/trim-wal.js';
+import { mayReleaseArchived } from '../../../domain/permits/unarchived-wal.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { exec } from '../../../util/exec.js';
 import { ifExists } from '../../../util/files/if-exists.js';
+import { monotonic } from '../../../util/time/clock.js';
 import { isStarting, withConnection } from '../client/connection.js';
 import { runArchiveCommand } from '../archive/archive.js';
 import { ArchiveStatus } from '../archive/archive-status.js';
@@ -36,8 +45,12 @@ export class WalRoom {
   readonly #status: ArchiveStatus;
   /** Saves reading these segments again while the disk stays full. */
   readonly #shrunk = new Set<string>();
+  readonly #record: (permit: TrimPermit) => void;
+  #recordedAt: Milliseconds = -Infinity;
 
-  constructor(options: ServerOptions) {
+  /** @param record is called once a day at most, because a disk that is too small fills again and again */
+  constructor(options: ServerOptions, record: (permit: TrimPermit) => void) {
+    this.#record = record;
     this.#options = options;
     this.#status = new ArchiveStatus(options.dataDirectory);
   }
@@ -73,21 +86,31 @@ export class WalRoom {
     if (command === undefined || (await this.#isUnfinished(control))) return;
 
     for (const name of segmentsIn(await this.#status.names('ready'))) {
-      await runArchiveCommand(options, command, { folder: this.#status.wal, name }, signal);
-      await this.#status.mark([name], 'done');
+      const receipt = await runArchiveCommand(options, command, { folder: this.#status.wal, name }, signal);
+      await this.#status.release(mayReleaseArchived(receipt));
     }
-    // A file in the spool has the status `done` too, but is not in the archive yet.
-    if (segmentsIn(await spool.names()).length > 0) return;
+    const hasSpooled = segmentsIn(await spool.names()).length > 0;
+    const needs = { ...control, slots: await slotsIn(dataDirectory), hasOtherPrimary, isRunning, hasSpooled };
+    const permit = mayTrimWal(
+      needs,
+      await this.#archived(needs, command, signal),
+      await this.#blank(control),
+    );
+    if (permit !== undefined) await this.#remove(permit);
+    if (hasSpooled) return;
+    // A standby would wait for checkpoint_timeout before it gives up the WAL that it has replayed.
+    if ((await this.#space()).lacking > 0) await (isRunning ? this.#checkpoint(signal) : this.#shrink());
+  }
 
-    const needed = [control.redo, ...(await slotPositions(dataDirectory, !hasOtherPrimary))];
-    const old = await this.#removable(control, needed, command, signal);
-    // No abort interrupts this, or PostgreSQL would start as soon as there is a little room, and fill it again.
-    for (const name of [...old, ...(isRunning ? [] : await this.#recycled(control))]) {
+  /** No abort interrupts this, or PostgreSQL would start as soon as there is a little room, and fill it again. */
+  async #remove(permit: TrimPermit): Promise<void> {
+    for (const name of permit.scope) {
       await ifExists(unlink(join(this.#status.wal, name)));
       await this.#status.unmark(name);
     }
-    // A standby would wait for checkpoint_timeout before it gives up the WAL that it has replayed.
-    if ((await this.#space()).lacking > 0) await (isRunning ? this.#checkpoint(signal) : this.#shrink());
+    if (monotonic() - this.#recordedAt < DAY) return;
+    this.#recordedAt = monotonic();
+    this.#record(permit);
   }
 
   async #space(): Promise<{ readonly free: number; readonly lacking: number }> {
@@ -112,35 +135,31 @@ export class WalRoom {
     return isIncomplete || label !== undefined || (await unfinishedWork(this.#options)) !== undefined;
   }
 
-  /** The oldest segments that are in the archive, and end before all of the `needed` positions. */
-  async #removable(
-    { segmentSize }: DataControlFile,
-    needed: readonly bigint[],
-    command: string,
-    signal: AbortSignal,
-  ): Promise<readonly string[]> {
+  /** The oldest segments that are in the archive. Only those that could go are worth the proof. */
+  async #archived(needs: WalNeeds, command: string, signal: AbortSignal): Promise<readonly LocalSegment[]> {
+    const { segmentSize } = needs;
     const folder = this.#status.wal;
     const most = (await this.#space()).lacking / segmentSize;
-    const found: string[] = [];
+    const found: LocalSegment[] = [];
     for (const name of segmentsIn(await this.#status.names('done'))) {
       const begin = beginOf(name, segmentSize);
-      if (found.length >= most || needed.some((position) => position < begin + BigInt(segmentSize))) continue;
+      if (found.length >= most || !isSpent({ name, begin }, needs)) continue;
       if (!(await isComplete(join(folder, name), begin))) continue;
       // A standby calls a segment `done` even if its primary never archives it. pgBackRest accepts a file twice.
       if (isOwnArchive(this.#options, command))
         await runArchiveCommand(this.#options, command, { folder, name }, signal);
-      found.push(name);
+      found.push({ name, begin });
     }
     return found;
   }
 
   /** The files that wait for their next use. */
-  async #recycled({ segmentSize, checkpoint }: DataControlFile): Promise<readonly string[]> {
+  async #blank({ segmentSize }: DataControlFile): Promise<readonly LocalSegment[]> {
     const wal = new LocalWal(this.#options.dataDirectory, segmentSize);
-    const found: string[] = [];
+    const found: LocalSegment[] = [];
     for (const name of segmentsIn(await this.#status.unmarked())) {
       const begin = beginOf(name, segmentSize);
-      if (begin > checkpoint && !(await wal.hasPage(timelineOf(name), begin))) found.push(name);
+      if (!(await wal.hasPage(timelineOf(name), begin))) found.push({ name, begin });
     }
     return found;
   }
@@ -173,13 +192,14 @@ const segmentsIn = (names: readonly string[]): readonly string[] =>
 const SLOT = { database: 80, restartPosition: 96 };
 
 /** The positions from which the slots need WAL. This also works while PostgreSQL is stopped. */
-async function slotPositions(dataDirectory: string, withPhysical: boolean): Promise<readonly bigint[]> {
+async function slotsIn(dataDirectory: string): Promise<WalNeeds['slots']> {
   const folder = join(dataDirectory, 'pg_replslot');
-  const positions: bigint[] = [];
+  const slots: WalNeeds['slots'][number][] = [];
   for (const name of (await readdir(folder)).filter((one) => /^\w+$/.test(one))) {
     const state = await ifExists(readFile(join(folder, name, 'state')));
-    if (state !== undefined && (withPhysical || state.readUInt32LE(SLOT.database) !== 0))
-      positions.push(state.readBigUInt64LE(SLOT.restartPosition));
+    if (state === undefined) continue;
+    const isLogical = state.readUInt32LE(SLOT.database) !== 0;
+    slots.push({ position: state.readBigUInt64LE(SLOT.restartPosition), isLogical });
   }
-  return positions.filter((position) => position !== 0n);
+  return slots.filter(({ position }) => position !== 0n);
 }

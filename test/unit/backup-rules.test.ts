@@ -23,6 +23,7 @@ import { backupStanding } from '../../src/domain/backup/backup-standing.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Operation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
+import { mayExpire, type ExpiryPermit } from '../../src/domain/permits/expiry.js';
 
 const on = (day: number): string => new Date(day * DAY).toISOString();
 const policy: BackupPolicy = {
@@ -45,6 +46,12 @@ const failure = (day: number): Attempt => ({
 describe('the retention', () => {
   const expired = (keep: string, backups: Backup[], needed?: string) =>
     surplusOf({ ...policy, keep }, backups, needed).length;
+
+  const permitFor = (more: Partial<BackupPolicy>, allBackups: Backup[]) =>
+    mayExpire(
+      { spec: { ...EMPTY_SPEC, backup: { ...policy, ...more } } },
+      { allBackups, ranges: [], newest: allBackups.at(-1)?.label },
+    );
 
   it('keeps a number of full backups, or the full one that reaches back far enough', () => {
     assert.deepEqual(
@@ -106,12 +113,24 @@ describe('the retention', () => {
     const tool = {
       inventory: () =>
         Promise.resolve({ database: undefined, archive: undefined, archives: [], backups: [], allBackups }),
-      expire: (kept: number) =>
-        Promise.reject(new Error(`no space after ${calls.push(`keep ${kept}`)} calls`)),
-      removeBackup: (label: string) => Promise.resolve(void calls.push(`remove ${label}`)),
+      expire: ({ scope }: ExpiryPermit) =>
+        Promise.reject(new Error(`no space after ${calls.push(`keep ${scope.kept.length}`)} calls`)),
+      removeBackup: (_: ExpiryPermit, label: string) => Promise.resolve(void calls.push(`remove ${label}`)),
     };
-    await assert.rejects(expire(tool, allBackups.slice(0, 2), new AbortController().signal), /no space/);
-    assert.deepEqual(calls, ['keep 2', 'remove 0', 'keep 2', 'remove 1', 'keep 2']);
+    const { signal } = new AbortController();
+    const permit = permitFor({ keep: '2' }, allBackups) ?? assert.fail();
+    await assert.rejects(expire(tool, permit, signal), /no space/);
+    assert.deepEqual(calls.splice(0), ['keep 2', 'remove 0', 'keep 2', 'remove 1', 'keep 2']);
+
+    await expire({ ...tool, expire: () => Promise.resolve(void calls.push('expire')) }, permit, signal);
+    allBackups[3] = backup(4);
+    await assert.rejects(expire(tool, permit, signal), /list of backups has changed/);
+    assert.deepEqual(calls, ['expire']);
+  });
+
+  it('gives no permit during a hold, or while backups are off', () => {
+    assert.equal(permitFor({ isKeepUnconfirmed: true }, daily(30)), undefined);
+    assert.equal(permitFor({ isOn: false }, daily(30)), undefined);
   });
 });
 

@@ -38,7 +38,7 @@ export async function requireSilence(
   signal: AbortSignal,
   { limit, every } = { limit: SILENCE, every: POLL_INTERVAL },
 ): Promise<void> {
-  const probe = `pgcm-probe-${randomUUID()}`;
+  const probe = `pgcm-probe-${randomUUID()}` as const;
   try {
     await files.writeText(probe, 'pgcm\n', signal);
     await files.remove(probe, signal);

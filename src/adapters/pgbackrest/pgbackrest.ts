@@ -2,6 +2,7 @@ import { env } from 'node:process';
 import { z } from 'zod';
 import type { Repository } from '../../domain/backup/backup.js';
 import { PgcmError, hasCode } from '../../domain/errors.js';
+import type { ExpiryPermit } from '../../domain/permits/expiry.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { Tablespace } from '../postgres/disk/tablespaces.js';
 import type { ServerOptions } from '../postgres/options.js';
@@ -69,6 +70,9 @@ export interface ReadAhead {
 const NOT_DELIVERED = 82;
 
 const UNKNOWN_COMMAND = 48;
+
+/** A file of pgcm's own, such as a test file. Nothing else is deleted without a permit. */
+export type OwnFileName = `pgcm-${string}`;
 
 export type OnPercent = (percent: number) => void;
 
@@ -180,7 +184,7 @@ export class PgBackRest {
     return text;
   }
 
-  async remove(name: string, signal: AbortSignal): Promise<void> {
+  async remove(name: OwnFileName, signal: AbortSignal): Promise<void> {
     await this.#run('delete in the repository', ['repo-rm', name], { signal });
   }
 
@@ -205,16 +209,19 @@ export class PgBackRest {
     await this.#runLong('make a backup', args, '', onPercent, signal, { TZ: zone });
   }
 
-  /** Deletes all that is older than the last `kept` full backups. */
-  async expire(kept: number, signal: AbortSignal): Promise<void> {
+  /** Deletes all that is older than the kept backups. */
+  async expire({ scope }: ExpiryPermit, signal: AbortSignal): Promise<void> {
+    const kept = scope.kept.filter(({ isFull }) => isFull).length;
     const args = [STANZA, 'expire', '--repo1-retention-full-type=count', `--repo1-retention-full=${kept}`];
     await this.#run('delete old backups', args, { signal, timeout: WHILE_ADVANCING });
   }
 
   /** The manifest goes first: without it, the next expiry or backup takes the backup off the list. */
-  async removeBackup(label: string, signal: AbortSignal): Promise<void> {
+  async removeBackup({ scope }: ExpiryPermit, label: string, signal: AbortSignal): Promise<void> {
+    if (!scope.surplus.some((one) => one.label === label))
+      throw this.#error(`delete the backup ${label}`, 'it has not expired. See: pgcm backup list');
     const folder = `${BACKUP_FOLDER}/${label}`;
-    await this.remove(`${folder}/backup.manifest`, signal);
+    await this.#run('delete in the repository', ['repo-rm', `${folder}/backup.manifest`], { signal });
     await this.#run(`delete the backup ${label}`, ['repo-rm', '--recurse', folder], {
       signal,
       timeout: WHILE_ADVANCING,

@@ -23,17 +23,42 @@ export function expiryHold({
   return undefined;
 }
 
+/** The command that ends the hold, if only an administrator can end it. */
+export function endOfHold({ spec }: Pick<Coordination, 'spec'>): string | undefined {
+  if (spec?.restored !== undefined) return 'pgcm restore --discard';
+  if (spec?.upgraded !== undefined) return 'pgcm upgrade --finish';
+  return spec?.backup?.isKeepUnconfirmed === true
+    ? `pgcm backup setup --keep-backups ${spec.backup.keep}`
+    : undefined;
+}
+
+/**
+ * While verifications fail, the label of the last backup that has passed one. The id of the repository does not count,
+ * because a new setup can give the same backups another.
+ */
+export function sparedBackup(
+  known: Pick<Coordination, 'backups'>,
+  backups: readonly Backup[],
+): string | undefined {
+  const { last, lastGood } = known.backups?.verified ?? {};
+  return last?.problem ? backups.find(({ label }) => label === lastGood?.label)?.label : undefined;
+}
+
 /**
  * The oldest backups, which the retention does not need.
- * @param needed the label of a backup that must stay, because no later one leads to the cluster's present data
+ * @param needed the labels of backups that must stay
  */
-export function surplusOf(policy: Retention, backups: readonly Backup[], needed?: string): readonly Backup[] {
+export function surplusOf(
+  policy: Retention,
+  backups: readonly Backup[],
+  ...needed: readonly (string | undefined)[]
+): readonly Backup[] {
   const fulls = backups.flatMap(({ isFull }, at) => (isFull ? at : []));
   const amount = Number.parseInt(policy.keep, 10);
   const oldest = policy.keep.endsWith('d')
     ? lastOlderThan(amount * DAY, policy, backups)
     : (fulls.at(-amount) ?? 0);
-  const limit = backups.findIndex(({ label }, at) => at === oldest || label === needed);
+  const limit = backups.findIndex(({ label }, at) => at === oldest || needed.includes(label));
   return backups.slice(0, fulls.findLast((at) => at <= limit) ?? 0);
 }
 

@@ -40,6 +40,13 @@ export function newsOf({ spec, backups }: Pick<Coordination, 'spec' | 'backups'>
   };
 }
 
+/** The last verification that has passed. One from before a new setup counts if its backup is still there. */
+export function lastPassed(known: Pick<Coordination, 'spec' | 'backups'>): Attempt | undefined {
+  const { state, verified } = known.backups ?? {};
+  const labels = [state?.spared, ...(state?.backups ?? []).map(({ label }) => label)];
+  return (labels.includes(verified?.lastGood?.label) ? verified : newsOf(known).verified)?.lastGood;
+}
+
 export function openRequest(
   { requests }: BackupNews,
   kind: BackupRequest['kind'],

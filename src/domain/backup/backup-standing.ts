@@ -1,5 +1,5 @@
-import type { BackupNews, BackupPolicy, BackupState, TimeRange } from './backup.js';
-import { expiryHold } from './backup-retention.js';
+import { DAY, type BackupNews, type BackupPolicy, type BackupState, type TimeRange } from './backup.js';
+import { endOfHold, expiryHold } from './backup-retention.js';
 import { isFuture, newsOf } from './backup-schedule.js';
 import type { Coordination } from '../cluster/coordination.js';
 import { oneLine } from '../one-line.js';
@@ -101,11 +101,33 @@ export function backupStanding(
     primaryTime &&
     `the clock of this host is behind that of the primary, which shows ${primaryTime}. On both, run: timedatectl`;
   const isBackingUp = reports.some(({ job }) => job?.kind === 'backup');
+  const present = presentOf(news.state, now);
+  // A primary with an older pgcm leaves this field as it found it.
+  const spared =
+    known.backups?.verified?.last.problem && news.state?.spared !== undefined
+      ? `the backup ${news.state.spared} is the last that has passed a test of a restore. It and all later ones stay until a test passes, so the repository grows`
+      : undefined;
   return {
-    problems: problemsOf(spec.backup, news, presentOf(news.state, now), isBackingUp),
-    notes: [...notes, ...[expiryHold(known), clocks].filter((note) => note !== undefined)],
+    problems: [
+      ...problemsOf(spec.backup, news, present, isBackingUp),
+      ...forgottenHold(endOfHold(known), news.state?.heldSince, present),
+    ],
+    notes: [...notes, ...[expiryHold(known), spared, clocks].filter((note) => note !== undefined)],
     picture,
   };
+}
+
+const LONGEST_HOLD: Milliseconds = 7 * DAY;
+
+function forgottenHold(
+  command: string | undefined,
+  since: string | undefined,
+  now: number,
+): readonly Finding[] {
+  const age = since === undefined ? 0 : now - Date.parse(since);
+  if (command === undefined || age < LONGEST_HOLD) return [];
+  const text = `old backups were due to expire ${ago(age)}, but pgcm waits for your decision, and the repository grows`;
+  return [finding('backup', '', text, `run: ${command}`)];
 }
 
 /** A backup takes a while, and may have to make way for an operation. */

@@ -100,6 +100,10 @@ export interface BackupState {
   readonly firstBackupAt?: string | undefined;
   /** The time on the primary's clock. */
   readonly writtenAt?: string | undefined;
+  /** See `sparedBackup`. `backups` may lack it. */
+  readonly spared?: string | undefined;
+  /** Since when a hold has kept backups that the retention does not need. */
+  readonly heldSince?: string | undefined;
 }
 
 export interface VerifyState {

@@ -3,6 +3,7 @@ import { expiryHold } from '../../domain/backup/backup-retention.js';
 import {
   backupToRepeat,
   isVerifyDue,
+  lastPassed,
   lastSlot,
   mustYield,
   newsOf,
@@ -122,6 +123,7 @@ export class BackupKeeper implements Service {
     // A job that waits for a full repository must make way for the expiry.
     if (policy?.repository !== repository || policy.keep !== keep) return false;
     if (kind === 'verify') return this.#isVerifier(known);
+    // A hold also interrupts an expiry that has its permit already.
     return (
       this.#timeline !== undefined && policy.isOn && (kind === 'backup' || expiryHold(known) === undefined)
     );
@@ -137,7 +139,7 @@ export class BackupKeeper implements Service {
       this.#configured = wanted;
     }
     if (running(known.operations)?.kind !== 'restore') await local.data.dropPrepared();
-    const { shared, store, log } = this.#options;
+    const { shared, store, journal, log } = this.#options;
     const record = shared.trusted;
     const key = `${record?.system} ${this.#timeline} ${policy.repository} ${policy.isOn}`;
     if (this.#role?.key !== key) this.#role = { key, since: monotonic() };
@@ -150,7 +152,11 @@ export class BackupKeeper implements Service {
       const isExcused = monotonic() - Math.max(role.since, this.#excusedAt) < ARCHIVING_LIMIT;
       if (isExcused && !(await local.isArchiving(signal))) return SETTLE_TIME;
       const news = newsOf(known);
-      role.term ??= new Term({ record, local, store, log, jobs: this.#jobs }, policy.repository, news.state);
+      role.term ??= new Term(
+        { record, shared, local, store, journal, log, jobs: this.#jobs },
+        policy.repository,
+        news.state,
+      );
       isSettled = await role.term.turn(policy, news, signal);
     }
     this.#startVerification(local, policy, signal);
@@ -177,7 +183,7 @@ export class BackupKeeper implements Service {
       work: (onProgress, on) => local.verify(policy, label, onProgress, on),
       onResult: async (result) => {
         const last = { ...result, request: request?.id ?? stored?.request ?? '' };
-        const lastGood = last.problem === '' ? last : news.verified?.lastGood;
+        const lastGood = last.problem === '' ? last : lastPassed(shared.coordination ?? {});
         const tried = label ?? news.state?.backups.at(-1)?.label;
         await store.putVerified({ repository: policy.repository, last, lastGood, tried }, signal);
         this.#replaced = shown;

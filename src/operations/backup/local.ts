@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Backup, BackupPolicy, BackupStore } from '../../domain/backup/backup.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
+import type { ExpiryPermit } from '../../domain/permits/expiry.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import {
@@ -185,8 +186,8 @@ export class LocalBackups {
     return new GapWatch(this.#tool, { timeline, history, segmentSize, push, lastCommit });
   }
 
-  expire(surplus: readonly Backup[], signal: AbortSignal): Promise<void> {
-    return expire(this.#tool, surplus, signal);
+  expire(permit: ExpiryPermit, signal: AbortSignal): Promise<void> {
+    return expire(this.#tool, permit, signal);
   }
 
   /** @returns the label of the new backup */

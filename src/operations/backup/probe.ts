@@ -6,7 +6,7 @@ import { whyNoSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { removeTree } from '../../util/files/folders.js';
-import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { PgBackRest, type OwnFileName } from '../../adapters/pgbackrest/pgbackrest.js';
 import { statePath } from '../../util/files/state-paths.js';
 
 interface ProbeParts {
@@ -106,4 +106,4 @@ export class RepositoryProbe {
   }
 }
 
-const probeName = (operation: string, member: string): string => `pgcm-probe-${operation}-${member}`;
+const probeName = (operation: string, member: string): OwnFileName => `pgcm-probe-${operation}-${member}`;

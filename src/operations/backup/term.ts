@@ -1,11 +1,5 @@
-import type {
-  Backup,
-  BackupNews,
-  BackupPolicy,
-  BackupState,
-  BackupStore,
-} from '../../domain/backup/backup.js';
-import { surplusOf } from '../../domain/backup/backup-retention.js';
+import type { BackupNews, BackupPolicy, BackupState, BackupStore } from '../../domain/backup/backup.js';
+import { endOfHold, sparedBackup, surplusOf } from '../../domain/backup/backup-retention.js';
 import {
   dueBackup,
   hasJustFailed,
@@ -13,6 +7,9 @@ import {
   openRequest,
   servedBy,
 } from '../../domain/backup/backup-schedule.js';
+import type { Coordination } from '../../domain/cluster/coordination.js';
+import type { Journal } from '../../domain/operations/operation.js';
+import { mayExpire, type ExpiryEvidence, type ExpiryPermit } from '../../domain/permits/expiry.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -34,15 +31,15 @@ const EXPIRY_RETRY: Milliseconds = 60_000;
 
 export interface TermOptions {
   readonly record: Entitlement;
+  readonly shared: { readonly coordination: Coordination | undefined };
+  readonly journal: Pick<Journal, 'add'>;
   readonly local: LocalBackups;
   readonly jobs: Jobs;
   readonly store: Pick<BackupStore, 'putState'>;
   readonly log: Log;
 }
 
-interface Survey extends Coverage {
-  readonly surplus: readonly Backup[];
-}
+type Survey = Coverage & ExpiryEvidence;
 
 /** What a member does for one repository while it is the primary of one timeline. */
 export class Term {
@@ -96,7 +93,7 @@ export class Term {
     await store.putState({ ...this.#state, last }, signal);
     if (job === undefined) {
       // The expiry comes first, because the backup may need the room.
-      if (survey?.ranges !== undefined) this.#startExpiry(policy, survey, signal);
+      if (survey !== undefined) this.#startExpiry(policy, survey, signal);
       this.#startBackup(policy, news, survey, signal);
     }
     return survey?.isSettled !== false;
@@ -112,7 +109,7 @@ export class Term {
     { verified }: BackupNews,
     signal: AbortSignal,
   ): Promise<Survey | undefined> {
-    const { local, record, log } = this.#options;
+    const { local, record, shared, log } = this.#options;
     const watch = (this.#watch ??= await local.gapWatch(record.timeline, signal));
     if (verified?.last.problem && verified.last.at !== this.#verifiedAt) watch.distrust();
     this.#verifiedAt = verified?.last.at;
@@ -135,10 +132,16 @@ export class Term {
         this.#failedExpiry?.problem,
         archiver.backlog > LONGEST_BACKLOG ? BACKLOG_PROBLEM : '',
       ];
-      const { backups } = contents;
+      const { backups, allBackups } = contents;
       const firstBackupAt = this.#state.firstBackupAt ?? backups[0]?.endedAt;
       this.#update({ backups, firstBackupAt, ranges, gap, problem: problems.find(Boolean) ?? '' });
-      return { ...coverage, surplus: surplusOf(policy, contents.allBackups, coverage.newest) };
+      const known = shared.coordination ?? {};
+      const spared = sparedBackup(known, allBackups);
+      const isHeld =
+        endOfHold(known) !== undefined && surplusOf(policy, allBackups, coverage.newest, spared).length > 0;
+      const { heldSince = new Date().toISOString() } = this.#state;
+      this.#update({ spared, heldSince: isHeld ? heldSince : undefined });
+      return { ...coverage, allBackups };
     } catch (error) {
       signal.throwIfAborted();
       this.#update({ problem: describeError(error) });
@@ -146,24 +149,36 @@ export class Term {
     }
   }
 
-  #startExpiry(policy: BackupPolicy, { surplus }: Survey, signal: AbortSignal): void {
-    const { jobs, local, log } = this.#options;
+  #startExpiry(policy: BackupPolicy, survey: Survey, signal: AbortSignal): void {
+    const { jobs, local, shared } = this.#options;
     const failed = this.#failedExpiry;
     if (failed?.keep === policy.keep && monotonic() - failed.at < EXPIRY_RETRY) return;
-    if (surplus.length === 0 && !this.#isExpiryOwed) return;
+    const permit = mayExpire(shared.coordination ?? {}, survey);
+    if (permit === undefined || (permit.scope.surplus.length === 0 && !this.#isExpiryOwed)) return;
     const work = async (on: AbortSignal): Promise<void> => {
       this.#isExpiryOwed = true;
       try {
-        await local.expire(surplus, on);
+        await local.expire(permit, on);
         [this.#isExpiryOwed, this.#failedExpiry] = [false, undefined];
-        for (const { label } of surplus)
-          log.info(events.backupEnd, { job: 'expire' }, `the backup ${label} has expired`);
       } catch (error) {
         if (!on.aborted)
           this.#failedExpiry = { at: monotonic(), keep: policy.keep, problem: describeError(error) };
+        return;
       }
+      await this.#recordExpiry(permit, signal);
     };
     jobs.start('expire', policy, work, signal);
+  }
+
+  async #recordExpiry({ scope, reason }: ExpiryPermit, signal: AbortSignal): Promise<void> {
+    const { journal, log } = this.#options;
+    if (scope.surplus.length === 0) return;
+    for (const { label } of scope.surplus)
+      log.info(events.backupEnd, { job: 'expire' }, `the backup ${label} has expired`);
+    const text = `the backups and the WAL before ${scope.kept[0]?.label ?? ''} have expired, because ${reason}`;
+    // With one id, each entry replaces the last. So the routine pushes no failover out of the history.
+    const entry = { id: 'expiry', kind: 'expiry', at: new Date().toISOString(), by: '', text };
+    await journal.add({ ...entry, elapsed: undefined, outcome: undefined }, signal);
   }
 
   #startBackup(

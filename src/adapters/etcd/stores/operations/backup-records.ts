@@ -183,6 +183,13 @@ export const backupState = new StoredRecord<BackupState>(
         'The end of the first backup, even if it has expired. Omitted at first.',
       ).optional(),
       written_at: date("The time on the primary's clock. Omitted by older releases.").optional(),
+      spared: text(
+        64,
+        'The last backup that has passed a verification. It does not expire. Omitted unless the last verification has failed.',
+      ).optional(),
+      held_since: date(
+        'Since when a restore, an upgrade or an unconfirmed retention has kept backups from expiring. Otherwise omitted.',
+      ).optional(),
     }),
     'ranges',
     'gap',
@@ -190,6 +197,8 @@ export const backupState = new StoredRecord<BackupState>(
     'served',
     'firstBackupAt',
     'writtenAt',
+    'spared',
+    'heldSince',
   ),
 );
 

@@ -1,0 +1,34 @@
+import type { Backup, TimeRange } from '../backup/backup.js';
+import { expiryHold, sparedBackup, surplusOf } from '../backup/backup-retention.js';
+import type { Coordination } from '../cluster/coordination.js';
+import { grant } from './grant.js';
+import type { Permit } from './permit.js';
+
+/** The WAL from before the first kept backup goes too. */
+export type ExpiryPermit = Permit<
+  'expire',
+  { readonly surplus: readonly Backup[]; readonly kept: readonly Backup[] }
+>;
+
+export interface ExpiryEvidence {
+  /** With those from before a major upgrade. The oldest comes first. */
+  readonly allBackups: readonly Backup[];
+  /** Undefined until the whole archive has been read. */
+  readonly ranges: readonly TimeRange[] | undefined;
+  /** The label of the newest backup in the cluster's own history that can be restored. */
+  readonly newest: string | undefined;
+}
+
+/** With the retention, the administrator gives up old backups, but only in favour of a usable one. */
+export function mayExpire(
+  known: Pick<Coordination, 'spec' | 'operations' | 'backups'>,
+  { allBackups, ranges, newest }: ExpiryEvidence,
+): ExpiryPermit | undefined {
+  const policy = known.spec?.backup;
+  if (policy?.isOn !== true || expiryHold(known) !== undefined) return undefined;
+  const usable = allBackups.find(({ label }) => label === newest);
+  if (ranges === undefined || usable === undefined) return undefined;
+  const surplus = surplusOf(policy, allBackups, usable.label, sparedBackup(known, allBackups));
+  const reason = `--keep-backups is ${policy.keep}, and the archive has the WAL of the backup ${usable.label}`;
+  return grant('expire', 'given-up', reason, { surplus, kept: allBackups.slice(surplus.length) });
+}

@@ -167,7 +167,9 @@ export interface Server {
   /**
    * Replaces the data of this member with a base backup of the server `from`. If the old data is still usable, it is
    * kept until the copy is complete. The PostgreSQL of this member must be stopped.
-   * @param discards deletes the old data first. Only an administrator may ask for that
+   * @param discards deletes the old data first, if all data of `from` can be read. Only an administrator may ask for that
+   * @param onDrop is called if the old data goes before the copy is complete
+   * @throws FailedCopy if another attempt may fail in the same way
    */
   copy(
     from: Upstream,
@@ -175,6 +177,7 @@ export interface Server {
     signal: AbortSignal,
     permit: ReplacePermit,
     discards?: boolean,
+    onDrop?: (reason: string) => void,
   ): Promise<void>;
 
   /** Lets `work` replace the data of this stopped member in another way. */

@@ -35,6 +35,8 @@ import { becomeServerUser } from './server-process.js';
 import { findPostmaster, findProcesses } from '../../src/adapters/postgres/process/processes.js';
 import { programOf } from '../../src/adapters/postgres/process/programs.js';
 import { parseTarget } from '../../src/cli/backup/target.js';
+import { dropKept } from '../../src/adapters/postgres/data/kept-data.js';
+import { mayDropKept } from '../../src/domain/permits/kept-data.js';
 
 const root = new RootShell();
 becomeServerUser();
@@ -264,7 +266,10 @@ describe('a restore beside a live server', () => {
     assert.equal(await live.ask('SELECT count(*)::int FROM fast'), 100);
     await new MemberData(live.options, tool).prove(at('data.pgcm-kept-a'), system, never);
     await swap('b', 'kept-a');
-    await new MemberData(live.options, tool).dropKept();
+    await dropKept(
+      live.options,
+      mayDropKept('restore', { kind: 'restore', flags: ['discard'] }) ?? assert.fail(),
+    );
     assert.deepEqual(
       [await live.ask('SELECT count(*)::int FROM fast'), readdirSync(at('fast')).length],
       [200, 1],

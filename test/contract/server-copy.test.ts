@@ -24,6 +24,7 @@ import { BINARIES } from './binaries.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
 import { mayReplace } from '../support/permits.js';
+import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -232,6 +233,41 @@ describe('copying the data of the primary', () => {
     await member.start();
     await assert.rejects(copyData(), (e) => hasCode(e, 'conflict') && /stop it first/.test(e.message));
     assert.equal(await member.ask('SELECT pg_is_in_recovery()'), true);
+  });
+
+  it('with --discard-data, the old data stays until the primary has read all its pages', async () => {
+    await primary.ask('CREATE TABLE cold WITH (autovacuum_enabled = off) AS SELECT 1');
+    await copyData();
+    const file = String(await primary.ask(`SELECT pg_relation_filepath('cold')`));
+    const [theirs, own] = [
+      join(primary.options.dataDirectory, file),
+      join(member.options.dataDirectory, file),
+    ];
+    const good = readFileSync(theirs);
+    const reasons: string[] = [];
+    const discarding = (): Promise<void> =>
+      copy(
+        member.options,
+        primary.upstream,
+        () => undefined,
+        never,
+        mayReplace,
+        true,
+        (why) => reasons.push(why),
+      );
+    writeFileSync(theirs, Buffer.from(good).fill(0x55, 4096, 4608));
+    try {
+      for (const attempt of [discarding, copyData])
+        await assert.rejects(
+          attempt(),
+          (e) => e instanceof FailedCopy && e.message.includes(`${file}", block 0`),
+        );
+    } finally {
+      writeFileSync(theirs, good);
+    }
+    assert.deepEqual(readFileSync(own), good);
+    await discarding();
+    assert.equal(reasons.length, 1);
   });
 
   it('data of another cluster is never replaced', async () => {

@@ -7,7 +7,7 @@ import { PgcmError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import type { Upstream } from '../../src/domain/server.js';
+import { NoRoom, type Upstream } from '../../src/domain/server.js';
 import { ArchiveWait } from '../../src/member/act/archive-wait.js';
 import { decide, type View } from '../../src/member/decide/decide.js';
 import type { LocalView } from '../../src/member/observe/local-view.js';
@@ -22,8 +22,9 @@ import { FakeEntitlements } from '../fakes/entitlements.js';
 import { FakeLog } from '../fakes/log.js';
 import { FakePrimary } from '../fakes/replication.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { FailedCopy } from '../../src/domain/replication/failed-copy.js';
 
-useVirtualTime({ limit: 60_000 });
+useVirtualTime({ limit: 120_000 });
 
 const never = new AbortController().signal;
 const standby: View = {
@@ -52,7 +53,7 @@ function member(options: object = {}) {
     local: {} as Partial<LocalView>,
     takes: 10,
     failures: {} as Record<string, Error>,
-    ...{ isDiskFull: false, hasReaders: false, hasOldData: false },
+    ...{ isDiskFull: false, hasReaders: false, hasOldData: false, hasDelta: false },
     death: undefined as string | undefined,
   };
   let busy: string | undefined;
@@ -103,7 +104,8 @@ function member(options: object = {}) {
     checkpoint: () => step('checkpoint'),
     follow: ({ name }: Upstream) => step(`follow ${name}`),
     rewind: ({ name }: Upstream) => step(`rewind ${name}`),
-    copy: ({ name }: Upstream) => step(`copy ${name}`),
+    copy: ({ name }: Upstream, ...[, , , discards]: unknown[]) =>
+      step(`copy ${name}${discards === true ? ' in place' : ''}`),
     promote: (timeline: number, _signal: AbortSignal, wait?: number, lowers?: boolean) =>
       step(`promote ${timeline}${wait ? ` within ${wait}` : ''}${lowers ? ' with lower limits' : ''}`).then(
         () => 0x200n,
@@ -124,6 +126,7 @@ function member(options: object = {}) {
   const data = {
     fill: (...[, , , , old]: unknown[]) =>
       step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => true),
+    hasDelta: () => Promise.resolve(world.hasDelta),
     keepIfOlder: () => step('keep old data').then(() => world.hasOldData),
   };
   const acting = {
@@ -136,6 +139,7 @@ function member(options: object = {}) {
     upgrading: { keep: call('upgrade'), settle: () => step('settle') },
     orders: {
       ...{ lowersLimits: false, keep: call('orders'), end: call('orders ended'), refuse: call('refuse') },
+      answerWithoutData: call('answer'),
       beforeStart: () => setTimeout(1).then(() => did.push('prepare')),
       obey: (work: (on: AbortSignal) => Promise<void>) => work(never).then(() => did.push('obeyed')),
     },
@@ -341,6 +345,75 @@ describe('the actions of a member', () => {
   });
 });
 
+describe('a copy that fails', () => {
+  const badPage = new FailedCopy('base/5/9 is bad');
+  const copies = (steps: string[]): number => steps.filter((step) => step === 'copy pg01').length;
+  const withBackups = {
+    spec: { ...EMPTY_SPEC, backup: { isOn: true } },
+    backups: { state: { backups: [{}] } },
+  };
+
+  for (const [name, view] of [
+    ['join', { local: 'empty' }],
+    ['repair', { stream: 'differs' }],
+  ] as const)
+    it(`twice stops a ${name}, until there is a new primary or a new order`, async () => {
+      const { run, world, observer, reports, etcd, orders, count } = member();
+      const thrice = async (): Promise<number> =>
+        copies([...(await run(view)), ...(await run(view)), ...(await run(view))]);
+      observer.stream.needsCopy = true;
+      world.failures['copy pg01'] = new PgcmError('unavailable', 'the connection is lost');
+      assert.equal(await thrice(), 3);
+      world.failures['copy pg01'] = badPage;
+      assert.equal(await thrice(), 2);
+      assert.deepEqual(await run(view), []);
+      assert.match(reports.at(-1)?.problem ?? '', /failed twice.*base\/5\/9.*pgcm rebuild pg02/);
+      assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+      etcd({}, { counter: 99, timeline: 4 });
+      assert.equal(await thrice(), 2);
+      const { refuse } = orders;
+      Object.assign(orders, { open: { id: 'a', kind: 'rebuild' } });
+      orders.refuse = () => (Object.assign(orders, { open: undefined }), refuse());
+      assert.deepEqual([await thrice(), count('refuse')], [2, 1]);
+      observer.stream.needsCopy = false;
+      assert.equal((await run({ stream: 'differs' })).at(-1), 'rewind pg01');
+    });
+
+  it('for lack of room beside intact data is not repeated at once', async () => {
+    const { run, world, observer, reports } = member();
+    [observer.hasOwnChanges, observer.stream.needsCopy] = [true, true];
+    world.failures['copy pg01'] = new NoRoom('full');
+    assert.equal(copies(await run({ local: 'unfinished' }, 20_000)), 1);
+    assert.deepEqual(await run({ stream: 'differs' }), []);
+    assert.match(reports.at(-1)?.doing ?? '', /pgcm rebuild pg02 --discard-data$/);
+  });
+
+  it('as a delta restore goes on, and gives way to a copy only after a minute', async () => {
+    const { run, world, etcd } = member();
+    etcd(withBackups);
+    [world.hasDelta, world.failures['delta unusable']] = [true, new Error('no repository')];
+    for (const expected of [0, 0, 1]) {
+      assert.equal(copies(await run({ local: 'unfinished' })), expected);
+      await setTimeout(31_000);
+    }
+  });
+
+  it('has cost the old data only in a rebuild with consent', async () => {
+    const { run, etcd, orders, observer } = member();
+    etcd(withBackups);
+    for (const [discardsData, wantsBackup, step] of [
+      [false, true, 'restore'],
+      [true, true, 'delta discard'],
+      [true, false, 'copy pg01 in place'],
+    ] as const) {
+      Object.assign(orders, { discardsData, wantsBackup });
+      assert.equal((await run({ order: 'rebuild' })).at(-2), step);
+    }
+    observer.stream.needsCopy = true;
+    assert.equal((await run({ stream: 'differs' })).at(-1), 'copy pg01');
+  });
+});
+
 describe('the data of a diverged member', () => {
   const differs = { stream: 'differs' } as const;
 
@@ -354,6 +427,26 @@ describe('the data of a diverged member', () => {
       world.failures['rewind pg01'] = new PgcmError(code, 'pg_rewind has failed');
       assert.equal((await run(differs)).at(-1), 'rewind pg01');
       assert.equal(shared.trusted?.entitled.has('pg02'), false);
+    }
+  });
+
+  it('stays if the member was entitled again before PostgreSQL had stopped', async () => {
+    for (const view of [differs, { order: 'rebuild' }] as const) {
+      const { run, server, etcd } = member();
+      server.stop = () => Promise.resolve(etcd({}, { counter: 99 }));
+      assert.deepEqual(await run(view, 20), ['leave']);
+    }
+  });
+
+  it('goes with a reason in the history', async () => {
+    for (const [view, reason] of [
+      [differs, /because pg01 is the confirmed primary/],
+      [{ local: 'unfinished' }, /because pg01 is the confirmed primary/],
+      [{ order: 'rebuild' }, /because an administrator/],
+    ] as const) {
+      const { run, notes } = member();
+      await run(view);
+      assert.match(notes.join(), reason);
     }
   });
 

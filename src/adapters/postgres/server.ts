@@ -169,8 +169,12 @@ export class PostgresServer implements Server {
     signal: AbortSignal,
     permit: ReplacePermit,
     discards = false,
+    onDrop?: (reason: string) => void,
   ): Promise<void> {
-    await this.replacing(() => copy(this.#options, from, onProgress, signal, permit, discards), signal);
+    await this.replacing(
+      () => copy(this.#options, from, onProgress, signal, permit, discards, onDrop),
+      signal,
+    );
   }
 
   async replacing<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {

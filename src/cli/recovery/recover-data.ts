@@ -7,6 +7,7 @@ import {
   discardData,
   lookAtData,
   ownData,
+  requireRejoinPermit,
   sealData,
   type OwnData,
 } from '../../operations/recovery/own-data.js';
@@ -34,7 +35,11 @@ export const run: Command<'recover-data'> = ({ config, words = [], log, signal, 
       if ((seen?.counter ?? 0) < counter)
         await storeSeenRecord(options.stateDirectory, { system, timeline, counter });
     },
-    discard: () => discardData(options, signal),
+    async discard() {
+      const permit = await requireRejoinPermit(options, (await text(stdin)) === 'confirmed');
+      await discardData(options, permit, signal);
+      stdout.write(permit.reason);
+    },
   };
   const [, action] = Object.entries(actions).find(([name]) => name === words.join(' ')) ?? [];
   if (action === undefined)

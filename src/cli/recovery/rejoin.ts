@@ -1,7 +1,8 @@
+import { randomUUID } from 'node:crypto';
 import { withText } from '../../config/toml-text.js';
 import { PgcmError } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
-import { describeLostCommits, isHarmless } from '../../domain/replication/recovery.js';
+import { describeLostCommits } from '../../domain/replication/recovery.js';
 import { removeDurably } from '../../adapters/postgres/files.js';
 import { installedNotices, ownLoss, storedLostCommits } from '../../operations/recovery/installed.js';
 import { takeOwnSeat } from '../../operations/recovery/repair-etcd.js';
@@ -22,6 +23,8 @@ import type { Command } from '../context.js';
 import { coordinationStore, isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { asDataOwner, refusing, unfinished } from './commands.js';
 import { requireRoot, showPlan, thisHost } from '../setup/setup.js';
+import { mayDiscardLost } from '../../domain/permits/kept-data.js';
+import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
 
 export const run: Command<'rejoin'> = async (context) => {
   const { config, flags, signal, stdout, stderr } = context;
@@ -53,6 +56,7 @@ export const run: Command<'rejoin'> = async (context) => {
       stdout.write(
         `${found ? describeLostCommits(found) : `pgcm has not counted which commits of ${lost.name} the cluster lacks`}. Its data will be discarded.\n\n`,
       );
+    const needsConsent = lost !== undefined && mayDiscardLost(found, false) === undefined;
     const steps: readonly Step[] = [
       {
         what: `admit this host as ${host.name}`,
@@ -80,10 +84,17 @@ export const run: Command<'rejoin'> = async (context) => {
         run: async (report) => {
           if (lost !== undefined) {
             await turnOff(system, 'pgcm-supervise');
-            await asDataOwner(
+            const reason = await asDataOwner(
               { system, signal, configFile: config['config-file'], stateDirectory: places.state },
               'discard',
+              needsConsent ? 'confirmed' : '',
             );
+            const text = `${host.name} has discarded its data from before the recovery, because ${reason}`;
+            const entry = { id: randomUUID(), at: new Date().toISOString(), kind: 'repair', by: '', text };
+            // The host must get its new data even if etcd is still busy with its new member.
+            await new EtcdJournal(etcd)
+              .add({ ...entry, elapsed: undefined, outcome: undefined }, signal)
+              .catch(() => report(text));
           }
           await startSupervise(system);
           await waitForCopy(coordinationStore(etcd, config, log), host.name, report, signal);
@@ -104,9 +115,7 @@ export const run: Command<'rejoin'> = async (context) => {
       showPlan(steps, stdout);
       return;
     }
-    const isConfirmed =
-      lost === undefined || (found && isHarmless(found)) || (config.yes && flags?.has('yes'));
-    if (isConfirmed !== true) await requireYes(context);
+    if (needsConsent && !(config.yes && flags?.has('yes') === true)) await requireYes(context);
     await runSteps(steps, stdout).catch(unfinished('rejoin', stderr));
     stdout.write(`\n${host.name} is a standby of the cluster.\n`);
   };

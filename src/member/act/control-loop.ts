@@ -151,8 +151,9 @@ export class ControlLoop implements Service {
   #report(local: LocalView, doing: string): void {
     // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
     const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
-    this.#publish(local, doing, failedStart ?? this.#deaths.current);
-    this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
+    this.#publish(local, doing, failedStart ?? this.#deaths.current ?? this.#data.stopped);
+    const noData = ['empty', 'unfinished'].includes(local.state) ? this.#data.stopped : undefined;
+    this.#options.director?.onReport(local, doing, this.#problem ?? noData, this.#isTimeout);
   }
 
   #publish(local: LocalView, doing: string, problem?: string): void {
@@ -197,7 +198,8 @@ export class ControlLoop implements Service {
     const { view, local } = await this.#look(signal);
     await this.#deaths.note(local.state, signal);
     await this.#progress.seeReplay(local);
-    const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const decision = director === undefined ? decide(view) : director.decide(view);
+    const { name, action, why: reason } = this.#data.restrain(decision, local);
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
     const advice = noRoom ?? local.advice ?? this.#deaths.recent;

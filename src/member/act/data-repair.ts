@@ -18,6 +18,9 @@ import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
 import { withEither } from '../../util/time/deadline.js';
 import { mayReplaceData, type ReplacePermit } from '../../domain/permits/member-data.js';
+import { FailedCopy } from '../../domain/replication/failed-copy.js';
+import type { Decision } from '../decide/decide.js';
+import { CopyAttempts } from './copy-attempts.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -43,6 +46,7 @@ const ROOM_RETRY: Milliseconds = 60_000;
 export class DataRepair {
   readonly #options: DataRepairOptions;
   readonly #isRetry: () => boolean;
+  readonly #attempts = new CopyAttempts();
   #noRoom: { readonly error: NoRoom; readonly until: Milliseconds } | undefined;
 
   constructor(options: DataRepairOptions, isRetry: () => boolean) {
@@ -55,12 +59,39 @@ export class DataRepair {
     return monotonic() < (this.#noRoom?.until ?? 0) ? this.#noRoom?.error : undefined;
   }
 
+  /** Why this member makes no further copy. */
+  get stopped(): string | undefined {
+    return this.#attempts.stopped;
+  }
+
+  /** Holds back an action that needs a copy which has stopped. PostgreSQL then keeps running on its old data. */
+  restrain(decision: Decision, { streams }: LocalView): Decision {
+    const { shared, orders, observer, director } = this.#options;
+    const order = orders?.open?.kind === 'rebuild' ? orders.open.id : undefined;
+    this.#attempts.see(shared.trusted?.timeline, order, streams);
+    const copies =
+      decision.action === 'copy' ||
+      (decision.action === 'repair' && (observer.stream.needsCopy || director?.repairs.rewind === false));
+    if (!copies) return decision;
+    // The order must get the result of the copy, and may bring the consent that it needs.
+    if (order !== undefined) return { ...decision, action: 'rebuild' };
+    return this.stopped === undefined ? decision : { ...decision, action: 'wait', why: this.stopped };
+  }
+
+  #requireRoom(): void {
+    const { noRoom } = this;
+    if (noRoom === undefined) return;
+    this.#options.orders?.answerWithoutData();
+    throw noRoom;
+  }
+
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    await this.#leaveRecord(signal);
-    const permit = await this.#permit(primary, false, signal);
     const old = local.state === 'empty' ? 'keep' : 'unusable';
     const isIntact = old === 'unusable' && this.#options.observer.hasOwnChanges;
+    if (isIntact) this.#requireRoom();
+    await this.#leaveRecord(signal);
+    const permit = await this.#permit(primary, false, signal);
     if (isIntact || !(await this.#fromBackup(permit, primary, local, old, signal)))
       await this.#copy(permit, primary, local, signal);
   }
@@ -80,7 +111,7 @@ export class DataRepair {
     );
   }
 
-  /** @returns false if there is no suitable backup, or its restore has failed */
+  /** @returns false if there is no suitable backup, or its restore has failed for good */
   async #fromBackup(
     permit: ReplacePermit,
     primary: string,
@@ -104,13 +135,17 @@ export class DataRepair {
       const isFilled = await withHeartbeat(
         onTurn,
         server.replacing(
-          () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old),
+          () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old, this.#onDrop),
           signal,
         ),
       );
       if (!isFilled) return false;
     } catch (error) {
       signal.throwIfAborted();
+      if ((await (await backups()).data.hasDelta()) && this.#attempts.noteDelta(error))
+        throw new PgcmError('unavailable', `the delta restore on ${member} was interrupted, and goes on`, {
+          cause: error,
+        });
       log.warn(
         events.nativeCopy,
         { primary, error: describeError(error) },
@@ -118,6 +153,7 @@ export class DataRepair {
       );
       return false;
     }
+    this.#attempts.forget();
     chronicle?.note(
       'repair',
       `${member} has got its data from the newest backup${because(permit, local)}`,
@@ -141,7 +177,7 @@ export class DataRepair {
   }
 
   async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, orders } = this.#options;
+    const { server, orders, onReport } = this.#options;
     // Read together with the order, so that the consent cannot be that of a later operation.
     const discards = orders?.discardsData === true;
     const work = async (on: AbortSignal): Promise<void> => {
@@ -150,6 +186,7 @@ export class DataRepair {
       const permit = await this.#permit(primary, true, on);
       await this.#keepsOldData(signal);
       const stopped = { ...local, state: 'stopped', streams: false } as const;
+      if (discards) onReport(stopped, `checking that all data of ${primary} can be read`);
       if (
         orders?.wantsBackup !== true ||
         !(await this.#fromBackup(permit, primary, stopped, discards ? 'discard' : 'keep', on))
@@ -169,14 +206,9 @@ export class DataRepair {
    * pg_rewind requires.
    */
   async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, director, orders, log } = this.#options;
+    const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy, lacksWalAfter } = observer.stream;
-    const { noRoom } = this;
-    if (needsCopy && noRoom !== undefined) {
-      if (orders?.open?.kind === 'rebuild') return this.rebuild(primary, local, signal);
-      orders?.answerWithoutData();
-      throw noRoom;
-    }
+    if (needsCopy) this.#requireRoom();
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
@@ -227,9 +259,10 @@ export class DataRepair {
     };
     try {
       await this.#transfer(signal, (on) =>
-        server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards),
+        server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards, this.#onDrop),
       );
     } catch (cause) {
+      if (cause instanceof FailedCopy) throw this.#afterFailure(cause);
       if (!(cause instanceof NoRoom) || discards || orders === undefined) throw cause;
       const flags =
         shared.coordination?.spec?.backup?.isOn === true ? '--discard-data --use-backup' : '--discard-data';
@@ -239,6 +272,7 @@ export class DataRepair {
       this.#noRoom = { error, until: monotonic() + ROOM_RETRY };
       throw error;
     }
+    this.#attempts.forget();
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note(
       'repair',
@@ -246,6 +280,23 @@ export class DataRepair {
       monotonic() - began,
     );
   }
+
+  #afterFailure(error: FailedCopy): PgcmError {
+    const { member, orders, chronicle } = this.#options;
+    const command = orders === undefined ? 'systemctl restart pgcm-supervise' : `pgcm rebuild ${member}`;
+    const why = this.#attempts.noteCopy(error, command);
+    if (why === undefined) return error;
+    chronicle?.note('repair', `${member}: ${why}`);
+    return new PgcmError('refused', why);
+  }
+
+  readonly #onDrop = (reason: string): void => {
+    const { member, chronicle } = this.#options;
+    chronicle?.note(
+      'repair',
+      `${member} has given up its old data before it had new data, because ${reason}`,
+    );
+  };
 
   /** A copy or a rewind sits out a silent primary, but not one that the cluster has replaced. */
   #transfer(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void> {

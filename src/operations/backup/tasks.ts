@@ -6,6 +6,7 @@ import type { MemberData } from '../restore/member-data.js';
 import { RepositoryProbe } from './probe.js';
 import type { OnProgress } from '../restore/recover.js';
 import { RestoreTasks } from '../restore/restore-tasks.js';
+import { dropKept, requireKeptPermit } from '../../adapters/postgres/data/kept-data.js';
 
 export interface TaskParts {
   readonly store: Pick<BackupStore, 'repository'>;
@@ -14,12 +15,12 @@ export interface TaskParts {
 
 /** A member's part in `pgcm backup setup` and `pgcm restore`. Each task can be repeated after a crash. */
 export class Tasks {
-  readonly #data: MemberData;
+  readonly #options: ServerOptions;
   readonly #probe: RepositoryProbe;
   readonly #restore: RestoreTasks;
 
   constructor(options: ServerOptions, data: MemberData, parts: TaskParts) {
-    this.#data = data;
+    this.#options = options;
     this.#probe = new RepositoryProbe(options, parts);
     this.#restore = new RestoreTasks(options, data, parts.record);
   }
@@ -36,7 +37,8 @@ export class Tasks {
   ): Promise<readonly string[]> {
     if (kind === 'prepare') return this.#restore.prepare(operation, onProgress, signal);
     if (kind === 'swap') await this.#restore.swap(operation, signal);
-    else if (kind === 'discard') await this.#data.dropKept();
+    else if (kind === 'discard')
+      await dropKept(this.#options, requireKeptPermit(this.#options, 'restore', operation));
     else return this.#probe.carryOut(kind, operation, signal);
     return [];
   }

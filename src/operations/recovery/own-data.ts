@@ -29,6 +29,8 @@ import { WHILE_ADVANCING } from '../../util/exec.js';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
 import { ARCHIVING } from '../../adapters/postgres/archive/archive-pauses.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
+import { mayDiscardLost, type RejoinPermit } from '../../domain/permits/kept-data.js';
+import { storedLostCommits } from './installed.js';
 
 /** What `pgcm recover` and `pgcm rejoin` do with this member's files. It runs as the owner of these files. */
 
@@ -153,8 +155,25 @@ async function endWriting(options: ServerOptions, log: Log, signal: AbortSignal)
     await stopWithin(options, SHUTDOWN_LIMIT, { hasSuccessor: false, others: [], copied: [] }, signal);
 }
 
+/** @throws PgcmError `refused` */
+export async function requireRejoinPermit(
+  { member, stateDirectory }: ServerOptions,
+  isConfirmed: boolean,
+): Promise<RejoinPermit> {
+  const permit = mayDiscardLost(await storedLostCommits(stateDirectory), isConfirmed);
+  if (permit !== undefined) return permit;
+  throw new PgcmError(
+    'refused',
+    `${member} keeps its data, which may have commits that the cluster lacks. See: pgcm salvage`,
+  );
+}
+
 /** Makes a new host of this one. Its `pgcm supervise` then copies the data of the primary. */
-export async function discardData(options: ServerOptions, signal: AbortSignal): Promise<void> {
+export async function discardData(
+  options: ServerOptions,
+  _permit: RejoinPermit,
+  signal: AbortSignal,
+): Promise<void> {
   const { dataDirectory, stateDirectory } = options;
   const files = recoveryFiles(stateDirectory);
   await stop(options, 'immediate', signal);

@@ -27,6 +27,7 @@ import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
 import { STALL_LIMIT } from '../../util/time/advancing.js';
 import { assignments, loweredFor } from '../../domain/operations/sizing.js';
 import { describeSize, hostSize } from '../../adapters/postgres/settings/host-size.js';
+import { mayCreateData } from '../../domain/permits/old-data.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -53,7 +54,8 @@ export async function restoreFirstMember(
   const controlOf = (data: string): Promise<DataControlFile> =>
     readControlFile(data, { binDir, timeout: Math.max(local.timeout, STALL_LIMIT) }, signal);
   if (state.kind !== 'stopped' || state.isNew !== true) {
-    if (state.kind !== 'empty' && (await unfinishedWork(options)) !== 'create')
+    const permit = mayCreateData(state.kind === 'empty', await unfinishedWork(options));
+    if (permit === undefined)
       throw new PgcmError(
         'refused',
         `${dataDirectory} is not empty, so nothing was restored. Move its content away`,
@@ -86,6 +88,7 @@ export async function restoreFirstMember(
       await rememberNew(options, (await controlOf(folder)).systemIdentifier);
     };
     await new MemberData(options, tool).create(
+      permit,
       route,
       { server: (server) => prepareRoles(options, server, signal), data },
       source.onProgress,

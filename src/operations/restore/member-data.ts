@@ -6,15 +6,21 @@ import { PgcmError } from '../../domain/errors.js';
 import type { Target } from '../../domain/backup/restore-target.js';
 import type { Upstream } from '../../domain/server.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
-import { saveOldData } from '../../adapters/postgres/data/copy.js';
-import { hasFilesToReuse, reuseOldData } from '../../adapters/postgres/data/old-data.js';
+import { permitToDiscard, saveOldData } from '../../adapters/postgres/data/copy.js';
+import {
+  hasDelta,
+  hasFilesToReuse,
+  resumeDelta,
+  reuseOldData,
+  type OnDrop,
+} from '../../adapters/postgres/data/old-data.js';
 import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
-import { exists } from '../../adapters/postgres/disk/layout.js';
+import { exists, isEmpty } from '../../adapters/postgres/disk/layout.js';
 import { requireMovable } from '../../adapters/postgres/disk/limits.js';
-import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
+import { dropData } from '../../adapters/postgres/disk/places.js';
 import { FOR_HOST, FOR_RUNNING_MEMBER, Room, type Reserve } from '../../adapters/postgres/disk/room.js';
 import { requireSandbox } from '../../adapters/postgres/disk/sandbox.js';
-import { KEPT, sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { restoreConfiguration, saveConfiguration } from '../../adapters/postgres/data/own-configuration.js';
@@ -35,6 +41,10 @@ import { trialStart } from './trial-start.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { patient } from '../../adapters/postgres/data/patience.js';
 import type { ReplacePermit } from '../../domain/permits/member-data.js';
+import { mayDropEarly, type CreatePermit, type EarlyPermit } from '../../domain/permits/old-data.js';
+import { mustKeep } from '../../domain/permits/kept-data.js';
+import { FailedCopy } from '../../domain/replication/failed-copy.js';
+import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 const TIMELINES_AHEAD = 16;
@@ -51,7 +61,7 @@ export interface ClusterRestore {
 }
 
 /**
- * Whether a restore may overwrite the member's old data, and why.
+ * Why a restore might overwrite the member's old data. `mayDropEarly` decides.
  * - `keep`: it may not, so the old data stays until the new data is complete.
  * - `discard`: an administrator has given it up.
  * - `unusable`: an interrupted repair has spoilt it.
@@ -86,17 +96,23 @@ export class MemberData {
     signal: AbortSignal,
     permit: ReplacePermit,
     old: OldData = 'keep',
+    onDrop?: OnDrop,
   ): Promise<boolean> {
     const options = this.#options;
-    const isDelta = old !== 'keep' && (await hasFilesToReuse(options));
+    const [resumes, hasFiles] = [await hasDelta(options), await hasFilesToReuse(options)];
     // This is how an upgrade or a restore of the cluster leaves a member. The backups are from before that.
-    if (old === 'unusable' && !isDelta) return false;
+    if (old === 'unusable' && !hasFiles && !resumes) return false;
     const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
     const route = await findRoute(this.#tool, { kind: 'end' }, signal, { system, timeline });
+    const early = resumes ? undefined : await this.#earlyPermit(from, permit, old, route, signal);
     // An older backup lacks commits of the old data, and needs the very WAL that this member could not get.
-    if (typeof old === 'bigint' && route.backups[0].end <= old) return false;
+    if (typeof old === 'bigint' && early === undefined) return false;
     await saveOldData(options, from, signal);
-    const reuse: Build['reuse'] = isDelta ? (data, places) => reuseOldData(options, data, places) : undefined;
+    const takeFiles: Build['reuse'] = async (data, places) =>
+      early === undefined || (await hasDelta(options))
+        ? resumeDelta(options, data, places)
+        : reuseOldData(options, data, places, early, onDrop);
+    const reuse = resumes || (early !== undefined && hasFiles) ? takeFiles : undefined;
     const build = async (folder: string): Promise<void> => {
       await this.#build(folder, { route, as: 'standby', reserve: FOR_HOST, reuse, onProgress }, signal);
       await restoreConfiguration(options, folder);
@@ -108,8 +124,35 @@ export class MemberData {
           `PostgreSQL on ${options.member} rejects the configuration of the restored data`,
         );
     };
-    await replaceData(options, permit, build, signal, { discards: old === 'discard' });
+    await replaceData(options, permit, build, signal, {
+      resumes,
+      discarded: old === 'discard' ? early : undefined,
+    });
     return true;
+  }
+
+  /** Whether the next `fill` goes on with an interrupted delta restore. */
+  hasDelta(): Promise<boolean> {
+    return hasDelta(this.#options);
+  }
+
+  async #earlyPermit(
+    from: Upstream,
+    permit: ReplacePermit,
+    old: OldData,
+    { backups }: RestoreRoute,
+    signal: AbortSignal,
+  ): Promise<EarlyPermit | undefined> {
+    if (old === 'keep') return undefined;
+    if (old === 'unusable')
+      return mayDropEarly(permit, { kind: 'marked', unfinished: await unfinishedWork(this.#options) });
+    if (old !== 'discard')
+      return mayDropEarly(permit, { kind: 'behind', end: old, backupEnd: backups[0].end });
+    // If the backup fails too, the old data has the last good copy. So the restore is then built beside it.
+    return permitToDiscard(this.#options, from, permit, signal).catch((error: unknown) => {
+      if (error instanceof FailedCopy) return undefined;
+      throw error;
+    });
   }
 
   /**
@@ -117,6 +160,7 @@ export class MemberData {
    * @param finish gets the running server, and then the stopped data
    */
   async create(
+    permit: CreatePermit,
     route: RestoreRoute,
     finish: {
       readonly server: (server: SeparateServer) => Promise<void>;
@@ -136,7 +180,7 @@ export class MemberData {
       await finish.data(folder, warnings);
       await makeStandby(this.#options, undefined, folder);
     };
-    await replaceData(this.#options, 'create', build, signal);
+    await replaceData(this.#options, permit, build, signal);
   }
 
   /** Checks that a restore of the cluster can be prepared here, and changes nothing. */
@@ -235,14 +279,14 @@ export class MemberData {
   }
 
   /** Lets the primary from before a restore keep its data. It must be stopped. @returns whether it has moved the data */
-  async keepIfOlder({ id, keeper, before }: Restored, signal: AbortSignal): Promise<boolean> {
+  async keepIfOlder(restored: Restored, signal: AbortSignal): Promise<boolean> {
     const options = this.#options;
-    const aside = await sideFolder(options, `kept-${id}`);
-    if (options.member !== keeper || (await exists(aside))) return false;
-    const control = await this.#control(options.dataDirectory, signal).catch(() => undefined);
-    // Data that was not read must not pass for data that need not be kept.
+    const { member, dataDirectory } = options;
+    const aside = await sideFolder(options, `kept-${restored.id}`);
+    const control = await this.#control(dataDirectory, signal).catch(() => undefined);
     signal.throwIfAborted();
-    if (control === undefined || control.timeline > before) return false;
+    const found = { isKept: await exists(aside), isEmpty: await isEmpty(dataDirectory) };
+    if (!mustKeep(restored, { ...found, member, timeline: control?.timeline })) return false;
     await saveConfiguration(options);
     await exchangeData(options, { aside });
     return true;
@@ -254,13 +298,6 @@ export class MemberData {
     const folder = await sideFolder(this.#options, 'restore');
     await killRestored(folder);
     await dropData(this.#options, folder);
-  }
-
-  async dropKept(): Promise<void> {
-    for (const folder of await sideFolders(this.#options, KEPT)) {
-      await killRestored(folder);
-      await dropRetired(this.#options, folder);
-    }
   }
 
   /** @returns undefined if there is no such data, for example because it is in use already */

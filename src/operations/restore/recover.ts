@@ -29,7 +29,7 @@ import type { Stored } from '../../adapters/pgbackrest/contents.js';
 import { type PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
 import { replay } from './replay.js';
 import type { RestoreRoute } from './route.js';
-import type { SeparateServer } from './separate-server.js';
+import { killRestored, type SeparateServer } from './separate-server.js';
 import { patient } from '../../adapters/postgres/data/patience.js';
 
 export type OnProgress = (step: string, percent: number) => void;
@@ -60,11 +60,11 @@ export interface RestoreRecovery {
 export const SAVED_SETTINGS = 'postgresql.auto.conf.backup';
 
 /**
- * Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted.
+ * Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted, unless it reuses files.
  * @returns the backup that was used
  */
 export async function recover(recovery: RestoreRecovery, signal: AbortSignal): Promise<Stored> {
-  const { options, route, ground } = recovery;
+  const { options, route } = recovery;
   await requireSandbox(options, signal);
   try {
     for (const backup of route.backups) {
@@ -77,9 +77,13 @@ export async function recover(recovery: RestoreRecovery, signal: AbortSignal): P
         : `Check the ${route.target.kind === 'point' ? 'name' : 'position'}, and see: pgcm backup list`;
     throw new PgcmError('refused', `the archive ends before ${describeTarget(route.target)}. ${hint}`);
   } catch (error) {
-    await ground.clear();
+    await clear(recovery);
     throw error;
   }
+}
+
+function clear({ ground, reuse }: Pick<RestoreRecovery, 'ground' | 'reuse'>): Promise<void> {
+  return reuse === undefined ? ground.clear() : killRestored(ground.data);
 }
 
 /**
@@ -156,7 +160,7 @@ async function copyFiles(
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const { data, wal } = ground;
-  await ground.clear();
+  await clear({ ground, reuse });
   const tablespaces = await tool.tablespaces(backup.label, signal);
   const needs = await needsOf(ground, backup.size, tablespaces);
   if (reuse === undefined) await room.require(needs);

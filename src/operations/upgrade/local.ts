@@ -15,7 +15,7 @@ import { exchangeData, finishExchange } from '../../adapters/postgres/disk/excha
 import { exists, INSIDE, WAL } from '../../adapters/postgres/disk/layout.js';
 import { dropData, dropRetired } from '../../adapters/postgres/disk/places.js';
 import { FOR_HOST, Room, type Need } from '../../adapters/postgres/disk/room.js';
-import { FORMER_VERSION, sideFolder, sideFolders } from '../../adapters/postgres/disk/side-folders.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { copyAhead } from '../../adapters/postgres/process/program-watch.js';
 import { saveConfiguration } from '../../adapters/postgres/data/own-configuration.js';
@@ -30,6 +30,7 @@ import { rehearse } from './rehearsal.js';
 import { survey } from './survey.js';
 import { foldersWithTables } from './tablespaces.js';
 import { Tools } from './tools.js';
+import { dropKept, requireKeptPermit } from '../../adapters/postgres/data/kept-data.js';
 
 export interface UpgradeParts {
   readonly server: Pick<Server, 'stop' | 'replacing'> & { readonly oldPrimary: Pick<OldPrimary, 'shutDown'> };
@@ -89,8 +90,7 @@ export class LocalUpgrade {
         await this.#requireKnownSettings(known, signal);
         return {};
       case 'forget':
-        for (const folder of await sideFolders(this.#options, FORMER_VERSION))
-          await dropRetired(this.#options, folder);
+        await dropKept(this.#options, requireKeptPermit(this.#options, 'upgrade', operation));
         await removeTree(tools.folders.bundle);
         return {};
     }

@@ -19,6 +19,7 @@ import { insist } from '../steps.js';
 import { CREATE_RULES_FUNCTION } from '../takeover/client-rules.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
 import { serverEffort } from './postmaster.js';
+import { isCopyStopped } from '../../domain/replication/failed-copy.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -79,6 +80,7 @@ export async function waitForPrimary(system: System, server: Place, signal: Abor
 /**
  * Waits until this standby receives WAL from the primary. Before that, it must copy the data of the primary, which can
  * take hours.
+ * @throws PgcmError `unavailable` if the member has given up
  */
 export async function waitForCopy(
   store: Pick<CoordinationStore, 'read'>,
@@ -87,21 +89,25 @@ export async function waitForCopy(
   signal: AbortSignal,
 ): Promise<void> {
   let said: string | undefined;
-  const streams = async (): Promise<boolean> => {
+  let stopped: string | undefined;
+  const hasEnded = async (): Promise<boolean> => {
     const { reports } = await store.read(signal);
     const own = reports.find(({ name }) => name === member);
     said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
     if (said !== undefined) report(said);
-    return own?.streams === true;
+    if (own?.streams === true) return true;
+    stopped = isCopyStopped(own?.problem) ? own?.problem : undefined;
+    return stopped !== undefined;
   };
   // The member itself ends a copy that stands still, and begins another.
   await insist(
     'waiting for the copy of the data',
     { gauge: () => said, stall: 24 * 3_600_000 },
-    streams,
+    hasEnded,
     SEE_LOG_ADVICE,
     signal,
   );
+  if (stopped !== undefined) throw new PgcmError('unavailable', `${member}: ${stopped}`);
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */

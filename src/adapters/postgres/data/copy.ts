@@ -1,6 +1,6 @@
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { PgcmError } from '../../../domain/errors.js';
+import { describeError } from '../../../domain/errors.js';
 import { NoRoom, type CopyProgress, type Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { withEither } from '../../../util/time/deadline.js';
@@ -29,9 +29,15 @@ import { forTransfer } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
 import type { ReplacePermit } from '../../../domain/permits/member-data.js';
+import { mayDropEarly, type EarlyPermit } from '../../../domain/permits/old-data.js';
+import { FailedCopy } from '../../../domain/replication/failed-copy.js';
+import { copyError } from './copy-error.js';
 
 /** Extra disk space, in bytes, for the WAL that the primary writes during the copy. A small disk needs a tenth. */
 const ROOM_FOR_WAL = 1024 ** 3;
+
+/** Standbys use their member name as application_name. That never contains a space, so a copy is not mistaken for one. */
+const LOGIN = { application_name: 'pgcm copy' };
 
 /** For adding up the files of all tablespaces. */
 const SIZE_LIMIT: Milliseconds = 5 * 60_000;
@@ -50,8 +56,10 @@ export async function copy(
   signal: AbortSignal,
   permit: ReplacePermit,
   discards = false,
+  onDrop?: (reason: string) => void,
 ): Promise<void> {
   await saveOldData(options, from, signal);
+  const discarded = discards ? await permitToDiscard(options, from, permit, signal) : undefined;
   await replaceData(
     options,
     permit,
@@ -60,13 +68,19 @@ export async function copy(
       const target = { ...(await choosePlaces(options, from, folder, signal)), folder, room, makeRoom };
       // Without its data, the member no longer knows which of the installed versions is the right one.
       const binDir = dirname(await programOf(options, 'pg_basebackup'));
-      if (discards) await dropOldData(options);
+      if (discarded !== undefined) await dropOldData(options, discarded, onDrop);
       await room.watching(signal, (on) => runBackup({ ...options, binDir }, from, target, onProgress, on));
-      await restoreConfiguration(options, folder);
-      await makeStandby(options, from, folder);
+      try {
+        await restoreConfiguration(options, folder);
+        await makeStandby(options, from, folder);
+      } catch (error) {
+        throw new FailedCopy(
+          `${options.member} could not configure its copy of ${from.name}: ${describeError(error)}`,
+        );
+      }
     },
     signal,
-    { discards, aroundDeletion: (deletion) => fetchingWal(options, from, deletion()) },
+    { discarded, onDrop, aroundDeletion: (deletion) => fetchingWal(options, from, deletion()) },
   );
 }
 
@@ -89,6 +103,31 @@ export async function saveOldData(
   checkSameCluster(options, control.systemIdentifier, systemIdentifier, from);
   await saveLeftWal(options, signal);
   await saveConfiguration(options);
+}
+
+/**
+ * For `--discard-data`. Lets the primary read all its data as for a copy, with the checksums, and stores nothing.
+ * @throws like `copy`, if that fails
+ */
+export async function permitToDiscard(
+  options: ServerOptions,
+  from: Upstream,
+  permit: ReplacePermit,
+  signal: AbortSignal,
+): Promise<EarlyPermit> {
+  const { hasTargets } = await askMember(options, from, z.object({ hasTargets: z.boolean() }), signal, {
+    hasTargets: `current_setting('server_version_num')::int >= 150000`,
+  });
+  // pg_basebackup would wait for the WAL archive, or need room for the WAL. PostgreSQL 14 has to send the data.
+  const how = hasTargets ? `(TARGET 'blackhole', CHECKPOINT 'fast', WAIT false)` : 'FAST NOWAIT';
+  const source = conninfoTo(forTransfer(options), from, { ...LOGIN, replication: 'true' });
+  const args = ['-Xw', '-o', '/dev/null', '-d', source, '-c', `BASE_BACKUP ${how}`];
+  // As for the checkpoint before a copy, only the loss of the connection ends this wait.
+  const timeout = { advancing: {}, gaugeFrom: (): Gauge => monotonic };
+  const result = await runOnData(options, 'psql', args, { signal, timeout });
+  const discarded = mayDropEarly(permit, { kind: 'discarded', isPrimaryRead: result.status === 0 });
+  if (discarded === undefined) throw copyError(from, result);
+  return discarded;
 }
 
 interface Places {
@@ -142,9 +181,7 @@ async function runBackup(
   onProgress: (progress: CopyProgress) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  // Standbys use their member name as application_name. A member name never contains a space. So a connection with the
-  // name "pgcm copy" cannot be mistaken for a standby.
-  const source = conninfoTo(forTransfer(options), from, { application_name: 'pgcm copy' });
+  const source = conninfoTo(forTransfer(options), from, LOGIN);
   const args = ['-D', target.folder, ...placeArguments(target), '-d', source, '--no-password'];
   const how = ['-X', 'stream', '-c', 'fast', '--progress'];
   const refusal = new AbortController();
@@ -174,7 +211,7 @@ async function runBackup(
     throw new NoRoom(
       `the copy of ${from.name} does not fit on ${options.member}: ${reason}. Make room there`,
     );
-  throw new PgcmError('unavailable', `copying the data of ${from.name} (${from.address}) failed: ${reason}`);
+  throw copyError(from, result);
 }
 
 /**

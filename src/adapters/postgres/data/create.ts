@@ -21,6 +21,7 @@ import { makeStandby, quoteText } from '../settings/settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import { mayCreateData } from '../../../domain/permits/old-data.js';
 
 /** The first PostgreSQL major version with the role pg_checkpoint. */
 const PG_CHECKPOINT_MIN_VERSION = 15;
@@ -33,7 +34,8 @@ const PG_CHECKPOINT_MIN_VERSION = 15;
  */
 export async function create(options: ServerOptions, signal: AbortSignal): Promise<string> {
   const { dataDirectory, binDir } = options;
-  if (!(await isEmpty(dataDirectory)) && (await unfinishedWork(options)) !== 'create') {
+  const permit = mayCreateData(await isEmpty(dataDirectory), await unfinishedWork(options));
+  if (permit === undefined) {
     throw new PgcmError(
       'refused',
       `${dataDirectory} is not empty, so no database cluster was created: move its content away, or choose another folder`,
@@ -42,7 +44,7 @@ export async function create(options: ServerOptions, signal: AbortSignal): Promi
   let systemIdentifier = '';
   await replaceData(
     options,
-    'create',
+    permit,
     async (folder) => {
       const wal = (await wantedLayout(options)).get(WAL);
       const walDisk = wal === undefined ? [] : ['--waldir', await placeFor(options, folder, WAL, wal)];

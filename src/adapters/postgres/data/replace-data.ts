@@ -10,24 +10,28 @@ import { sideFolder } from '../disk/side-folders.js';
 import { makeFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster, killProcesses } from '../process/processes.js';
-import { dropOldData, dropOrphanedParts } from './old-data.js';
+import { dropOldData, dropOrphanedParts, hasDelta, type OnDrop } from './old-data.js';
 import { markUnfinished, unfinishedWork } from './state-files.js';
 import type { ReplacePermit } from '../../../domain/permits/member-data.js';
+import { mayDropEarly, type CreatePermit, type EarlyPermit } from '../../../domain/permits/old-data.js';
 
 /** How long to wait for killed processes to exit. */
 const KILL_LIMIT: Milliseconds = 10_000;
 
 /**
  * A callback that builds a PostgreSQL data directory in an empty folder. The callback must flush everything to disk
- * before it returns. It can call `makeRoom` to free disk space. `makeRoom` deletes the old data, but only if that data
- * is marked as unusable (see `UnfinishedWork`).
+ * before it returns. It can call `makeRoom` to free disk space. `makeRoom` deletes the old data, but only if
+ * unfinished work has spoilt it.
  * `makeRoom` returns whether it has deleted anything.
  */
 export type Fill = (folder: string, makeRoom: () => Promise<boolean>) => Promise<void>;
 
 export interface DataReplacement {
   /** An administrator has given up the old data. Its parts on other disks go even if the data directory is lost. */
-  readonly discards?: boolean | undefined;
+  readonly discarded?: EarlyPermit | undefined;
+  /** `fill` goes on with the files of an interrupted delta restore. Otherwise they are deleted. */
+  readonly resumes?: boolean;
+  readonly onDrop?: OnDrop | undefined;
   /** Runs the deletion of the old data, which can take minutes. The new data is in place by then. */
   readonly aroundDeletion?: (deletion: () => Promise<void>) => Promise<void>;
 }
@@ -39,24 +43,28 @@ export interface DataReplacement {
  */
 export async function replaceData(
   options: ServerOptions,
-  what: ReplacePermit | 'create',
+  permit: ReplacePermit | CreatePermit,
   fill: Fill,
   signal: AbortSignal,
-  { discards = false, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
+  { discarded, resumes = false, onDrop, aroundDeletion = (deletion) => deletion() }: DataReplacement = {},
 ): Promise<void> {
   await endOrphans(options, signal);
   // On Debian, /var/lib/postgresql/VERSION does not exist until a database cluster is created. So try to create the
   // parent folder. A failure is ignored here, because `requireUsable` reports it later, with advice.
   await makeFolder(dirname(options.dataDirectory)).catch(() => undefined);
   await finishExchange(options);
-  await requireUsable(options, what);
+  const isNew = permit.act === 'create-data';
+  await requireUsable(options, isNew);
+  if (!resumes && (await unfinishedWork(options)) === 'delta') await markUnfinished(options, 'copy');
   await removeLeftData(options);
-  if (discards) await dropOrphanedParts(options);
+  if (discarded !== undefined) await dropOrphanedParts(options, discarded);
   const [next, aside] = [await sideFolder(options, 'new'), await sideFolder(options, 'old')];
   await makeFolder(next);
   const makeRoom = async (): Promise<boolean> => {
-    if ((await unfinishedWork(options)) === undefined || (await isEmpty(options.dataDirectory))) return false;
-    await dropOldData(options);
+    if (isNew || (await isEmpty(options.dataDirectory))) return false;
+    const early = mayDropEarly(permit, { kind: 'marked', unfinished: await unfinishedWork(options) });
+    if (early === undefined) return false;
+    await dropOldData(options, early, onDrop);
     return true;
   };
   try {
@@ -66,20 +74,20 @@ export async function replaceData(
     await removeLeftData(options);
     throw error;
   }
-  if (what === 'create') await markUnfinished(options, what);
+  if (isNew) await markUnfinished(options, 'create');
   await exchangeData(options, { aside, next });
   await aroundDeletion(() => removeLeftData(options));
 }
 
-/** Removes the side folders of `replaceData`. They can be as large as the data. */
+/** Removes the side folders of `replaceData`, except that of a delta restore. They can be as large as the data. */
 export async function removeLeftData(options: ServerOptions): Promise<void> {
   const next = await sideFolder(options, 'new');
   if (await exists(next)) await killProcesses(next, KILL_LIMIT, new AbortController().signal);
-  await dropData(options, next);
+  if (!(await hasDelta(options))) await dropData(options, next);
   await dropRetired(options, await sideFolder(options, 'old'));
 }
 
-async function requireUsable(options: ServerOptions, what: ReplacePermit | 'create'): Promise<void> {
+async function requireUsable(options: ServerOptions, isNew: boolean): Promise<void> {
   const data = await resolved(options.dataDirectory);
   if (!(await exists(data)) && !(await canBuildBeside(data))) {
     throw new PgcmError(
@@ -87,7 +95,7 @@ async function requireUsable(options: ServerOptions, what: ReplacePermit | 'crea
       `${data} does not exist, and pgcm has no permission to create it: create an empty folder at that path, owned by the user that pgcm runs as`,
     );
   }
-  const [closed] = what === 'create' ? await closedFolders([data]) : [];
+  const [closed] = isNew ? await closedFolders([data]) : [];
   if (closed !== undefined) {
     throw new PgcmError(
       'refused',

@@ -12,9 +12,9 @@ type Place = Pick<ServerOptions, 'stateDirectory'>;
  * Why PostgreSQL must not be started on the data directory. `create`, `rewind` and `copy` each name an operation that
  * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair the directory.
  * In that case the directory is untouched, so an administrator can still look there for transactions that the new
- * primary never received.
+ * primary never received. `delta` means that the tables have moved to the side folder of a delta restore.
  */
-export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'refused rewind';
+export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'delta' | 'refused rewind';
 
 /**
  * Marks the data as unusable until `markFinished` is called. Call this function before an operation changes the data

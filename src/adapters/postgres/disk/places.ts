@@ -155,19 +155,32 @@ export async function dropData(options: Owner, data: string): Promise<void> {
   // Without its control file, nothing takes half deleted data for complete.
   if ((await resolved(join(data, 'global'))) === join(data, 'global') && !precious.includes(data))
     await removeFile(join(data, 'global', 'pg_control'));
-  for (const folder of [...(await placesIn(notes)), data]) {
-    if (precious.some((one) => isWithin(one, folder))) continue;
-    const [mount] = await removeTree(folder);
-    if (mount !== undefined)
-      throw new PgcmError(
-        'refused',
-        `${options.member} cannot delete ${folder}, because ${mount} is a mount point. Unmount it`,
-      );
-    // After a power loss, a place must not be back without its note.
-    if (folder !== data) await ifExists(syncFolder(dirname(folder)));
-  }
+  for (const folder of [...(await placesIn(notes)), data]) await dropFolder(options, folder, precious);
   await removeTree(notes);
   await ifExists(syncFolder(ledger(options)));
+}
+
+/** Deletes the places of a side folder, except `kept` and those that other data has taken over. */
+export async function dropOtherPlaces(options: Owner, data: string, kept: readonly string[]): Promise<void> {
+  const [notes, precious] = [notesOf(options, data), await preciousFolders(options)];
+  for (const name of await namesIn(notes)) {
+    const place = await readlink(join(notes, name));
+    if (kept.includes(place)) continue;
+    await dropFolder(options, place, precious);
+    await removeFile(join(notes, name));
+  }
+}
+
+async function dropFolder({ member }: Owner, folder: string, precious: readonly string[]): Promise<void> {
+  if (precious.some((one) => isWithin(one, folder))) return;
+  const [mount] = await removeTree(folder);
+  if (mount !== undefined)
+    throw new PgcmError(
+      'refused',
+      `${member} cannot delete ${folder}, because ${mount} is a mount point. Unmount it`,
+    );
+  // After a power loss, a place must not be back without its note.
+  await ifExists(syncFolder(dirname(folder)));
 }
 
 /** Like `dropData`, for data that was the member's own. If an earlier release has set it aside, it has no places yet. */

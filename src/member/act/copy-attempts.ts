@@ -1,0 +1,60 @@
+import { describeError } from '../../domain/errors.js';
+import { COPY_STOPPED, type FailedCopy } from '../../domain/replication/failed-copy.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+
+/** A short fault of the repository must not cost a delta restore its files. */
+const DELTA_PATIENCE: Milliseconds = 60_000;
+
+/** A member that streams again shows the cause for this long. */
+const SHOWN_FOR: Milliseconds = 3_600_000;
+
+/** Remembers how the attempts to get new data from one primary have failed. */
+export class CopyAttempts {
+  /** When each cause was first seen. */
+  readonly #causes = new Map<string, Milliseconds>();
+  #stop: { readonly why: string; readonly at: Milliseconds } | undefined;
+  #timeline: number | undefined;
+  #order: string | undefined;
+
+  /** Why no further copy is made. */
+  get stopped(): string | undefined {
+    return this.#stop?.why;
+  }
+
+  /** Each promotion, and each new order to rebuild, allows new attempts. */
+  see(timeline: number | undefined, order: string | undefined, streams: boolean): void {
+    const now = [timeline ?? this.#timeline, order ?? this.#order] as const;
+    const isOver = streams && monotonic() - (this.#stop?.at ?? Infinity) >= SHOWN_FOR;
+    if (isOver || now[0] !== this.#timeline || now[1] !== this.#order) this.forget();
+    [this.#timeline, this.#order] = now;
+  }
+
+  forget(): void {
+    this.#causes.clear();
+    this.#stop = undefined;
+  }
+
+  /** @returns why the copy stops, if it does */
+  noteCopy(error: FailedCopy, command: string): string | undefined {
+    if (this.#note(error) === undefined) return undefined;
+    const why = `${COPY_STOPPED}: ${describeError(error)}. Remove the cause, and then run: ${command}`;
+    this.#stop = { why, at: monotonic() };
+    return why;
+  }
+
+  /** @returns whether the delta restore should go on */
+  noteDelta(error: unknown): boolean {
+    return (this.#note(error) ?? 0) < DELTA_PATIENCE;
+  }
+
+  /** @returns how long ago this cause was first seen, if it was */
+  #note(error: unknown): Milliseconds | undefined {
+    // Positions, sizes and the names of WAL files differ from one attempt to the next.
+    const cause = describeError(error).replace(/[\dA-F]/g, '');
+    const first = this.#causes.get(cause);
+    if (first !== undefined) return monotonic() - first;
+    this.#causes.set(cause, monotonic());
+    return undefined;
+  }
+}

@@ -1,0 +1,56 @@
+import assert from 'node:assert/strict';
+import { setTimeout } from 'node:timers/promises';
+import { it } from 'node:test';
+import { copyError } from '../../src/adapters/postgres/data/copy-error.js';
+import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import { FailedCopy, COPY_STOPPED } from '../../src/domain/replication/failed-copy.js';
+import { CopyAttempts } from '../../src/member/act/copy-attempts.js';
+import { waitForCopy } from '../../src/setup/programs/postgres.js';
+import { pg01 } from '../fakes/member-disk.js';
+import { useVirtualTime } from '../support/virtual-time.js';
+
+useVirtualTime({ limit: 8_000_000 });
+
+it('the loss of the primary or of the network does not count as a failure', () => {
+  const counts = (reason: string): boolean =>
+    copyError(pg01, { status: 1, stdout: '', stderr: `pg_basebackup: error: ${reason}` }) instanceof
+    FailedCopy;
+  for (const reason of [
+    'connection to server at "10.0.0.1", port 5432 failed: No route to host',
+    'could not read COPY data: server closed the connection unexpectedly',
+    'could not read COPY data: SSL SYSCALL error: EOF detected',
+    'could not receive data from WAL stream: No route to host',
+    'background process terminated unexpectedly',
+    'backup failed: ERROR:  could not write to file "a": No space left on device',
+  ])
+    assert.ok(!counts(reason), reason);
+  for (const reason of [
+    'backup failed: ERROR:  could not open file "./ssl/connection.key": Permission denied',
+    'backup failed: ERROR:  could not read file "./base/5/9": Input/output error',
+    'unexpected termination of replication stream: ERROR:  requested WAL segment 0A has already been removed',
+  ])
+    assert.ok(counts(reason), reason);
+});
+
+it('a cause that returns stops the copy, until the member has streamed an hour later', async () => {
+  const attempts = new CopyAttempts();
+  const stops = (why: string): boolean => attempts.noteCopy(new FailedCopy(why), '') !== undefined;
+  attempts.see(3, 'a', false);
+  assert.deepEqual(['0A is gone', 'denied', '1B is gone'].map(stops), [false, false, true]);
+  attempts.see(undefined, undefined, true);
+  await setTimeout(3_600_000);
+  attempts.see(3, 'a', false);
+  assert.ok(attempts.stopped);
+  attempts.see(3, 'a', true);
+  assert.equal(attempts.stopped, undefined);
+});
+
+it('a join waits through other problems, and ends when the copy has stopped', async () => {
+  const problems = [undefined, 'it has died', `${COPY_STOPPED}: base/5/9`];
+  const read = (): Promise<Coordination> =>
+    Promise.resolve({ reports: [{ name: 'pg02', problem: problems.shift() }] } as unknown as Coordination);
+  await assert.rejects(
+    waitForCopy({ read }, 'pg02', () => undefined, AbortSignal.timeout(60_000)),
+    { code: 'unavailable', message: /base\/5\/9/ },
+  );
+});

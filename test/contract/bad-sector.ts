@@ -16,13 +16,26 @@ export async function commitOnBadSector(
 ): Promise<void> {
   await primary.ask(`CREATE TABLE ${table} (id int)`);
   await primary.ask('CHECKPOINT');
-  const place = await primary.ask('SELECT to_json(pg_walfile_name_offset(pg_current_wal_lsn() + 2048))');
-  const { file_name: name, file_offset: offset } = place as { file_name: string; file_offset: number };
+  const sector = await nextSector(primary);
   await primary.ask(
     `DO $$ BEGIN FOR id IN 1..${ROWS} LOOP INSERT INTO ${table} VALUES (id); COMMIT; END LOOP; END $$`,
   );
   await eventually(async () => (await rowsOn(victim, table)) === ROWS, { limit: 30_000 });
-  const file = openSync(join(victim.data, 'pg_wal', name), 'r+');
+  spoil(victim.data, sector);
+}
+
+interface Sector {
+  readonly file_name: string;
+  readonly file_offset: number;
+}
+
+/** A sector that the primary is about to write. */
+export async function nextSector(primary: Pick<NativeMember, 'ask'>): Promise<Sector> {
+  return (await primary.ask('SELECT to_json(pg_walfile_name_offset(pg_current_wal_lsn() + 2048))')) as Sector;
+}
+
+export function spoil(data: string, { file_name: name, file_offset: offset }: Sector): void {
+  const file = openSync(join(data, 'pg_wal', name), 'r+');
   writeSync(file, Buffer.alloc(512, 0x55), 0, 512, offset - (offset % 512));
   closeSync(file);
 }

@@ -42,6 +42,29 @@ describe('a member that returns with less WAL than it had', () => {
 
   it('as the standby, leaves the role to the primary', () => yields(pg02, pg01));
 
+  it('keeps no page that it had changed after the last WAL of the standby', async () => {
+    await pg01.ask('CREATE TABLE old WITH (autovacuum_enabled = off) AS SELECT 1 AS n');
+    await commitOnBadSector(pg01, pg01, 't');
+    await pg01.stop('SIGKILL');
+    await pg02.crash();
+    // COPY writes its pages through a small ring of buffers, without a checkpoint.
+    await pg01
+      .ask(`SET synchronous_commit = local; COPY old FROM PROGRAM 'seq 900000'`)
+      .catch(() => undefined);
+    assert.equal(await rowsOn(pg01, 'old'), 900_001);
+    await pg01.crash();
+    for (const member of cluster.members) member.start();
+    assert.equal(await cluster.primary(), pg02);
+    const size = "SELECT pg_relation_size('old')::int";
+    const isSettled = async (): Promise<boolean> =>
+      (await cluster.report(pg01))?.keptCommits !== undefined ||
+      (await cluster.record())?.entitled.size === 2;
+    await eventually(isSettled, { limit: 90_000, every: 200 });
+    await pg01.pgcm('recover-data', 'give-up');
+    await cluster.isComplete();
+    assert.equal(await pg01.ask(size), await pg02.ask(size));
+  });
+
   it('does so also if neither accepts connections', async () => {
     const client = pg01.client().on('error', () => undefined);
     await client.connect();

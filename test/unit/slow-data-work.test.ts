@@ -80,7 +80,7 @@ describe('a copy', () => {
   it('waits for a silent primary only until another member has replaced it', async () => {
     const shared = {
       trusted: { primary: 'pg01', entitled: new Map() },
-      upstream: () => ({}),
+      upstream: (name: string) => ({ name }),
       see: () => undefined,
     };
     const server: Pick<Server, 'copy'> = { copy: (_from, _onProgress, signal) => hang(signal) };

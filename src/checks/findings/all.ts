@@ -22,6 +22,7 @@ import {
   missingCommitFindings,
   outdatedFindings,
   postgresErrorFindings,
+  stoppedCopyFindings,
   successorFindings,
 } from './readiness.js';
 import { historyFindings, lockFindings, routeFindings, silentEtcdFindings, jobFindings } from './etcd.js';
@@ -114,6 +115,7 @@ function serverFindings(facts: Facts): readonly Finding[] {
     ...commitFindings(facts),
     ...missingCommitFindings(facts),
     ...postgresErrorFindings(facts),
+    ...stoppedCopyFindings(facts),
     ...outdatedFindings(facts),
     ...checkupFindings(facts),
     ...badPageFindings(facts),

@@ -37,6 +37,13 @@ export function missingCommitFindings(facts: Facts): readonly Finding[] {
   });
 }
 
+/** A member that streams again with its old data has no problem of its own. */
+export function stoppedCopyFindings(facts: Facts): readonly Finding[] {
+  return (valueOf(facts.coordination)?.reports ?? []).flatMap(({ name, streams, stoppedCopy }) =>
+    stoppedCopy === undefined ? [] : (streams ? notice : finding)('copy-stopped', name, stoppedCopy),
+  );
+}
+
 /** ALTER SYSTEM would override `pgcm config` on one member, and leave the others read-only. */
 export function howToAllowWrites({ coordination }: Facts): string {
   const name = 'default_transaction_read_only';

@@ -51,7 +51,7 @@ export const findingKinds = {
   'strict-mode': { switchover: 'notice' },
   nosync: { switchover: 'notice' },
   // Hosts and members
-  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['missing-commits', 'postgres-error', 'disk-fault', ETCD], planned: true },
+  'member-down': { status: 'problem', alert: 'warning', transient: true, harms: 'spare', follows: ['missing-commits', 'copy-stopped', 'postgres-error', 'disk-fault', ETCD], planned: true },
   'no-answer': { status: 'unknown', switchover: 'forbids', alert: 'warning', follows: [HOST, JUST_LOST, ETCD], planned: true },
   'not-known': { status: 'unknown', switchover: 'notice', alert: 'warning', follows: [HOST, ETCD, 'etcd-silent'], planned: true },
   'no-endpoint': { status: 'unknown', switchover: 'forbids', alert: 'warning' },
@@ -64,6 +64,7 @@ export const findingKinds = {
   'standby-down': { switchover: 'overridable' },
   'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'clients' },
   'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
+  'copy-stopped': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
   'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, planned: true },
   'second-machine': { status: 'note' },
   'returned-host': { status: 'note' },

@@ -67,6 +67,8 @@ export interface MemberReport {
   readonly walEnd?: bigint | undefined;
   /** Describes the commits that the primary lacks, and for which this member keeps its data. */
   readonly keptCommits?: string | undefined;
+  /** Why this member makes no further attempt to copy the primary, and what to do. */
+  readonly stoppedCopy?: string | undefined;
   /**
    * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
    * is the sequence number of the last such liveness check, or 0 if there has been none.

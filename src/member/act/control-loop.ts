@@ -19,6 +19,7 @@ import type { Observer } from '../observe/observer.js';
 import { becomePrimary, type PromotionOptions } from './promotion.js';
 import { ProgressText } from './progress.js';
 import type { ReaderDrain } from './reader-drain.js';
+import { mustStartSealed } from './repair-permits.js';
 import type { SettingsKeeper } from '../duties/settings-keeper.js';
 import { MAX_REPAIR_DELAY } from '../shared.js';
 import { SlotKeeper } from '../duties/slot-keeper.js';
@@ -154,8 +155,10 @@ export class ControlLoop implements Service {
   #report(local: LocalView, doing: string): void {
     // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
     const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
-    this.#publish(local, doing, failedStart ?? this.#deaths.current);
-    this.#options.director?.onReport(local, doing, this.#problem, this.#isTimeout);
+    const stoppedCopy = this.#data.stopped;
+    this.#publish({ ...local, stoppedCopy }, doing, failedStart ?? this.#deaths.current);
+    const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy : undefined;
+    this.#options.director?.onReport(local, doing, this.#problem ?? noData, this.#isTimeout);
   }
 
   #publish(local: LocalView, doing: string, problem?: string): void {
@@ -200,7 +203,8 @@ export class ControlLoop implements Service {
     const { view, local } = await this.#look(signal);
     await this.#deaths.note(local.state, signal);
     await this.#progress.seeReplay(local);
-    const { name, action, why: reason } = director === undefined ? decide(view) : director.decide(view);
+    const decision = director === undefined ? decide(view) : director.decide(view);
+    const { name, action, why: reason } = this.#data.restrain(decision, local);
     if (view.isConfirmed) this.#gaveUp = name === GIVING_UP;
     const noRoom = local.streams ? undefined : this.#data.noRoom?.message;
     const advice = noRoom ?? local.advice ?? this.#deaths.recent;
@@ -275,7 +279,7 @@ export class ControlLoop implements Service {
         return;
       case 'start': {
         await orders?.beforeStart(view);
-        const isSealed = await this.#data.keepsCommits(view, signal);
+        const isSealed = await mustStartSealed(this.#options, view, signal);
         const from = isSealed ? undefined : shared.source;
         await server.start(from, signal, isSealed);
         observer.stream.follows = from;

@@ -2,9 +2,6 @@ import type { LocalBackups } from '../../operations/backup/local.js';
 import type { OldData } from '../../operations/restore/member-data.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
 import type { EntitlementReading, EntitlementStore } from '../../domain/replication/entitlement.js';
-import { adviceForKept } from '../../domain/replication/lost-wal.js';
-import { describeLostCommits } from '../../domain/replication/recovery.js';
-import type { View } from '../decide/decide.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
@@ -20,12 +17,11 @@ import { leaveRecord } from './leave-record.js';
 import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
 import { withEither } from '../../util/time/deadline.js';
-import {
-  mayReplaceData,
-  type DataEvidence,
-  type ReplaceEvidence,
-  type ReplacePermit,
-} from '../../domain/permits/member-data.js';
+import type { ReplacePermit } from '../../domain/permits/member-data.js';
+import { FailedCopy } from '../../domain/replication/failed-copy.js';
+import type { Decision } from '../decide/decide.js';
+import { CopyAttempts } from './copy-attempts.js';
+import { permitRepair, type RepairCause } from './repair-permits.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -51,6 +47,7 @@ const ROOM_RETRY: Milliseconds = 60_000;
 export class DataRepair {
   readonly #options: DataRepairOptions;
   readonly #isRetry: () => boolean;
+  readonly #attempts = new CopyAttempts();
   #noRoom: { readonly error: NoRoom; readonly until: Milliseconds } | undefined;
 
   constructor(options: DataRepairOptions, isRetry: () => boolean) {
@@ -63,65 +60,50 @@ export class DataRepair {
     return monotonic() < (this.#noRoom?.until ?? 0) ? this.#noRoom?.error : undefined;
   }
 
+  /** Why this member makes no further copy. */
+  get stopped(): string | undefined {
+    return this.#attempts.stopped;
+  }
+
+  /** Holds back an action that needs a copy which has stopped. PostgreSQL then keeps running on its old data. */
+  restrain(decision: Decision, { streams }: LocalView): Decision {
+    const { shared, orders, observer, director } = this.#options;
+    const order = orders?.open?.kind === 'rebuild' ? orders.open.id : undefined;
+    this.#attempts.see(shared.trusted?.timeline, order, streams);
+    const copies =
+      decision.action === 'copy' ||
+      (decision.action === 'repair' && (observer.stream.needsCopy || director?.repairs.rewind === false));
+    if (!copies) return decision;
+    // The order must get the result of the copy, and may bring the consent that it needs.
+    if (order !== undefined) return { ...decision, action: 'rebuild' };
+    return this.stopped === undefined ? decision : { ...decision, action: 'wait', why: this.stopped };
+  }
+
+  #requireRoom(): void {
+    const { noRoom } = this;
+    if (noRoom === undefined) return;
+    this.#options.orders?.answerWithoutData();
+    throw noRoom;
+  }
+
   /** Copies the data to a member that has none. */
   async fill(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    await this.#leaveRecord(signal);
-    const permit = await this.#permit(primary, local, {}, signal);
-    if (permit === undefined) return;
     const old = local.state === 'empty' ? 'keep' : 'unusable';
     const isIntact = old === 'unusable' && this.#options.observer.hasOwnChanges;
+    if (isIntact) this.#requireRoom();
+    await this.#leaveRecord(signal);
+    const permit = await this.#permit(primary, { state: local.state }, signal);
+    if (permit === undefined) return;
     if (isIntact || !(await this.#fromBackup(permit, primary, local, old, signal)))
       await this.#copy(permit, primary, local, signal);
   }
 
-  /** Call this before a start: with a restore_command, PostgreSQL would skip commits that the primary has lost. */
-  async keepsCommits({ primary, keepsCommits }: View, signal: AbortSignal): Promise<boolean> {
-    const record = this.#options.shared.trusted;
-    if (keepsCommits === true || primary !== 'works' || record?.unproven === undefined)
-      return keepsCommits === true;
-    // This member may be needed at once if the primary does not answer. A repair would look again.
-    const found = await this.#examine(record.primary, false, signal).catch(() => undefined);
-    return found?.kind === 'kept';
+  /** Call this once the member has left the record, and PostgreSQL has stopped. */
+  #permit(primary: string, cause: RepairCause, signal: AbortSignal): Promise<ReplacePermit | undefined> {
+    return permitRepair(this.#options, upstreamOf(this.#options.shared, primary), cause, signal);
   }
 
-  async #examine(source: string, hasDiverged: boolean, signal: AbortSignal): Promise<DataEvidence> {
-    const { shared, observer, chronicle, onTurn } = this.#options;
-    const record = shared.trusted;
-    if (record === undefined) return { kind: 'unreadable', why: 'etcd has no record to trust' };
-    const wasKept = (await observer.commits.kept()) !== undefined;
-    const examining = observer.commits.examine(record, upstreamOf(shared, source), hasDiverged, signal);
-    const found = await withHeartbeat(onTurn, examining);
-    if (found.kind === 'kept' && !wasKept)
-      chronicle?.note('repair', `pgcm keeps data: ${describeLostCommits(found.commits)}`);
-    return found;
-  }
-
-  /**
-   * Call this once the member has left the record, and PostgreSQL has stopped.
-   * @returns undefined if the member has commits to keep. The control loop's next look finds them.
-   * @throws PgcmError `conflict` if the data must stay for another reason, and `refused` to end an order
-   */
-  async #permit(
-    source: string,
-    { state }: LocalView,
-    { order, hasDiverged = false }: { order?: ReplaceEvidence['order']; hasDiverged?: boolean },
-    signal: AbortSignal,
-  ): Promise<ReplacePermit | undefined> {
-    const { member, shared, observer } = this.#options;
-    const isGone = state === 'empty' || (state === 'unfinished' && !observer.hasOwnChanges);
-    const data: DataEvidence = isGone ? { kind: 'none' } : await this.#examine(source, hasDiverged, signal);
-    signal.throwIfAborted();
-    const restoredAfter = shared.coordination?.spec?.restored?.before;
-    const permit = mayReplaceData({ member, source, record: shared.trusted, data, order, restoredAfter });
-    if (typeof permit !== 'string') return permit;
-    const text = `the data of ${member} must not be replaced, because ${permit}`;
-    if (data.kind !== 'kept' || data.commits.isGivenUp)
-      throw new PgcmError('conflict', `${text}. See: pgcm status`);
-    if (order === undefined) return undefined;
-    throw new PgcmError('refused', `${text}. ${adviceForKept(member)}`);
-  }
-
-  /** @returns false if there is no suitable backup, or its restore has failed */
+  /** @returns false if there is no suitable backup, or its restore has failed for good */
   async #fromBackup(
     permit: ReplacePermit,
     primary: string,
@@ -145,7 +127,7 @@ export class DataRepair {
       const isFilled = await withHeartbeat(
         onTurn,
         server.replacing(
-          () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old),
+          () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old, this.#onDrop),
           signal,
         ),
       );
@@ -153,6 +135,10 @@ export class DataRepair {
       await this.#options.observer.commits.forget();
     } catch (error) {
       signal.throwIfAborted();
+      if ((await (await backups()).data.hasDelta()) && this.#attempts.noteDelta(error))
+        throw new PgcmError('unavailable', `the delta restore on ${member} was interrupted, and goes on`, {
+          cause: error,
+        });
       log.warn(
         events.nativeCopy,
         { primary, error: describeError(error) },
@@ -160,6 +146,7 @@ export class DataRepair {
       );
       return false;
     }
+    this.#attempts.forget();
     chronicle?.note(
       'repair',
       `${member} has got its data from the newest backup${because(permit, local)}`,
@@ -183,16 +170,21 @@ export class DataRepair {
   }
 
   async rebuild(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, orders } = this.#options;
+    const { server, orders, onReport } = this.#options;
     // Read together with the order, so that the consent cannot be that of a later operation.
     const discards = orders?.discardsData === true;
     const work = async (on: AbortSignal): Promise<void> => {
       await this.#leaveRecord(on);
       await server.stop('fast', signal);
-      const permit = await this.#permit(primary, local, { order: discards ? 'discard' : 'rebuild' }, on);
+      const permit = await this.#permit(
+        primary,
+        { state: local.state, order: discards ? 'discard' : 'rebuild' },
+        on,
+      );
       if (permit === undefined) return;
       await this.#keepsOldData(signal);
       const stopped = { ...local, state: 'stopped', streams: false } as const;
+      if (discards) onReport(stopped, `checking that all data of ${primary} can be read`);
       if (
         orders?.wantsBackup !== true ||
         !(await this.#fromBackup(permit, primary, stopped, discards ? 'discard' : 'keep', on))
@@ -212,19 +204,18 @@ export class DataRepair {
    * pg_rewind requires.
    */
   async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
-    const { server, shared, observer, director, orders, log } = this.#options;
+    const { server, shared, observer, director, log } = this.#options;
     const { difference: why, needsCopy, lacksWalAfter } = observer.stream;
-    const { noRoom } = this;
-    if (needsCopy && noRoom !== undefined) {
-      if (orders?.open?.kind === 'rebuild') return this.rebuild(primary, local, signal);
-      orders?.answerWithoutData();
-      throw noRoom;
-    }
+    if (needsCopy) this.#requireRoom();
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };
     await this.#leaveRecord(signal);
     await server.stop('fast', signal);
-    const permit = await this.#permit(primary, local, { hasDiverged: lacksWalAfter === undefined }, signal);
+    const permit = await this.#permit(
+      primary,
+      { state: local.state, hasDiverged: lacksWalAfter === undefined },
+      signal,
+    );
     if (permit === undefined) return;
     const isKept = await this.#keepsOldData(signal);
     if (
@@ -272,9 +263,10 @@ export class DataRepair {
     };
     try {
       await this.#transfer(signal, (on) =>
-        server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards),
+        server.copy(upstreamOf(shared, primary), onProgress, on, permit, discards, this.#onDrop),
       );
     } catch (cause) {
+      if (cause instanceof FailedCopy) throw this.#afterFailure(cause);
       if (!(cause instanceof NoRoom) || discards || orders === undefined) throw cause;
       const flags =
         shared.coordination?.spec?.backup?.isOn === true ? '--discard-data --use-backup' : '--discard-data';
@@ -285,6 +277,7 @@ export class DataRepair {
       throw error;
     }
     await this.#options.observer.commits.forget();
+    this.#attempts.forget();
     log.info(events.nativeCopy, { primary }, `the copy of the data of ${primary} is complete`);
     chronicle?.note(
       'repair',
@@ -292,6 +285,23 @@ export class DataRepair {
       monotonic() - began,
     );
   }
+
+  #afterFailure(error: FailedCopy): PgcmError {
+    const { member, orders, chronicle } = this.#options;
+    const command = orders === undefined ? 'systemctl restart pgcm-supervise' : `pgcm rebuild ${member}`;
+    const why = this.#attempts.noteCopy(error, command);
+    if (why === undefined) return error;
+    chronicle?.note('repair', `${member}: ${why}`);
+    return new PgcmError('refused', why);
+  }
+
+  readonly #onDrop = (reason: string): void => {
+    const { member, chronicle } = this.#options;
+    chronicle?.note(
+      'repair',
+      `${member} has given up its old data before it had new data, because ${reason}`,
+    );
+  };
 
   /** A copy or a rewind sits out a silent primary, but not one that the cluster has replaced. */
   #transfer(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void> {

@@ -62,6 +62,7 @@ export class Reporter {
       answers: 0,
       ...(local.walEnd !== undefined && { walEnd: local.walEnd }),
       ...(local.keptCommits !== undefined && { keptCommits: local.keptCommits }),
+      ...(local.stoppedCopy !== undefined && { stoppedCopy: local.stoppedCopy }),
       ...(local.progress !== undefined && { progress: local.progress }),
       ...(local.isPromoting === true && { isPromoting: true }),
       ...(isOldProgram === true && { isOldProgram }),

@@ -34,6 +34,7 @@ export interface LocalView {
   readonly sortsOtherwise?: string;
   readonly walEnd?: bigint | undefined;
   readonly keptCommits?: string | undefined;
+  readonly stoppedCopy?: string | undefined;
   /** See `View`. */
   readonly mayLackWal?: boolean;
   readonly progress?: string | undefined;

@@ -86,12 +86,17 @@ export async function countLostCommits(
   if (wal.segmentOf(fork) > last) return found;
   const before = wal.segmentOf(fork) - wal.size;
   const changes = new Changes();
+  let reached = 0n;
   const onRecord = (record: WalRecord): void => {
+    reached = record.position;
     changes.see(record, record.position < fork);
     const commit = commitIn(record);
     if (commit !== undefined && changes.madeBy(commit) && record.position >= fork && record.position < end)
       found = { ...found, count: found.count + 1, first: found.first ?? commit.at, last: commit.at };
   };
   await wal.read({ first: before > oldest ? before : oldest, last }, onRecord, signal);
-  return found;
+  // pg_waldump stops at a bad sector as it does at the end.
+  const { checkpoint, recovered } = wal.control;
+  const isCutShort = reached < fork ? checkpoint >= fork || recovered.position > fork : reached < checkpoint;
+  return isCutShort ? { ...found, doubt: doubt || 'a part of its WAL cannot be read' } : found;
 }

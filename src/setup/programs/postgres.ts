@@ -79,6 +79,7 @@ export async function waitForPrimary(system: System, server: Place, signal: Abor
 /**
  * Waits until this standby receives WAL from the primary. Before that, it must copy the data of the primary, which can
  * take hours.
+ * @throws PgcmError `unavailable` if the member has given up
  */
 export async function waitForCopy(
   store: Pick<CoordinationStore, 'read'>,
@@ -87,21 +88,25 @@ export async function waitForCopy(
   signal: AbortSignal,
 ): Promise<void> {
   let said: string | undefined;
-  const streams = async (): Promise<boolean> => {
+  let stopped: string | undefined;
+  const hasEnded = async (): Promise<boolean> => {
     const { reports } = await store.read(signal);
     const own = reports.find(({ name }) => name === member);
     said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
     if (said !== undefined) report(said);
-    return own?.streams === true;
+    if (own?.streams === true) return true;
+    stopped = own?.stoppedCopy;
+    return stopped !== undefined;
   };
   // The member itself ends a copy that stands still, and begins another.
   await insist(
     'waiting for the copy of the data',
     { gauge: () => said, stall: 24 * 3_600_000 },
-    streams,
+    hasEnded,
     SEE_LOG_ADVICE,
     signal,
   );
+  if (stopped !== undefined) throw new PgcmError('unavailable', `${member}: ${stopped}`);
 }
 
 /** SQL to run before setting a password. It turns off statement logging for the session, and selects SCRAM hashes. */

@@ -64,6 +64,10 @@ export const memberReport = new StoredRecord<MemberReport>(
         400,
         'The commits that the primary lacks, and for which the member keeps its data. Otherwise omitted.',
       ).optional(),
+      stopped_copy: text(
+        1_000,
+        'Why the member has given up copying the primary. Otherwise omitted.',
+      ).optional(),
       asks: count(
         'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
       ),
@@ -218,6 +222,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'job',
     'walEnd',
     'keptCommits',
+    'stoppedCopy',
     'rehearsal',
     'limits',
     'size',
@@ -252,6 +257,7 @@ export function serialiseReport(report: MemberReport): string {
       doing: shorten(doing, max),
       unfit: unfit && shorten(unfit, max),
       problem: problem && shorten(problem, max),
+      stoppedCopy: report.stoppedCopy && shorten(report.stoppedCopy, max),
       unserved: unserved && shorten(unserved, max),
       admission: admission && { ...admission, refusal: shorten(admission.refusal, max) },
       limits: report.limits?.map((limit) => ({ ...limit, text: shorten(limit.text, max) })),

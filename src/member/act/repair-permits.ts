@@ -1,0 +1,80 @@
+import { PgcmError } from '../../domain/errors.js';
+import {
+  mayReplaceData,
+  type DataEvidence,
+  type ReplaceEvidence,
+  type ReplacePermit,
+} from '../../domain/permits/member-data.js';
+import { adviceForKept } from '../../domain/replication/lost-wal.js';
+import { describeLostCommits } from '../../domain/replication/recovery.js';
+import type { Upstream } from '../../domain/server.js';
+import { withHeartbeat } from '../../util/time/heartbeat.js';
+import type { View } from '../decide/decide.js';
+import type { Chronicle } from '../duties/chronicle.js';
+import type { Observer } from '../observe/observer.js';
+import type { SharedState } from '../shared.js';
+
+/** Gathers the evidence for `mayReplaceData`. PostgreSQL must be stopped. */
+
+interface Evidencing {
+  readonly member: string;
+  readonly shared: Pick<SharedState, 'trusted' | 'coordination' | 'source'>;
+  readonly observer: Pick<Observer, 'commits' | 'hasOwnChanges'>;
+  readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
+  readonly onTurn: () => void;
+}
+
+export interface RepairCause {
+  readonly state: View['local'];
+  readonly order?: ReplaceEvidence['order'];
+  readonly hasDiverged?: boolean;
+}
+
+/**
+ * @returns undefined if the member has commits to keep. The control loop's next look finds them.
+ * @throws PgcmError `conflict` if the data must stay for another reason, and `refused` to end an order
+ */
+export async function permitRepair(
+  parts: Evidencing,
+  primary: Upstream,
+  { state, order, hasDiverged = false }: RepairCause,
+  signal: AbortSignal,
+): Promise<ReplacePermit | undefined> {
+  const { member, shared, observer } = parts;
+  const isGone = state === 'empty' || (state === 'unfinished' && !observer.hasOwnChanges);
+  const data: DataEvidence = isGone ? { kind: 'none' } : await examine(parts, primary, hasDiverged, signal);
+  signal.throwIfAborted();
+  const [record, restoredAfter] = [shared.trusted, shared.coordination?.spec?.restored?.before];
+  const permit = mayReplaceData({ member, source: primary.name, record, data, order, restoredAfter });
+  if (typeof permit !== 'string') return permit;
+  const text = `the data of ${member} must not be replaced, because ${permit}`;
+  if (data.kind !== 'kept' || data.commits.isGivenUp)
+    throw new PgcmError('conflict', `${text}. See: pgcm status`);
+  if (order === undefined) return undefined;
+  throw new PgcmError('refused', `${text}. ${adviceForKept(member)}`);
+}
+
+/** A start can undo commits too: with a restore_command, PostgreSQL would follow the primary's timeline past them. */
+export async function mustStartSealed(parts: Evidencing, view: View, signal: AbortSignal): Promise<boolean> {
+  const { source } = parts.shared;
+  if (view.keepsCommits === true) return true;
+  if (view.primary !== 'works' || source === undefined) return false;
+  // This member may be needed at once if the primary does not answer. A repair would look again.
+  const found = await examine(parts, source, false, signal).catch(() => undefined);
+  return found?.kind === 'kept';
+}
+
+async function examine(
+  { shared, observer, chronicle, onTurn }: Evidencing,
+  primary: Upstream,
+  hasDiverged: boolean,
+  signal: AbortSignal,
+): Promise<DataEvidence> {
+  const record = shared.trusted;
+  if (record === undefined) return { kind: 'unreadable', why: 'etcd has no record to trust' };
+  const wasKept = (await observer.commits.kept()) !== undefined;
+  const found = await withHeartbeat(onTurn, observer.commits.examine(record, primary, hasDiverged, signal));
+  if (found.kind === 'kept' && !wasKept)
+    chronicle?.note('repair', `pgcm keeps data: ${describeLostCommits(found.commits)}`);
+  return found;
+}

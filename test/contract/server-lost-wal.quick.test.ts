@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, afterEach, before, describe, it } from 'node:test';
+import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
+import { parsePosition } from '../../src/domain/replication/wal-position.js';
+import { ownWal } from '../../src/operations/recovery/own-wal.js';
+import { eventually } from '../support/eventually.js';
+import { nextSector, spoil } from './bad-sector.js';
+import type { Member } from './server-member.js';
+import { disconnect, Members, startAsStandbyOf } from './server-members.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+const never = new AbortController().signal;
+
+describe("what a member's files say about its WAL", () => {
+  let members: Members;
+  before(async () => (members = await Members.prepare()));
+  afterEach(() => members.removeAll());
+  after(() => members.remove());
+
+  const positionOn = async (member: Member, name: string): Promise<bigint> =>
+    parsePosition(String(await member.ask(`SELECT ${name}()`))) ?? assert.fail();
+
+  it('names the commits that another primary lacks, and none that it has', async () => {
+    const { old, next } = await members.startPair();
+    const [ofOld, ofNext] = [ownWal(old.options), ownWal(next.options)];
+    const timeline = await ofNext.timeline(never);
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    const flushed = await positionOn(old, 'pg_current_wal_flush_lsn');
+    assert.ok(((await ofNext.flushedOn(old.upstream, timeline, never)) ?? 0n) >= flushed);
+    assert.equal(await ofNext.flushedOn(old.upstream, timeline + 1, never), undefined);
+    assert.equal(await ofOld.flushedOn(next.upstream, timeline, never), undefined);
+    await next.catchesUpWith(old);
+    assert.match(
+      (await ofNext.commitsMissingOn(old.upstream, timeline, never)).doubt,
+      /no longer has the WAL/,
+    );
+
+    await disconnect(next);
+    await next.promote();
+    const fork = await positionOn(next, 'pg_last_wal_replay_lsn');
+    await next.ask('INSERT INTO t VALUES (0)');
+    assert.equal(await ofNext.endOf(timeline, fork + 1_000n, never), fork);
+    const missing = async (upTo = timeline): Promise<unknown[]> => {
+      const { count, doubt } = await ofOld.commitsMissingOn(next.upstream, upTo, never);
+      return [count, doubt !== ''];
+    };
+    await old.ask("SELECT pg_logical_emit_message(true, 'pgcm', 'test row')");
+    assert.deepEqual(await missing(), [0, false]);
+    for (const change of ['INSERT INTO t VALUES (0)', 'UPDATE t SET n = 1 WHERE n = 0', 'DELETE FROM t'])
+      await old.ask(change);
+    assert.deepEqual(await missing(), [3, false]);
+    assert.deepEqual(await missing(timeline - 1), [0, false]);
+
+    await old.ask('CHECKPOINT');
+    await old.end('SIGQUIT');
+    spoil(old.options.dataDirectory, sector);
+    assert.deepEqual(await missing(), [0, true]);
+  });
+
+  it('ends at a bad sector, as the replay does', async () => {
+    const { old, next } = await members.startPair();
+    const wal = ownWal(old.options);
+    await old.ask('CHECKPOINT');
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    const flushed = await positionOn(old, 'pg_current_wal_flush_lsn');
+    for (const member of [next, old]) await member.end('SIGQUIT');
+    spoil(old.options.dataDirectory, sector);
+    const end = await wal.endOf(await wal.timeline(never), undefined, never);
+    assert.ok(end < flushed);
+    await startAsStandbyOf(next, old);
+    const reader = new LocalRoleReader(old.options.local, () => undefined);
+    const hasSameEnd = async (): Promise<boolean> => {
+      const role = await reader.read(never);
+      return role.kind === 'answered' && role.readsOwnWal !== true && role.position === end;
+    };
+    await eventually(hasSameEnd, { limit: 30_000 }).finally(() => reader.close());
+
+    await wal.provenRun.write('7 100');
+    assert.equal(await wal.provenRun.read(), '7 100');
+    const file = join(old.options.stateDirectory, 'proven-run');
+    writeFileSync(file, readFileSync(file, 'utf8').replace(/^./, 'x'));
+    assert.equal(await wal.provenRun.read(), undefined, 'the proof of another boot');
+  });
+});

@@ -190,6 +190,12 @@ export interface Server {
   compare(primary: Upstream, signal: AbortSignal): Promise<Comparison>;
 
   /**
+   * Whether the replay of this streaming standby has followed the primary to `timeline`. It is `unknown` before the fork.
+   * If the stream has filled a hole in a former primary's WAL, PostgreSQL goes on with its own WAL from beyond the fork.
+   */
+  compareReplay(primary: Upstream, timeline: number, signal: AbortSignal): Promise<Comparison>;
+
+  /**
    * Gives a standby that does not stream some of the WAL that it needs next: from the primary while the standby is busy
    * with a replay, and from the archive of pgcm's backups if the primary has removed it. After an abort, it adds no more
    * WAL, so other methods need not wait for its end.

@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
+import { compareReplay } from '../../src/adapters/postgres/data/compare.js';
 import { parsePosition } from '../../src/domain/replication/wal-position.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { eventually } from '../support/eventually.js';
 import { nextSector, spoil } from './bad-sector.js';
 import type { Member } from './server-member.js';
-import { disconnect, Members, startAsStandbyOf } from './server-members.js';
+import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
@@ -61,6 +62,23 @@ describe("what a member's files say about its WAL", () => {
     assert.deepEqual(await missing(), [0, true]);
   });
 
+  it('shows a replay that has missed the fork, because the stream has filled a hole', async () => {
+    const { old, next } = await members.startPair();
+    await old.ask('CHECKPOINT');
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    await next.catchesUpWith(old);
+    const timeline = await ownWal(old.options).timeline(never);
+    const replayOn = async (member: Member, primary: Member, wanted: number): Promise<string> =>
+      (await compareReplay(member.options, primary.upstream, wanted, never)).kind;
+    assert.equal(await replayOn(next, old, timeline), 'fits');
+    assert.equal(await replayOn(next, old, timeline + 1), 'unknown');
+    await diverge(old, next);
+    spoil(old.options.dataDirectory, sector);
+    await startAsStandbyOf(next, old);
+    await eventually(async () => (await replayOn(old, next, timeline + 1)) === 'differs', { limit: 30_000 });
+  });
+
   it('ends at a bad sector, as the replay does', async () => {
     const { old, next } = await members.startPair();
     const wal = ownWal(old.options);
@@ -80,6 +98,7 @@ describe("what a member's files say about its WAL", () => {
     };
     await eventually(hasSameEnd, { limit: 30_000 }).finally(() => reader.close());
 
+    mkdirSync(old.options.stateDirectory, { recursive: true });
     await wal.provenRun.write('7 100');
     assert.equal(await wal.provenRun.read(), '7 100');
     const file = join(old.options.stateDirectory, 'proven-run');

@@ -133,6 +133,7 @@ describe('the loop that runs PostgreSQL', () => {
       look: () => Promise.reject(new Error('not used')),
       create: () => Promise.reject(new Error('not used')),
       run: undefined,
+      compareReplay: () => Promise.resolve({ kind: 'fits' }),
       fetchWal: () => Promise.resolve('none' as const),
       replacing: (work) => work(),
       prepare: () => Promise.reject(new Error('not used')),

@@ -54,6 +54,7 @@ class Host {
   presentFor = Infinity;
   silence = 500;
   comparison: Comparison = { kind: 'fits' };
+  replay: Comparison = { kind: 'fits' };
   recovery: Recovery = 'replays';
   wal = 0x100n;
   /** The files say that the run `first` has all its WAL. */
@@ -98,6 +99,7 @@ class Host {
         },
         look: () => Promise.resolve(this.state),
         compare: () => Promise.resolve(this.comparison),
+        compareReplay: () => Promise.resolve(this.replay),
         recovery: () => Promise.resolve(this.recovery),
         hasWal: (position) => Promise.resolve(position <= this.wal),
       },
@@ -640,6 +642,21 @@ describe('a member whose disk may have lost WAL', () => {
       [host.state, host.run, host.role] = [running, 'second', at(position)];
       assert.equal(await after(host), expected);
     });
+
+  it('is repaired although it streams, once its replay has missed the fork', async () => {
+    const host = await restarted('pg02');
+    host.reports({});
+    host.observer.stream.follows = host.shared.upstream('pg01');
+    [host.role, host.replay] = [standby, { kind: 'unknown', why: 'before the fork' }];
+    assert.equal(await after(host, 2_000), 'standby');
+    host.replay = { kind: 'differs', why: 'beyond the fork' };
+    assert.equal(await after(host).then(() => after(host)), 'differs');
+    assert.equal(host.observer.stream.difference, 'beyond the fork');
+    [host.state, host.replay] = [stopped, { kind: 'fits' }];
+    await host.look();
+    host.state = running;
+    assert.deepEqual([await host.decides(), await after(host)], ['standby', 'standby']);
+  });
 
   it('keeps its commits until they are given up, or it is the primary', async () => {
     const host = await new Host('pg02').begin();

@@ -8,6 +8,8 @@ import type { Comparison } from '../../src/domain/server.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
+const compareReplay = (): Promise<Comparison> => Promise.resolve({ kind: 'fits' });
+
 useVirtualTime();
 
 const upstream = { name: 'pg01', address: parseAddress('10.0.0.1'), port: 5432 };
@@ -21,7 +23,7 @@ it('a repaired standby is not repaired again just because it is slow to start st
   let comparison: Comparison = { kind: 'differs', why: 'it has diverged' };
   const check = new StreamCheck({
     shared: { upstream: () => upstream },
-    server: { compare: () => Promise.resolve(comparison) },
+    server: { compareReplay, compare: () => Promise.resolve(comparison) },
     onCompared: () => undefined,
   });
   check.follows = upstream;
@@ -38,7 +40,7 @@ it('a repaired standby is not repaired again just because it is slow to start st
 it('a standby that keeps streaming an older timeline is compared with the primary', async () => {
   const check = new StreamCheck({
     shared: { upstream: () => upstream },
-    server: { compare: () => Promise.resolve({ kind: 'differs', why: 'it has diverged' }) },
+    server: { compareReplay, compare: () => Promise.resolve({ kind: 'differs', why: 'it has diverged' }) },
     onCompared: () => undefined,
   });
   check.follows = upstream;
@@ -56,6 +58,7 @@ describe('the verdict that leads to a rewind or a new copy', () => {
     const check = new StreamCheck({
       shared: { upstream: (name) => (name === 'pg01' ? upstream : undefined) },
       server: {
+        compareReplay,
         compare: () => (result instanceof Error ? Promise.reject(result) : Promise.resolve({ ...result })),
       },
       onCompared: () => undefined,

@@ -23,7 +23,7 @@ import { SpareConnection, withConnection, type Session } from './client/connecti
 import { KeptConnection } from './client/kept-connection.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { ArchiveKeeper } from './archive/archive-keeper.js';
-import { compare } from './data/compare.js';
+import { compare, compareReplay } from './data/compare.js';
 import { copy } from './data/copy.js';
 import { fetchingWal, fetchWal } from './data/fetch-wal.js';
 import { create, prepareRunning } from './data/create.js';
@@ -188,6 +188,10 @@ export class PostgresServer implements Server {
 
   async compare(primary: Upstream, signal: AbortSignal): Promise<Comparison> {
     return compare(this.#options, primary, signal, (await this.recovery()) === 'waits');
+  }
+
+  compareReplay(primary: Upstream, timeline: number, signal: AbortSignal): Promise<Comparison> {
+    return compareReplay(this.#options, primary, timeline, signal);
   }
 
   async fetchWal(primary: Upstream, signal: AbortSignal): Promise<WalFetch> {

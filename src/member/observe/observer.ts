@@ -28,7 +28,7 @@ import { Latest } from '../../util/tasks/latest.js';
 export interface ObserverOptions {
   readonly member: string;
   readonly shared: SharedState;
-  readonly server: Pick<Server, 'look' | 'compare' | 'recovery' | 'hasWal' | 'run'>;
+  readonly server: Pick<Server, 'look' | 'compare' | 'compareReplay' | 'recovery' | 'hasWal' | 'run'>;
   readonly wal: OwnWal;
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;

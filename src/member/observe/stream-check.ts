@@ -10,7 +10,7 @@ import type { SharedState } from '../shared.js';
 
 export interface StreamCheckOptions {
   readonly shared: Pick<SharedState, 'upstream'>;
-  readonly server: Pick<Server, 'compare'>;
+  readonly server: Pick<Server, 'compare' | 'compareReplay'>;
   /** Called after this member has compared its data with the data of the primary. */
   readonly onCompared: () => void;
 }
@@ -36,6 +36,8 @@ export class StreamCheck {
   /** When pgcm first saw that this standby was not streaming although the primary was up. */
   #silentSince: Milliseconds | undefined;
   #isComparing = false;
+  /** See `Server.compareReplay`. A final result ends the checks for this timeline. */
+  #replay: { readonly timeline: number; dueAt: Milliseconds; result?: Comparison } | undefined;
   readonly archive = new ArchiveWait();
   #comparison:
     | { readonly at: Milliseconds; readonly timeline: number; readonly result: Comparison }
@@ -75,6 +77,7 @@ export class StreamCheck {
    */
   forget(): void {
     this.archive.forget();
+    this.#replay = undefined;
     this.#silentSince = undefined;
   }
 
@@ -92,8 +95,10 @@ export class StreamCheck {
     // A standby that has diverged streams the end of its old timeline again and again.
     if ((streams && (received ?? record.timeline) >= record.timeline) || recovery === 'replays') {
       this.#silentSince = undefined;
-      this.#comparison = undefined;
-      return 'fits';
+      const result = streams ? this.#replayOn(upstream, record.timeline, signal) : undefined;
+      this.#comparison =
+        result?.kind === 'differs' ? { at: monotonic(), timeline: record.timeline, result } : undefined;
+      return this.#comparison === undefined ? 'fits' : 'differs';
     }
     const now = monotonic();
     this.#silentSince ??= now;
@@ -106,6 +111,20 @@ export class StreamCheck {
       this.#compare(upstream, record.timeline, signal);
     }
     return known?.result.kind === 'differs' ? 'differs' : 'fits';
+  }
+
+  #replayOn(upstream: Upstream, timeline: number, signal: AbortSignal): Comparison | undefined {
+    if (this.#replay?.timeline !== timeline) this.#replay = { timeline, dueAt: 0 };
+    const [{ server, onCompared }, replay] = [this.#options, this.#replay];
+    if (monotonic() < replay.dueAt) return replay.result;
+    replay.dueAt = Infinity;
+    const again = (): void => void (replay.dueAt = monotonic() + COMPARE_EVERY);
+    server.compareReplay(upstream, timeline, signal).then((result) => {
+      replay.result = result;
+      if (result.kind === 'unknown') again();
+      if (result.kind === 'differs') onCompared();
+    }, again);
+    return undefined;
   }
 
   /** Compares in the background, so that a slow comparison does not delay the detection of a lost primary. */

@@ -238,7 +238,8 @@ export class FakeServer implements Server, OldPrimary {
     );
   }
 
-  // The fake has no roles, slots, logs or settings that could be wrong.
+  // The fake has no holes in its WAL, and no roles, slots, logs or settings that could be wrong.
+  readonly compareReplay = (): Promise<Comparison> => Promise.resolve({ kind: 'fits' });
   readonly prepare = (): Promise<void> => Promise.resolve();
   readonly keepSlots = (): Promise<void> => Promise.resolve();
   readonly keepReady = (): void => undefined;

@@ -76,6 +76,21 @@ export async function compare(
   }
 }
 
+/** See `Server.compareReplay`. */
+export async function compareReplay(
+  options: ServerOptions,
+  primary: Upstream,
+  timeline: number,
+  signal: AbortSignal,
+): Promise<Comparison> {
+  const end = await endOfStandby(options, signal);
+  if (end.timeline >= timeline) return { kind: 'fits' };
+  const why = whyNotInHistory(end, await readPrimaryWal(options, primary, signal), primary.name);
+  return why === undefined
+    ? { kind: 'unknown', why: 'the replay is before the fork' }
+    : { kind: 'differs', why };
+}
+
 /**
  * Checks whether the local data, which ends at `end`, has diverged from a primary. The local PostgreSQL may be running
  * or stopped.

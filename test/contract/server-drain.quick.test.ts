@@ -41,6 +41,9 @@ describe('the old primary of a switchover, whose clients commit asynchronously',
         void drain().then(() => (isDrained = true));
         await eventually(async () => isDrained || (await old.ask(waits)) === true);
         assert.equal(isDrained, false);
+        // A frozen standby cannot show whether the commit waits for its flush, or only for its write.
+        const sql = await old.ask(`SELECT query FROM pg_stat_activity WHERE wait_event = 'SyncRep'`);
+        assert.doesNotMatch(String(sql), /remote_write/);
       } finally {
         process.kill(receiver, 'SIGCONT');
       }

@@ -138,9 +138,10 @@ export function jobsIn(
 }
 
 function passing(operation: Operation, reports: readonly MemberReport[]): readonly Trait[] {
+  if (stuckOn(operation) === undefined) return [];
   const replacesData =
     holdsClients(operation) || operation.orders.some(({ kind }) => kind === 'halt' || kind === 'swap');
-  if (stuckOn(operation) === undefined || replacesData) return [];
+  if (replacesData) return [];
   // A member with an earlier build would follow only one of two operations.
   const isOneBuild = new Set(reports.map(({ build }) => build)).size === 1;
   return isOneBuild && !operation.isCancelled ? ['backup', 'setting'] : ['backup'];

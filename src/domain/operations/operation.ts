@@ -247,7 +247,7 @@ export function endingOf({ ending, failure }: Progress): Progress['ending'] {
 
 /** The members that a stuck operation waits for. Undefined unless it is stuck. */
 export const stuckOn = ({ stuck, steps }: Operation): readonly string[] | undefined =>
-  stuck?.step === steps.length ? stuck.members : undefined;
+  stuck !== undefined && stuck.step === steps.length ? stuck.members : undefined;
 
 /** Only such an operation can pass one that is stuck. */
 export const changesSettings = ({ kind }: Request): boolean => kind === 'configure';

@@ -2,7 +2,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
 import { topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
-import { badPageFindings } from './bad-pages.js';
+import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
 import { differenceFindings } from './differences.js';
 import {
@@ -161,6 +161,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),
+    ...badBackupFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),
     ...notifyFindings(valueOf(facts.coordination)?.notify),

@@ -1,3 +1,4 @@
+import { newsOf } from '../../domain/backup/backup-schedule.js';
 import { finding, type Finding } from '../../domain/checks/finding.js';
 import type { NodeFacts } from '../node-facts.js';
 import { checkupOf, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
@@ -18,6 +19,17 @@ export function badPageFindings(facts: Facts): readonly Finding[] {
       `${cure(node, facts)}. See "A bad page" in docs/troubleshooting.md`,
     );
   });
+}
+
+/** pgBackRest reads the files itself, so PostgreSQL does not count what it finds. */
+export function badBackupFindings(facts: Facts): readonly Finding[] {
+  const known = valueOf(facts.coordination) ?? { reports: [] };
+  const newest = newsOf(known).state?.backups.at(-1);
+  if (known.spec?.backup?.isOn !== true || newest?.hasBadPages !== true) return [];
+  const text = `the backup ${newest.label} has copied a bad page from the primary of that time`;
+  const wayOut =
+    'get the good copy from a standby or an earlier backup: see "A bad page" in docs/troubleshooting.md. Then run: pgcm backup now --full';
+  return [finding('bad-page', '', text, wayOut)];
 }
 
 const seemsGood = (node: NodeFacts): boolean => checkupOf(node)?.server?.checksumFailures.length === 0;

@@ -52,6 +52,8 @@ export interface Backup {
   /** The size of the database, and what this backup adds to the repository. */
   readonly size: number;
   readonly storedSize: number;
+  /** Set if pgBackRest has copied a page with a wrong checksum. */
+  readonly hasBadPages?: boolean | undefined;
 }
 
 /** How a backup or a verification has ended. */

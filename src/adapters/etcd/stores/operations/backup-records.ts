@@ -146,14 +146,18 @@ export const backupState = new StoredRecord<BackupState>(
     object({
       repository: id('The id of the repository.'),
       backups: list(
-        object({
-          label: text(64, "pgBackRest's label."),
-          is_full: flag('False for a differential backup.'),
-          started_at: date('When it began.'),
-          ended_at: date('When it ended.'),
-          size_bytes: count('The size of the database.'),
-          stored_size_bytes: count('What this backup adds to the repository.'),
-        }),
+        sparse(
+          object({
+            label: text(64, "pgBackRest's label."),
+            is_full: flag('False for a differential backup.'),
+            started_at: date('When it began.'),
+            ended_at: date('When it ended.'),
+            size_bytes: count('The size of the database.'),
+            stored_size_bytes: count('What this backup adds to the repository.'),
+            has_bad_pages: flag('Omitted unless it has a page with a wrong checksum.').optional(),
+          }),
+          'hasBadPages',
+        ),
         MOST_BACKUPS,
         'The oldest comes first.',
       ),

@@ -442,7 +442,7 @@ describe('the data of a diverged member', () => {
 
   it('goes with a reason in the history', async () => {
     for (const [view, reason] of [
-      [differs, /because pg01 is the confirmed primary/],
+      [differs, /because .* pg01 has every acknowledged commit/],
       [{ local: 'unfinished' }, /because pg01 is the confirmed primary/],
       [{ order: 'rebuild' }, /because an administrator/],
     ] as const) {
@@ -879,7 +879,7 @@ describe('a member with commits that the primary may have lost', () => {
     assert.deepEqual(await run({ order: 'rebuild', keepsCommits: true }), [
       'leave',
       'stop fast',
-      'copy pg01',
+      'copy pg01 in place',
       'obeyed',
     ]);
     assert.equal(wal.note, undefined);

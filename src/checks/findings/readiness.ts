@@ -40,7 +40,14 @@ export function missingCommitFindings(facts: Facts): readonly Finding[] {
 /** A member that streams again with its old data has no problem of its own. */
 export function stoppedCopyFindings(facts: Facts): readonly Finding[] {
   return (valueOf(facts.coordination)?.reports ?? []).flatMap(({ name, streams, stoppedCopy }) =>
-    stoppedCopy === undefined ? [] : (streams ? notice : finding)('copy-stopped', name, stoppedCopy),
+    stoppedCopy === undefined
+      ? []
+      : (streams ? notice : finding)(
+          'copy-stopped',
+          name,
+          stoppedCopy,
+          'see "A copy fails" in docs/disks.md',
+        ),
   );
 }
 

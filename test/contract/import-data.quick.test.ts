@@ -111,7 +111,7 @@ describe('the data of an import, between two servers without daemons', () => {
   ] as const)
     it(`refuses the switch after: ${damage}`, async () => {
       await ask(cluster, damage);
-      const result = await run('switch');
+      const result = await run('switch', 'dry-run');
       await ask(cluster, repair);
       assert.match(result, /^refused.*the table \S+ differs/);
     });

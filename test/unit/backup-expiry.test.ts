@@ -35,6 +35,7 @@ class Site {
   /** How many of the backups are from before a major upgrade. */
   former = 0;
   isDamaged = false;
+  maintenance = false;
   trusted = { primary: 'pg01', timeline: 1 } as Entitlement;
   readonly history = new Map<string, JournalEntry>();
   readonly during: { look?: () => void; expiry?: () => void } = {};
@@ -45,7 +46,13 @@ class Site {
 
   get coordination(): Coordination {
     const spec = { ...EMPTY_SPEC, ...this.spec, backup: this.policy };
-    return { spec, backups: this.news, reports: [], moves: [] } as unknown as Coordination;
+    return {
+      spec,
+      maintenance: this.maintenance,
+      backups: this.news,
+      reports: [],
+      moves: [],
+    } as unknown as Coordination;
   }
 
   get status(): BackupStanding {
@@ -104,7 +111,7 @@ class Site {
       backUp: () => Promise.reject(new Error('no backup')),
       verify: () => (this.isDamaged ? Promise.reject(new Error('a bad page')) : Promise.resolve(newest)),
       expire: async ({ scope }: ExpiryPermit, signal: AbortSignal) => {
-        await delay(1);
+        await delay(500);
         this.during.expiry?.();
         keeper.wake();
         await delay(1, undefined, { signal });
@@ -148,6 +155,7 @@ describe('the expiry', () => {
         ...policies.map((one) => ({ policy: { ...policy, ...one } })),
         { policy: { ...policy, repository: 'other' } },
         { spec: restore() },
+        { maintenance: true },
         { trusted: { primary: 'pg02', timeline: 1 } },
       ]) {
         const site = new Site('ABC');

@@ -13,10 +13,12 @@ import {
   spoolReady,
 } from '../../src/adapters/postgres/archive/left-wal.js';
 import { SpoolArchiver } from '../../src/adapters/postgres/archive/spool-archiver.js';
-import { discardAbandoned } from '../../src/adapters/postgres/archive/spool-histories.js';
+import { discardAbandoned, sortSpool } from '../../src/adapters/postgres/archive/spool-histories.js';
 import { WalSpool } from '../../src/adapters/postgres/archive/wal-spool.js';
 import { parseControlData } from '../../src/adapters/postgres/data/control-file.js';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
+import type { Session } from '../../src/adapters/postgres/client/connection.js';
+import { readyWal } from '../../src/adapters/postgres/preparation/future-segments.js';
 import { PLACEHOLDER } from '../../src/adapters/postgres/wal/histories.js';
 import { historyName, walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { WalRoom } from '../../src/adapters/postgres/wal/wal-room.js';
@@ -227,6 +229,21 @@ describe('a full disk', () => {
   });
 });
 
+it('a standby loses its surplus of future segments only while the stream is far from them', async () => {
+  const session = {
+    query: () => Promise.resolve([{ position: '1', size: Number(SIZE) }]),
+  } as unknown as Session;
+  for (const [written, left] of [
+    [0, '0123456789A'],
+    [6, '0123456789AB'],
+    [12, '0123456789ABC'],
+  ] as const) {
+    const host = new Host().wal('', [...Array(13).keys()], 'blank').wal('', [written]);
+    await readyWal(host.options.dataDirectory, session, signal);
+    assert.equal(host.segments(), left);
+  }
+});
+
 describe('WAL that waits for the archiver', () => {
   it('is in the spool before a start or a rewind, even if a power cut has taken its status', async () => {
     const start = (host: Host) =>
@@ -248,10 +265,18 @@ describe('WAL that waits for the archiver', () => {
   it('keeps waiting until the spool has it', async (test) => {
     const host = new Host().wal('ready', [1]).write(`data/pg_wal/archive_status/${nameOf(2)}.ready`);
     await host.status.mark([nameOf(1)], 'done');
+    await spoolReady(host.options, host.spool, signal, -1);
+    assert.deepEqual([await host.spool.names(), await host.status.unmarked()], [[], []]);
     test.mock.method(host.spool, 'add', () => fs.promises.access(join(root, 'gone')), { times: 1 });
     await assert.rejects(spoolReady(host.options, host.spool, signal), /They stay in pg_wal/);
     await spoolReady(host.options, host.spool, signal);
     assert.deepEqual([await host.spool.names(), await host.status.names('ready')], [[nameOf(1)], []]);
+  });
+
+  it('is not taken from a copy that was interrupted', async () => {
+    const host = new Host().wal('ready', [1], 'begun').write('exchange.json');
+    await saveLeftWal(host.options, signal);
+    assert.deepEqual(await host.spool.names(), []);
   });
 
   it('is left to the source of a rewind, unless standbys archive too', async () => {
@@ -328,6 +353,16 @@ describe('the spooled files of a promotion from timeline 3 to 5', () => {
 
   it('go when the cluster has gone on without it', async () => {
     assert.deepEqual([await removed(knowing(6, 3), 6), await removed(new Host().running(), 3)], [own, own]);
+  });
+
+  it('reach the archive only once it is confirmed, and its history file is no placeholder', async () => {
+    const host = knowing(6, 3, 5);
+    await removed(host, undefined);
+    assert.deepEqual((await sortSpool(host.options, host.spool, undefined)).wanted, others.toSorted());
+    for (const confirmed of [5, 6]) {
+      const { wanted, placeholders } = await sortSpool(host.options, host.spool, confirmed);
+      assert.deepEqual([wanted, placeholders], [[...own, ...others].sort(), [3, 4, 7].map(historyName)]);
+    }
   });
 
   it('stay while it is or may become a part of the history', async () => {

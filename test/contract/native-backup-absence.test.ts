@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import {
   closeSync,
+  existsSync,
   fstatSync,
   mkdirSync,
   openSync,
@@ -108,5 +109,16 @@ describe('a member that was away, in a cluster with backups', () => {
       assert.equal(await away.ask('SELECT n FROM outside'), 7);
       closeSync(old);
     }
+
+    // A delta restore keeps them even if it is killed in its replay.
+    const [old, copies] = [openSync(file, 'r'), copiesOf(away)];
+    const rebuilding = primary.pgcm('rebuild', away.name, '--use-backup', '--force', '--discard-data');
+    await eventually(() => existsSync(`${away.data}.pgcm-new/postmaster.pid`), { every: 5, limit: 90_000 });
+    await away.crash();
+    away.start();
+    assert.equal((await rebuilding).status, 0, away.lastLines());
+    assert.deepEqual([statSync(file).ino, copiesOf(away)], [fstatSync(old).ino, copies]);
+    assert.equal(await away.ask('SELECT n FROM outside'), 7);
+    closeSync(old);
   });
 });

@@ -265,6 +265,10 @@ describe('copying the data of the primary', () => {
     } finally {
       writeFileSync(theirs, good);
     }
+    chmodSync(theirs, 0);
+    await assert
+      .rejects(discarding(), /could not open file.*Permission denied/)
+      .finally(() => chmodSync(theirs, 0o600));
     assert.deepEqual(readFileSync(own), good);
     await discarding();
     assert.equal(reasons.length, 1);

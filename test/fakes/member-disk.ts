@@ -45,7 +45,7 @@ export class MemberDisk {
       'psql',
       `case "$*" in *BASE_BACKUP*) exec ${this.at('bin/read')} ;; esac; cat ${this.at('answer')}`,
     );
-    this.program('read', '');
+    this.program('read', 'echo "WARNING:  01000: skipping special file" >&2');
     this.program('pg_basebackup', 'mkdir "$2/base"; touch "$2/base/new" "$2/PG_VERSION"');
   }
 

@@ -68,7 +68,7 @@ it('data is overwritten only on evidence', async () => {
   assert.equal(await fill(5n), false);
   await fails();
   await fails('unusable');
-  disk.program('read', 'echo "ERROR:  checksum verification failure" >&2; exit 1');
+  disk.program('read', 'echo "FEHLER:  XX001: Fehler" >&2');
   await fails('discard');
   assert.ok(disk.hasTables);
   await markUnfinished(disk.options, 'rewind');

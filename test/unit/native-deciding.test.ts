@@ -125,7 +125,7 @@ function member(options: object = {}) {
   };
   const data = {
     fill: (...[, , , , old]: unknown[]) =>
-      step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => true),
+      step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => old !== 9n),
     hasDelta: () => Promise.resolve(world.hasDelta),
     keepIfOlder: () => step('keep old data').then(() => world.hasOldData),
   };
@@ -297,6 +297,8 @@ describe('the actions of a member', () => {
       assert.ok((await run(view)).includes('copy pg01'));
     observer.stream.lacksWalAfter = 7n;
     assert.equal((await run({ stream: 'differs' })).at(-1), 'delta 7');
+    observer.stream.lacksWalAfter = 9n;
+    assert.deepEqual((await run({ stream: 'differs' })).slice(-2), ['delta 9', 'copy pg01']);
     world.failures['restore'] = new Error('a file is missing');
     assert.deepEqual((await run({ local: 'empty' })).slice(2), ['restore', 'copy pg01']);
   });
@@ -379,6 +381,15 @@ describe('a copy that fails', () => {
       assert.equal((await run({ stream: 'differs' })).at(-1), 'rewind pg01');
     });
 
+  it('twice, with a success in between, does not stop', async () => {
+    const { run, world, count } = member();
+    for (const fails of [true, false, true]) {
+      world.failures = fails ? { 'copy pg01': badPage } : {};
+      await run({ order: 'rebuild' });
+    }
+    assert.equal(count('refuse'), 0);
+  });
+
   it('for lack of room beside intact data is not repeated at once', async () => {
     const { run, world, observer, reports } = member();
     [observer.hasOwnChanges, observer.stream.needsCopy] = [true, true];
@@ -386,12 +397,15 @@ describe('a copy that fails', () => {
     assert.equal(copies(await run({ local: 'unfinished' }, 20_000)), 1);
     assert.deepEqual(await run({ stream: 'differs' }), []);
     assert.match(reports.at(-1)?.doing ?? '', /pgcm rebuild pg02 --discard-data$/);
+    await setTimeout(41_000);
+    assert.equal(copies(await run({ local: 'unfinished' })), 1);
   });
 
   it('as a delta restore goes on, and gives way to a copy only after a minute', async () => {
     const { run, world, etcd } = member();
     etcd(withBackups);
     [world.hasDelta, world.failures['delta unusable']] = [true, new Error('no repository')];
+    await setTimeout(20_000);
     for (const expected of [0, 0, 1]) {
       assert.equal(copies(await run({ local: 'unfinished' })), expected);
       await setTimeout(31_000);

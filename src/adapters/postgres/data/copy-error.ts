@@ -15,11 +15,14 @@ const PASSING = new RegExp(
 );
 
 /** Explains why a base backup has failed. */
-export function copyError({ name, address }: Upstream, result: ExecResult): PgcmError {
+export function copyError(
+  { name, address }: Upstream,
+  result: ExecResult,
+  reason: string = reasonIn(result),
+): PgcmError {
   const failed = `copying the data of ${name} (${address}) failed`;
   // Only a warning names the file.
   const [page] = /checksum verification failed in file "[^"\n]{1,200}", block \d+/.exec(result.stderr) ?? [];
-  const reason = reasonIn(result);
   // The name of a file can have any word in it.
   if (PASSING.test(reason.replace(/"[^"]*"/g, '')))
     return new PgcmError('unavailable', `${failed}: ${reason}`);

@@ -39,6 +39,9 @@ const ROOM_FOR_WAL = 1024 ** 3;
 /** Standbys use their member name as application_name. That never contains a space, so a copy is not mistaken for one. */
 const LOGIN = { application_name: 'pgcm copy' };
 
+/** In any language: a message whose SQLSTATE is that of neither a notice nor a warning. */
+const SERVER_ERROR = /^.{1,30}: {2}(?!0[01])[\dA-Z]{5}: .{0,400}/m;
+
 /** For adding up the files of all tablespaces. */
 const SIZE_LIMIT: Milliseconds = 5 * 60_000;
 
@@ -121,12 +124,17 @@ export async function permitToDiscard(
   // pg_basebackup would wait for the WAL archive, or need room for the WAL. PostgreSQL 14 has to send the data.
   const how = hasTargets ? `(TARGET 'blackhole', CHECKPOINT 'fast', WAIT false)` : 'FAST NOWAIT';
   const source = conninfoTo(forTransfer(options), from, { ...LOGIN, replication: 'true' });
-  const args = ['-Xw', '-o', '/dev/null', '-d', source, '-c', `BASE_BACKUP ${how}`];
+  // psql takes even a complete BASE_BACKUP for a failure. Its status is that of the second command, which shows that
+  // the connection has lasted.
+  const commands = ['-c', `BASE_BACKUP ${how}`, '-c', 'IDENTIFY_SYSTEM'];
+  const args = ['-Xw', '-v', 'VERBOSITY=verbose', '-o', '/dev/null', '-d', source, ...commands];
   // As for the checkpoint before a copy, only the loss of the connection ends this wait.
   const timeout = { advancing: {}, gaugeFrom: (): Gauge => monotonic };
   const result = await runOnData(options, 'psql', args, { signal, timeout });
-  const discarded = mayDropEarly(permit, { kind: 'discarded', isPrimaryRead: result.status === 0 });
-  if (discarded === undefined) throw copyError(from, result);
+  const [error] = SERVER_ERROR.exec(result.stderr) ?? [];
+  const isPrimaryRead = result.status === 0 && error === undefined;
+  const discarded = mayDropEarly(permit, { kind: 'discarded', isPrimaryRead });
+  if (discarded === undefined) throw copyError(from, result, error);
   return discarded;
 }
 

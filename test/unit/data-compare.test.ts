@@ -144,3 +144,25 @@ it('the files of a silent standby can prove a difference, but no fit', async () 
   disk.program('psql', 'exit 2');
   assert.equal(await kind(), 'unknown');
 });
+
+it('the last WAL is found near the beginning and at the end of a later segment', async () => {
+  const [segmentSize, other] = [0x2000, Buffer.alloc(8192, 2)];
+  disk.put(`data/pg_wal/${segment(3, 3)}`, same);
+  for (const length of [0x100, segmentSize])
+    for (const theirs of [same, other]) {
+      primary(theirs.subarray(0, length), same);
+      assert.equal(
+        await verdict({ segmentSize, position: BigInt(3 * segmentSize + length) }),
+        theirs === same ? 'fits' : 'differs',
+      );
+    }
+});
+
+it('only an incomplete copy needs the WAL from the start of its replay', async () => {
+  const early = { segmentSize: 0x2000, redo: 0x4100n };
+  primary(same, undefined);
+  assert.equal(await verdict({ ...early, isIncomplete: true }), `differs needsCopy ${0x4000}`);
+  for (const name of [segment(3, 3), `archive_status/${segment(3, 3)}.done`]) disk.put(`data/pg_wal/${name}`);
+  assert.equal(await verdict({ ...early, replay: 'busy' }), `differs needsCopy ${0x8000}`);
+  assert.equal(await verdict({ ...early, replay: 'idle', position: 0x8000n }), `differs needsCopy ${0x8000}`);
+});

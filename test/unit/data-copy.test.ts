@@ -101,3 +101,20 @@ it('neither a copy nor a new cluster replaces the data of another cluster', asyn
   await assert.rejects(create(disk.options, never), /is not empty/);
   assert.ok(disk.hasTables);
 });
+
+it('the configuration is saved from intact data, but not from half rewound data', async () => {
+  disk.program('pg_basebackup', 'exit 1');
+  for (const mark of ['rewind', 'refused rewind'] as const) {
+    await markUnfinished(disk.options, mark);
+    await assert.rejects(run());
+    assert.equal(disk.has('state/configuration/postgresql.conf'), mark !== 'rewind');
+  }
+});
+
+it('WAL that the archive lacks outlives the old data', async () => {
+  const segment = '000000010000000000000001';
+  disk.program('postgres', 'echo on');
+  for (const name of [segment, `archive_status/${segment}.ready`]) disk.put(`data/pg_wal/${name}`, 'WAL');
+  await run();
+  assert.ok(readdirSync(disk.at('state/wal-spool'), { recursive: true }).join().includes(segment));
+});

@@ -14,6 +14,7 @@ import {
 } from '../../src/adapters/postgres/disk/places.js';
 import { MemberDisk } from '../fakes/member-disk.js';
 import { mayReplace } from '../support/permits.js';
+import { DATA_DIRECTORY_VARIABLE, findProcesses } from '../../src/adapters/postgres/process/processes.js';
 
 export const needsRealTime = 'scripts stand in for the programs of PostgreSQL';
 
@@ -113,4 +114,17 @@ it('WAL moves to its own disk with its content', async () => {
   disk.put('side/pg_wal/segment');
   await moveWalOut(disk.at('side'), await place('side', 'pg_wal'), never);
   assert.ok(disk.has('side/pg_wal/segment') && disk.has('fast/pgcm-1/segment'));
+});
+
+it('a program that an earlier pgcm has left at work on the data is ended first', async (test) => {
+  disk.program('pg_rewind', 'echo; read line');
+  const left = spawn(disk.at('bin/pg_rewind'), { env: { [DATA_DIRECTORY_VARIABLE]: disk.at('data') } });
+  test.after(() => left.kill());
+  await once(left.stdout, 'data');
+  await replaceData(
+    disk.options,
+    mayReplace,
+    async () => assert.deepEqual(await findProcesses(disk.at('data')), []),
+    never,
+  );
 });

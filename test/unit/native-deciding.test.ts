@@ -375,8 +375,12 @@ describe('a copy that fails', () => {
       assert.equal(await thrice(), 2);
       const { refuse } = orders;
       Object.assign(orders, { open: { id: 'a', kind: 'rebuild' } });
-      orders.refuse = () => (Object.assign(orders, { open: undefined }), refuse());
-      assert.deepEqual([await thrice(), count('refuse')], [2, 1]);
+      orders.refuse = () => {
+        Object.assign(orders, { open: undefined });
+        refuse();
+      };
+      assert.deepEqual([copies(await run(view)), count('refuse')], [1, 0]);
+      assert.deepEqual([await thrice(), count('refuse')], [1, 1]);
       observer.stream.needsCopy = false;
       assert.equal((await run({ stream: 'differs' })).at(-1), 'rewind pg01');
     });
@@ -447,7 +451,7 @@ describe('the data of a diverged member', () => {
   it('stays if the member was entitled again before PostgreSQL had stopped', async () => {
     for (const view of [differs, { order: 'rebuild' }] as const) {
       const { run, server, etcd } = member();
-      server.stop = () => Promise.resolve(etcd({}, { counter: 99 }));
+      server.stop = () => Promise.resolve().then(() => etcd({}, { counter: 99 }));
       assert.deepEqual(await run(view, 20), ['leave']);
     }
   });

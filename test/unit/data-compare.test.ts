@@ -161,8 +161,8 @@ it('the last WAL is found near the beginning and at the end of a later segment',
 it('only an incomplete copy needs the WAL from the start of its replay', async () => {
   const early = { segmentSize: 0x2000, redo: 0x4100n };
   primary(same, undefined);
-  assert.equal(await verdict({ ...early, isIncomplete: true }), `differs needsCopy ${0x4000}`);
+  assert.equal(await verdict({ ...early, isIncomplete: true }), 'differs needsCopy 16384');
   for (const name of [segment(3, 3), `archive_status/${segment(3, 3)}.done`]) disk.put(`data/pg_wal/${name}`);
-  assert.equal(await verdict({ ...early, replay: 'busy' }), `differs needsCopy ${0x8000}`);
-  assert.equal(await verdict({ ...early, replay: 'idle', position: 0x8000n }), `differs needsCopy ${0x8000}`);
+  assert.equal(await verdict({ ...early, replay: 'busy' }), 'differs needsCopy 32768');
+  assert.equal(await verdict({ ...early, replay: 'idle', position: 0x8000n }), 'differs needsCopy 32768');
 });

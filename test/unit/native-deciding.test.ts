@@ -126,7 +126,7 @@ function member(options: object = {}) {
   };
   const data = {
     fill: (...[, , , , old]: unknown[]) =>
-      step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => true),
+      step(old === 'keep' ? 'restore' : `delta ${String(old)}`).then(() => old !== 9n),
     hasDelta: () => Promise.resolve(world.hasDelta),
     keepIfOlder: () => step('keep old data').then(() => world.hasOldData),
   };
@@ -299,6 +299,8 @@ describe('the actions of a member', () => {
       assert.ok((await run(view)).includes('copy pg01'));
     observer.stream.lacksWalAfter = 7n;
     assert.equal((await run({ stream: 'differs' })).at(-1), 'delta 7');
+    observer.stream.lacksWalAfter = 9n;
+    assert.deepEqual((await run({ stream: 'differs' })).slice(-2), ['delta 9', 'copy pg01']);
     world.failures['restore'] = new Error('a file is missing');
     assert.deepEqual((await run({ local: 'empty' })).slice(2), ['restore', 'copy pg01']);
   });
@@ -375,11 +377,24 @@ describe('a copy that fails', () => {
       assert.equal(await thrice(), 2);
       const { refuse } = orders;
       Object.assign(orders, { open: { id: 'a', kind: 'rebuild' } });
-      orders.refuse = () => (Object.assign(orders, { open: undefined }), refuse());
-      assert.deepEqual([await thrice(), count('refuse')], [2, 1]);
+      orders.refuse = () => {
+        Object.assign(orders, { open: undefined });
+        refuse();
+      };
+      assert.deepEqual([copies(await run(view)), count('refuse')], [1, 0]);
+      assert.deepEqual([await thrice(), count('refuse')], [1, 1]);
       observer.stream.needsCopy = false;
       assert.equal((await run({ stream: 'differs' })).at(-1), 'rewind pg01');
     });
+
+  it('twice, with a success in between, does not stop', async () => {
+    const { run, world, count } = member();
+    for (const fails of [true, false, true]) {
+      world.failures = fails ? { 'copy pg01': badPage } : {};
+      await run({ order: 'rebuild' });
+    }
+    assert.equal(count('refuse'), 0);
+  });
 
   it('for lack of room beside intact data is not repeated at once', async () => {
     const { run, world, observer, reports } = member();
@@ -388,12 +403,15 @@ describe('a copy that fails', () => {
     assert.equal(copies(await run({ local: 'unfinished' }, 20_000)), 1);
     assert.deepEqual(await run({ stream: 'differs' }), []);
     assert.match(reports.at(-1)?.doing ?? '', /pgcm rebuild pg02 --discard-data$/);
+    await setTimeout(41_000);
+    assert.equal(copies(await run({ local: 'unfinished' })), 1);
   });
 
   it('as a delta restore goes on, and gives way to a copy only after a minute', async () => {
     const { run, world, etcd } = member();
     etcd(withBackups);
     [world.hasDelta, world.failures['delta unusable']] = [true, new Error('no repository')];
+    await setTimeout(20_000);
     for (const expected of [0, 0, 1]) {
       assert.equal(copies(await run({ local: 'unfinished' })), expected);
       await setTimeout(31_000);
@@ -435,7 +453,7 @@ describe('the data of a diverged member', () => {
   it('stays if the member was entitled again before PostgreSQL had stopped', async () => {
     for (const view of [differs, { order: 'rebuild' }] as const) {
       const { run, server, etcd } = member();
-      server.stop = () => Promise.resolve(etcd({}, { counter: 99 }));
+      server.stop = () => Promise.resolve().then(() => etcd({}, { counter: 99 }));
       assert.deepEqual(await run(view, 20), ['leave']);
     }
   });

@@ -35,6 +35,7 @@ class Site {
   /** How many of the backups are from before a major upgrade. */
   former = 0;
   isDamaged = false;
+  withBadPages = '';
   maintenance = false;
   trusted = { primary: 'pg01', timeline: 1 } as Entitlement;
   readonly history = new Map<string, JournalEntry>();
@@ -95,6 +96,7 @@ class Site {
     const all = (): Backup[] =>
       this.labels.split('').map((label): Backup => ({
         ...{ label, isFull: label < 'a', startedAt: now(), endedAt: now(), size: 1, storedSize: 1 },
+        hasBadPages: this.withBadPages.includes(label),
       }));
     const newest = this.labels.at(-1);
     const look = (): Coverage => {
@@ -140,6 +142,11 @@ describe('the expiry', () => {
     const site = new Site('ABbCD');
     site.coverage = { newest: 'b' };
     assert.equal(await site.run(), 'BbCD');
+  });
+
+  it('keeps the last full backup without a bad page', async () => {
+    const site = Object.assign(new Site('ABCcD'), { withBadPages: 'CD' });
+    assert.deepEqual([await site.run(), await site.run('E')], ['BCcD', 'E']);
   });
 
   it('deletes nothing until it has read the archive, and found a usable backup', async () => {

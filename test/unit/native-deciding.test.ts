@@ -461,7 +461,7 @@ describe('the data of a diverged member', () => {
   it('goes with a reason in the history', async () => {
     for (const [view, reason] of [
       [differs, /because .* pg01 has every acknowledged commit/],
-      [{ local: 'unfinished' }, /because pg01 is the confirmed primary/],
+      [{ local: 'unfinished' }, /because it was not usable/],
       [{ order: 'rebuild' }, /because an administrator/],
     ] as const) {
       const { run, notes } = member();

@@ -41,6 +41,7 @@ export const subjects: readonly Subject[] = [
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),
+    src('domain/permits/member-data domain/permits/old-data operations/recovery/own-wal'),
     postgres('server data/ disk/ process/ promotion/ replication/ settings/ slots/ wal/'),
   ),
   subject(
@@ -119,6 +120,9 @@ export const subjects: readonly Subject[] = [
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(
+      'domain/permits/expiry domain/permits/trim-wal domain/permits/unarchived-wal domain/permits/kept-data',
+    ),
+    src(
       'cli/backup/ domain/backup/ adapters/pgbackrest/ member/act/archive-wait member/duties/archive-standing',
     ),
     below('src/operations', 'backup/ restore/ kinds/backup-setup kinds/restore'),
@@ -136,7 +140,7 @@ export const subjects: readonly Subject[] = [
     'import',
     ['(native-)?import(-.*)?'],
     src(
-      'operations/import/ operations/kinds/import operations/switchover/upgrade-pause cli/operations/import',
+      'domain/permits/import- operations/import/ operations/kinds/import operations/switchover/upgrade-pause cli/operations/import',
     ),
     src(
       'domain/operations/import adapters/etcd/stores/operations/import- adapters/pgbouncer/detour proxy/routing/detour-feed',

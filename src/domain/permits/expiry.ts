@@ -28,7 +28,9 @@ export function mayExpire(
   if (policy?.isOn !== true || expiryHold(known) !== undefined) return undefined;
   const usable = allBackups.find(({ label }) => label === newest);
   if (ranges === undefined || usable === undefined) return undefined;
-  const surplus = surplusOf(policy, allBackups, usable.label, sparedBackup(known, allBackups));
+  // A verification does not read every page, and so can pass with a bad one.
+  const clean = allBackups.findLast(({ isFull, hasBadPages }) => isFull && hasBadPages !== true);
+  const surplus = surplusOf(policy, allBackups, usable.label, clean?.label, sparedBackup(known, allBackups));
   const reason = `--keep-backups is ${policy.keep}, and the archive has the WAL of the backup ${usable.label}`;
   return grant('expire', 'given-up', reason, { surplus, kept: allBackups.slice(surplus.length) });
 }

@@ -38,7 +38,12 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
   });
   const archive: Service = {
     name: 'keeping the WAL archive',
-    run: (signal) => server.archive.run(() => archiveStanding(shared, member), signal),
+    run: (signal) =>
+      server.archive.run(
+        () => archiveStanding(shared, member),
+        signal,
+        (kind, text) => acting.chronicle?.note(kind, text),
+      ),
   };
   const chores = [observing.rehearsal, observing.sorting, etcdLeader, acting.layout];
   const slowRound = round('the slow round', superviseRounds.slow, () => undefined, chores);

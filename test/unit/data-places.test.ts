@@ -41,6 +41,7 @@ for (const owner of ['data', 'data.pgcm-kept-a', 'data.pgcm-v14-6'])
       disk.link(`${owner}/pg_tblspc/${taken}`, `fast/${taken}`);
       await drop(disk.options, disk.at('side'), []);
       assert.deepEqual([disk.has(`fast/${taken}`), disk.has(`fast/${free}`)], [true, false]);
+      assert.notEqual(basename(await place('side')), taken);
     }
   });
 

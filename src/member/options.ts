@@ -7,7 +7,7 @@ import type { Log } from '../domain/log.js';
 import type { EntitlementStore } from '../domain/replication/entitlement.js';
 import type { LastKnownStore } from '../domain/replication/last-known.js';
 import type { LocalRoles, LoginProbes } from '../domain/replication/local-role.js';
-import type { OwnWal } from '../domain/replication/own-wal.js';
+import type { MemberWal } from '../domain/replication/own-wal.js';
 import type { ReplicationControl } from '../domain/replication/replication.js';
 import type { OldPrimary, Server } from '../domain/server.js';
 import type { Registration } from '../domain/stores.js';
@@ -34,7 +34,7 @@ export interface MemberOptions {
   readonly server: Server & { readonly archive: ArchiveKeeping; readonly oldPrimary: OldPrimary };
   /** @param onEnd called when pgcm loses its connection to the local PostgreSQL because of a shutdown or crash */
   readonly local: (onEnd: () => void) => LocalRoles;
-  readonly wal: OwnWal;
+  readonly wal: MemberWal;
   readonly prepare?: Prepare;
   readonly disks: Disks;
   readonly diskProbe?: DiskProbe;

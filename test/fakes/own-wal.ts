@@ -1,8 +1,8 @@
 import type { KeptCommits } from '../../src/domain/replication/lost-wal.js';
-import type { OwnWal } from '../../src/domain/replication/own-wal.js';
+import type { MemberWal } from '../../src/domain/replication/own-wal.js';
 import type { LostCommits } from '../../src/domain/replication/recovery.js';
 import type { Upstream } from '../../src/domain/server.js';
-import { OwnCommits } from '../../src/member/observe/own-commits.js';
+import { OwnCommits } from '../../src/member/observe/wal/own-commits.js';
 
 export const commits = (count: number, doubt = ''): LostCommits => ({
   ...{ name: 'pg02', count, doubt },
@@ -12,7 +12,7 @@ export const commits = (count: number, doubt = ''): LostCommits => ({
 const answer = <T>(value: T | Error): Promise<T> =>
   value instanceof Error ? Promise.reject(value) : Promise.resolve(value);
 
-export class FakeOwnWal implements OwnWal {
+export class FakeOwnWal implements MemberWal {
   newest: number | Error = 2;
   end: bigint | Error = 0n;
   flushed: bigint | Error | undefined;

@@ -8,7 +8,7 @@ export const core = new RegExp(
     'member/(decide/.*|parts/deciding|act/(control-loop|promotion|handover|leave-record))',
     'member/replication/(?!replication-log).*',
     'domain/replication/(entitlement.*|synchronous-names)',
-    'member/observe/(wal-.*|own-commits)',
+    'member/observe/wal/.*',
     'domain/replication/lost-wal',
     // The rules that allow destroying data, and their callers.
     'domain/permits/.*',

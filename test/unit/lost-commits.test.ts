@@ -58,6 +58,11 @@ describe('the count of the commits that the cluster lacks', () => {
       assert.deepEqual([found.count, found.doubt], [expected, '']);
     });
 
+  it('takes no transaction for new only because the first records have no ID', async () => {
+    const lines: Line[] = [[310, 0, 'XLOG', 'FPI'], commit(360, 99)];
+    assert.equal((await count(lines, { first: 300n })).count, 1);
+  });
+
   it('names the first and the last time, and leaves out a later timeline', async () => {
     const lines = [commit(360, 97), commit(410, 98), commit(420, 99)];
     const { count: found, first, last } = await count(lines, { end: 420n });

@@ -856,6 +856,19 @@ describe('a member with commits that the primary may have lost', () => {
     assert.deepEqual(await run({ order: 'rebuild' }), ['leave', 'stop fast']);
   });
 
+  it('is rebuilt on order if its files are unreadable', async () => {
+    const { run, wal } = doubted();
+    wal.newest = new Error('no control file');
+    assert.ok((await run({ order: 'rebuild' })).includes('obeyed'));
+  });
+
+  it("is started and rebuilt as usual on the primary's timeline", async () => {
+    const { run, wal } = doubted();
+    wal.newest = 3;
+    assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+    assert.ok((await run({ order: 'rebuild' })).includes('obeyed'));
+  });
+
   it('is rewound if the count finds none', async () => {
     assert.deepEqual(await doubted(commits(0)).run({ stream: 'differs' }), [
       'leave',

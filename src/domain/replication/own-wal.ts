@@ -3,7 +3,7 @@ import type { KeptCommits } from './lost-wal.js';
 import type { LostCommits } from './recovery.js';
 
 /** What this member's files say about its WAL. */
-export interface OwnWal {
+export interface MemberWal {
   /** The newest timeline of the data. */
   timeline(signal: AbortSignal): Promise<number>;
 

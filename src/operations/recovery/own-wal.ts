@@ -6,7 +6,7 @@ import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import { readFlushed, readPrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
 import { describeError, hasCode } from '../../domain/errors.js';
-import type { OwnWal } from '../../domain/replication/own-wal.js';
+import type { MemberWal } from '../../domain/replication/own-wal.js';
 import type { LostCommits } from '../../domain/replication/recovery.js';
 import type { Upstream } from '../../domain/server.js';
 import { ifExists } from '../../util/files/if-exists.js';
@@ -14,7 +14,7 @@ import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
 import { OPEN_END, WalFiles } from './wal-files.js';
 
-export function ownWal(options: ServerOptions): OwnWal {
+export function ownWal(options: ServerOptions): MemberWal {
   return {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
     endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
@@ -67,7 +67,7 @@ async function commitsMissingOn(
 }
 
 /** The file need not be durable, because it is void after a boot. */
-function provenRunFile(stateDirectory: string): OwnWal['provenRun'] {
+function provenRunFile(stateDirectory: string): MemberWal['provenRun'] {
   const file = statePath(stateDirectory, 'proven-run');
   const boot = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
   return {
@@ -79,7 +79,7 @@ function provenRunFile(stateDirectory: string): OwnWal['provenRun'] {
   };
 }
 
-export function keptCommitsFile(stateDirectory: string): OwnWal['kept'] {
+export function keptCommitsFile(stateDirectory: string): MemberWal['kept'] {
   const file = statePath(stateDirectory, 'kept-commits.json');
   return {
     async read() {

@@ -1,10 +1,10 @@
-import type { OwnWal } from '../../../src/domain/replication/own-wal.js';
+import type { MemberWal } from '../../../src/domain/replication/own-wal.js';
 import type { Installation } from './postgres-server.js';
 import { askOnce, type Login } from './postgres-sessions.js';
 import { positionOf, type WalRecord } from './postgres.js';
 
 /** Every record of the fake's WAL counts as a commit. */
-export function ownWalOf(own: Installation, login: Login): OwnWal {
+export function ownWalOf(own: Installation, login: Login): MemberWal {
   const upTo = (timeline: number): readonly WalRecord[] =>
     own.data?.wal.filter((record) => record.timeline <= timeline) ?? [];
   return {

@@ -76,7 +76,7 @@ export async function readPrimaryWal(
   };
 }
 
-/** See `OwnWal.flushedOn`. Unlike `readPrimaryWal`, this needs no right to read files. */
+/** See `MemberWal.flushedOn`. Unlike `readPrimaryWal`, this needs no right to read files. */
 export async function readFlushed(
   options: ServerOptions,
   primary: Upstream,

@@ -1,17 +1,17 @@
-import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { OwnWal } from '../../domain/replication/own-wal.js';
-import { formatPosition } from '../../domain/replication/wal-position.js';
-import { formatDuration } from '../../domain/spans.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { BackgroundJob } from '../../util/tasks/background-job.js';
-import { monotonic } from '../../util/time/clock.js';
-import { awaitedRivals, HEARING_LIMIT, type Rival } from '../decide/rivals.js';
-import type { SharedState } from '../shared.js';
+import type { Entitlement } from '../../../domain/replication/entitlement.js';
+import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import { formatPosition } from '../../../domain/replication/wal-position.js';
+import { formatDuration } from '../../../domain/spans.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { BackgroundJob } from '../../../util/tasks/background-job.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { awaitedRivals, HEARING_LIMIT, type Rival } from '../../decide/rivals.js';
+import type { SharedState } from '../../shared.js';
 
 export interface WalContestOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'report' | 'failedClaims' | 'hearsEtcd'>;
-  readonly wal: Pick<OwnWal, 'endOf'>;
+  readonly wal: Pick<MemberWal, 'endOf'>;
   readonly onChange: () => void;
 }
 

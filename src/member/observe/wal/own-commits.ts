@@ -1,21 +1,21 @@
-import { describeError, hasCode } from '../../domain/errors.js';
-import type { DataEvidence } from '../../domain/permits/member-data.js';
-import type { Entitlement } from '../../domain/replication/entitlement.js';
-import { timelineInDoubt, type KeptCommits } from '../../domain/replication/lost-wal.js';
-import type { OwnWal } from '../../domain/replication/own-wal.js';
-import { isHarmless } from '../../domain/replication/recovery.js';
-import type { Upstream } from '../../domain/server.js';
+import { describeError, hasCode } from '../../../domain/errors.js';
+import type { DataEvidence } from '../../../domain/permits/member-data.js';
+import type { Entitlement } from '../../../domain/replication/entitlement.js';
+import { timelineInDoubt, type KeptCommits } from '../../../domain/replication/lost-wal.js';
+import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import { isHarmless } from '../../../domain/replication/recovery.js';
+import type { Upstream } from '../../../domain/server.js';
 
 /**
  * Finds the commits of this member that a primary has lost. It notes them on disk, because the evidence does not last:
  * PostgreSQL recycles WAL, and an administrator can replace the record.
  */
 export class OwnCommits {
-  readonly #wal: Pick<OwnWal, 'timeline' | 'commitsMissingOn' | 'kept'>;
+  readonly #wal: Pick<MemberWal, 'timeline' | 'commitsMissingOn' | 'kept'>;
   /** Only this process creates the note, so its absence needs no second look. */
   #hasNone = false;
 
-  constructor(wal: Pick<OwnWal, 'timeline' | 'commitsMissingOn' | 'kept'>) {
+  constructor(wal: Pick<MemberWal, 'timeline' | 'commitsMissingOn' | 'kept'>) {
     this.#wal = wal;
   }
 

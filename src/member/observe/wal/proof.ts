@@ -1,13 +1,13 @@
-import type { OwnWal } from '../../domain/replication/own-wal.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { BackgroundJob } from '../../util/tasks/background-job.js';
-import { monotonic } from '../../util/time/clock.js';
-import type { SharedState } from '../shared.js';
+import type { MemberWal } from '../../../domain/replication/own-wal.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { BackgroundJob } from '../../../util/tasks/background-job.js';
+import { monotonic } from '../../../util/time/clock.js';
+import type { SharedState } from '../../shared.js';
 
 export interface WalProofOptions {
   readonly member: string;
   readonly shared: Pick<SharedState, 'trusted' | 'hearsEtcd' | 'upstream'>;
-  readonly wal: Pick<OwnWal, 'flushedOn' | 'provenRun'>;
+  readonly wal: Pick<MemberWal, 'flushedOn' | 'provenRun'>;
   readonly onChange: () => void;
 }
 

@@ -62,8 +62,11 @@ describe('the advice for a bad page on the primary', () => {
     assert.deepEqual([passesCheck('pg01'), passesCheck('pg02')], [false, true]);
     await isFound();
     assert.match(await problems(), /in the database postgres.*pgcm failover --to pg0[23].*pgcm rebuild pg01/);
-    await site.pgcm(0, 'backup', 'now');
-    assert.match(await problems(), /has copied a bad page/);
+    // The second one does not read the file again.
+    for (const flags of [['--full'], []]) {
+      await site.pgcm(0, 'backup', 'now', ...flags);
+      assert.match(await problems(), /has copied a bad page/);
+    }
     for (const command of cure) await site.pgcm(0, ...command.split(' ').slice(1));
     for (const member of site.cluster.members) assert.equal(await member.ask(SUM), 500_500);
     assert.ok(passesCheck('pg01'));

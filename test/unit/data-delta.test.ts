@@ -18,8 +18,9 @@ afterEach(() => disk.remove());
 const { PATH } = process.env;
 /** For each restore: whether it was a delta, and which old tables it found. */
 let restores: boolean[][];
+let hasBadPages: boolean;
 beforeEach(() => {
-  restores = [];
+  [restores, hasBadPages] = [[], false];
   disk.program('bwrap', '');
   process.env['PATH'] = `${disk.at('bin')}:${PATH}`;
 });
@@ -31,7 +32,7 @@ const BESIDE = [false, false, false];
 const tool = {
   inventory: () => ({
     database: { system: '7' },
-    backups: [{ timeline: 1, end: 5n, size: 1 }],
+    backups: [{ timeline: 1, end: 5n, size: 1, hasBadPages }],
     archive: { last: '' },
     archives: [],
   }),
@@ -74,6 +75,12 @@ it('data is overwritten only on evidence', async () => {
   await markUnfinished(disk.options, 'rewind');
   await fails('unusable');
   assert.deepEqual(restores, [BESIDE, BESIDE, BESIDE, DELTA]);
+});
+
+it('a backup with a bad page replaces no data', async () => {
+  hasBadPages = true;
+  for (const old of [4n, 'discard', 'keep'] as const) assert.equal(await fill(old), false);
+  assert.ok(disk.hasTables);
 });
 
 it('the data of another cluster is not overwritten', async () => {

@@ -289,7 +289,7 @@ describe('WAL that waits for the archiver', () => {
 });
 
 describe('a file in the spool', () => {
-  async function stays(host: Host, name = nameOf(1), text = 'ours'): Promise<boolean> {
+  async function isKept(host: Host, name = nameOf(1), text = 'ours'): Promise<boolean> {
     host.write(`wal-spool/0/${name}`, text);
     await new SpoolArchiver(host.options)
       .archiveNext(standing(), signal)
@@ -300,7 +300,7 @@ describe('a file in the spool', () => {
   it('goes once the archive has it', async () => {
     const host = new Host();
     assert.deepEqual(
-      [await stays(host), host.read(`archive/${nameOf(1)}`), await stays(host)],
+      [await isKept(host), host.read(`archive/${nameOf(1)}`), await isKept(host)],
       [false, 'ours', false],
     );
   });
@@ -316,16 +316,16 @@ describe('a file in the spool', () => {
       new Host().write('exchange.json'),
       new Host().write(`archive/${nameOf(1)}`, 'our'),
     ];
-    for (const [at, host] of hosts.entries()) assert.ok(await stays(host), String(at));
+    for (const [at, host] of hosts.entries()) assert.ok(await isKept(host), String(at));
   });
 
   it('gives way to any file of its name if no restore needs its content', async () => {
     const [partial, history] = [`${nameOf(1)}.partial`, historyName(2)];
-    assert.ok(await stays(new Host().set({ archive_command: 'false' }), partial));
-    assert.ok(!(await stays(new Host().write(`archive/${partial}`), partial)));
+    assert.ok(await isKept(new Host().set({ archive_command: 'false' }), partial));
+    assert.ok(!(await isKept(new Host().write(`archive/${partial}`), partial)));
     const host = new Host().withBackups().write(`archive/${history}`, 'real');
     assert.deepEqual(
-      [await stays(host, history, PLACEHOLDER), host.read(`archive/${history}`)],
+      [await isKept(host, history, PLACEHOLDER), host.read(`archive/${history}`)],
       [false, 'real'],
     );
   });

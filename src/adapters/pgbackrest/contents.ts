@@ -39,12 +39,18 @@ export function contentsIn(stdout: string, errorFor: (failure: string) => Error)
     .filter((one) => one['system-id'] === database?.['system-id'] && one.version === database.version)
     .map(({ id }) => id);
   const { id, max } = info.archive.findLast((one) => ids.includes(one.database.id) && one.max) ?? {};
+  // A differential backup has the unchanged files of its full one, with whose label its own begins.
+  const bad = info.backup.filter(({ error }) => error === true);
+  const all = info.backup.map((one) => ({
+    ...one,
+    error: bad.some(({ label }) => one.label.startsWith(label)),
+  }));
   return {
     database: database && { system: database['system-id'], version: database.version },
     archive: id === undefined || !max ? undefined : { folder: `archive/pgcm/${id}`, last: max.slice(0, 24) },
     archives: ids.map((one) => `archive/pgcm/${database?.version ?? ''}-${one}`),
-    backups: info.backup.filter((one) => ids.includes(one.database.id)).map(backupIn),
-    allBackups: info.backup.map(backupIn),
+    backups: all.filter((one) => ids.includes(one.database.id)).map(backupIn),
+    allBackups: all.map(backupIn),
   };
 }
 

@@ -104,9 +104,8 @@ export class MemberData {
     if (old === 'unusable' && !hasFiles && !resumes) return false;
     const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
     const route = await findRoute(this.#tool, { kind: 'end' }, signal, { system, timeline });
-    // The member may have the last good copy of a page that is bad in the backup, or in its full one.
-    const needed = route.backups.slice(0, route.backups.findIndex(({ isFull }) => isFull) + 1 || 1);
-    if (hasFiles && needed.some(({ hasBadPages }) => hasBadPages === true)) return false;
+    // The member may have the last good copy of a page that is bad in the backup.
+    if (hasFiles && route.backups[0].hasBadPages === true) return false;
     const early = resumes ? undefined : await this.#earlyPermit(from, permit, old, route, signal);
     // An older backup lacks commits of the old data, and needs the very WAL that this member could not get.
     if (typeof old === 'bigint' && early === undefined) return false;

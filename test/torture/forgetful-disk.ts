@@ -1,3 +1,5 @@
+import { HEARING_LIMIT } from '../../src/member/decide/rivals.js';
+import { longestStall } from './ledger.js';
 import { cutPower, type ActiveFault } from './power.js';
 import { entitledStandby } from './promotion-record.js';
 import type { PlannedFault } from './schedule.js';
@@ -30,4 +32,17 @@ export async function forgetfulDisk(site: Site, fault: PlannedFault): Promise<Ac
   await site.wait(headStartMs);
   await second?.end?.();
   return { description: `${victim} returned with a bad sector in ${file}, before ${other} was back` };
+}
+
+/**
+ * If a restarted standby has waited for the old primary in vain, pgcm cannot know that the last commits of that primary
+ * were never acknowledged. The test knows it, and still checks every row afterwards.
+ */
+export async function giveUpKeptCommits(site: Site, say: (what: string) => void): Promise<void> {
+  if (longestStall(site.writers.acknowledged()) < HEARING_LIMIT) return;
+  const rejoin = `grep -qs '"is_given_up":false' /var/lib/pgcm/kept-commits.json && pgcm rejoin --yes`;
+  for (const node of await site.nodes()) {
+    const { status, stdout } = await site.attempt(node, 'sh', '-c', rejoin);
+    if (status === 0) say(`  pgcm rejoin on ${node}: ${stdout.split('\n', 1).join()}`);
+  }
 }

@@ -2,6 +2,7 @@ import { machineClock } from '../../bench/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import { rejoin } from '../../playground/rejoin.js';
 import type { AgentName } from '../../playground/plan.js';
+import { giveUpKeptCommits } from './forgetful-disk.js';
 import type { Site } from './site.js';
 import { seconds } from './timeline.js';
 
@@ -64,6 +65,7 @@ export async function waitUntilHealthy(
           violation: `the cluster did not recover within ${seconds(limit)}; the test was still waiting for ${missing}`,
         };
       }
+      if (now - back > limit / 3) await giveUpKeptCommits(site, say);
       if (agent === 'stock')
         await rejoin(site.cluster.playground).catch((error: unknown) => messageOf(error));
     }

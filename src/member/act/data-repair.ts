@@ -205,7 +205,9 @@ export class DataRepair {
    */
   async repair(primary: string, local: LocalView, signal: AbortSignal): Promise<void> {
     const { server, shared, observer, director, log } = this.#options;
-    const { difference: why, needsCopy, lacksWalAfter } = observer.stream;
+    const { difference, needsCopy, lacksWalAfter } = observer.stream;
+    // A member that has kept commits needs no comparison.
+    const why = difference || `it had WAL that ${primary} lacks`;
     if (needsCopy) this.#requireRoom();
     const began = monotonic();
     const allowed = director?.repairs ?? { rewind: true, copy: true };

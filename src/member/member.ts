@@ -4,6 +4,7 @@ import { events } from '../domain/events.js';
 import type { SeenRecord } from '../domain/replication/entitlement.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { ControlLoop } from './act/control-loop.js';
+import { listMember } from './duties/listing.js';
 import type { MemberOptions } from './options.js';
 import { actingParts, type Acting } from './parts/acting.js';
 import { News } from './parts/common.js';
@@ -119,14 +120,14 @@ export class Member implements Service {
    * already uses this member's name. This method then retries until an administrator has renamed one of the two.
    */
   async #registerAndWatch(signal: AbortSignal): Promise<void> {
-    const { coordination, registration, self } = this.options;
+    const { registration } = this.options;
     const onError = (error: unknown): void => {
       if (!hasCode(error, 'unavailable', 'timed-out') || !this.#belongsToCluster) return;
       this.#startsWithoutEtcd = true;
       this.changed.set(this.changed.value + 1);
     };
     await this.#retryUntilDone((on) => this.options.removals.requireMember(on), signal, onError);
-    await this.#retryUntilDone((on) => coordination.list(self, on), signal, onError);
+    await this.#retryUntilDone((on) => listMember(this.options, on), signal, onError);
     this.#isListed = true;
     if (!signal.aborted) await Promise.all([this.shared.run(signal), registration.run(signal)]);
   }

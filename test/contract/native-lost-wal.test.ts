@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { memberKeys } from '../../src/adapters/etcd/stores/keys.js';
 import { eventually } from '../support/eventually.js';
 import { commitOnBadSector, ROWS, rowsOn } from './bad-sector.js';
 import { NativeCluster } from './native-cluster.js';
@@ -103,11 +104,19 @@ describe('a member that returns with less WAL than it had', () => {
     assert.equal(status, 1);
     assert.match(stdout.replaceAll(/\s+/g, ' '), new RegExp(`${loss.source}.*pgcm salvage.*pgcm rejoin`));
 
+    const entry = `${memberKeys.members}pg02`;
+    await eventually(async () => loss.test(String(await cluster.etcd.get(entry))), { limit: 30_000 });
     await pg02.crash();
+    await eventually(async () => (await cluster.report(pg02)) === undefined, { limit: 60_000 });
+    assert.match(
+      (await pg01.pgcm('status', '--json')).stdout,
+      new RegExp(`${loss.source}.*do not remove it`),
+    );
     pg02.start();
     await hasAll(pg02);
+    await eventually(async () => (await cluster.report(pg02)) !== undefined);
     const rebuild = await pg01.pgcm('rebuild', 'pg02');
-    assert.notEqual(rebuild.status, 0);
+    assert.equal(rebuild.status, 3);
     assert.match(rebuild.stdout + rebuild.stderr, loss);
     await hasAll(pg02);
 
@@ -117,6 +126,7 @@ describe('a member that returns with less WAL than it had', () => {
     const isRecorded = async (): Promise<boolean> =>
       /administrator has accepted this loss/.test((await pg01.pgcm('history', '--json')).stdout);
     await eventually(isRecorded, { limit: 30_000 });
+    await eventually(async () => !loss.test(String(await cluster.etcd.get(entry))), { limit: 30_000 });
   });
 
   it('does not make pgcm rewind a standby that ran all the time, while its pgcm was down', async () => {

@@ -33,12 +33,16 @@ const released =
     withInspection(facts, name, (found) => ({ ...found, checkup: undefined }));
 
 const reports =
-  (member = '', parts: Partial<MemberReport> = {}): Change =>
+  (member = '', parts: Partial<MemberReport> = {}, ofPrimary = {}): Change =>
   (facts) => ({
     ...facts,
     coordination: {
       kind: 'answer',
-      value: { reports: names.map((name) => memberReport(name, name === member ? parts : {})) },
+      value: {
+        reports: names.map((name) =>
+          memberReport(name, name === member ? parts : name === 'pg01' ? ofPrimary : {}),
+        ),
+      },
     },
   });
 
@@ -89,6 +93,14 @@ const cases: readonly (readonly [string, Change, string, RegExp, Weight, Weight]
     all(badPage('pg01'), reports('pg01', { obeys: true })),
     'bad-page',
     /^pg01: .*2 in the database shop.*failover --to pg02.*pgcm rebuild pg01/,
+    'forbids',
+    'notice',
+  ],
+  [
+    'a bad page that only a copy has met',
+    reports('pg03', { record: 7, badPage: 'base/5/9' }, { primaryOf: 7 }),
+    'bad-page',
+    /^pg01: .*base.5.9.*failover --to pg02/,
     'forbids',
     'notice',
   ],

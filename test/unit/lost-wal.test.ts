@@ -8,6 +8,8 @@ import {
 } from '../../src/domain/permits/member-data.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
 import { timelineInDoubt, unprovenAfter } from '../../src/domain/replication/lost-wal.js';
+import type { Coordination } from '../../src/domain/cluster/coordination.js';
+import { postgresWorks } from '../../src/operations/upkeep/turns.js';
 import { commits } from '../fakes/own-wal.js';
 
 const record: Entitlement = {
@@ -82,4 +84,16 @@ describe("the permit to replace a member's data", () => {
       const permit = mayReplaceData({ ...usual, ...change });
       assert.equal(typeof permit === 'string' ? 'no' : permit.ground, expected);
     });
+});
+
+it('the reboot of a member that waits for an administrator ends although it does not stream', () => {
+  const ends = (more: object): boolean => {
+    const reports = [{ name: 'pg02', streams: false, primaryOf: 0, ...more }];
+    return postgresWorks('pg02', { members: reports, reports } as unknown as Coordination);
+  };
+  assert.deepEqual([{}, { keptCommits: '3 commits' }, { stoppedCopy: 'a bad page' }].map(ends), [
+    false,
+    true,
+    true,
+  ]);
 });

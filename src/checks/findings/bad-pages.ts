@@ -6,10 +6,7 @@ import { checkupOf, primaryNode, reportOf, topologyOf, valueOf, type Facts } fro
 /** The members whose PostgreSQL has read a page with a wrong checksum. */
 export function badPageFindings(facts: Facts): readonly Finding[] {
   return facts.nodes.flatMap((node) => {
-    const places = (checkupOf(node)?.server?.checksumFailures ?? []).map(
-      ({ database, count, lastAt }) =>
-        `${count} in ${database === '' ? 'the shared catalogs' : `the database ${database}`}, the last at ${lastAt}`,
-    );
+    const places = failuresOf(node, facts);
     if (places.length === 0) return [];
     const text = `the data has a bad page. Checksum failures: ${places.join('; ')}`;
     return finding(
@@ -32,7 +29,20 @@ export function badBackupFindings(facts: Facts): readonly Finding[] {
   return [finding('bad-page', '', text, wayOut)];
 }
 
-const seemsGood = (node: NodeFacts): boolean => checkupOf(node)?.server?.checksumFailures.length === 0;
+/** PostgreSQL does not always count what a copy has met, so the member that made the copy reports it. */
+function failuresOf(node: NodeFacts, facts: Facts): readonly string[] {
+  const counted = (checkupOf(node)?.server?.checksumFailures ?? []).map(
+    ({ database, count, lastAt }) =>
+      `${count} in ${database === '' ? 'the shared catalogs' : `the database ${database}`}, the last at ${lastAt}`,
+  );
+  const reports = valueOf(facts.coordination)?.reports ?? [];
+  const timeline = reportOf(facts, node.name)?.primaryOf;
+  const met = reports.find(({ badPage, record }) => badPage !== undefined && record === timeline);
+  return met === undefined ? counted : [...counted, `in a copy for ${met.name}, ${met.badPage ?? ''}`];
+}
+
+const seemsGood = (node: NodeFacts, facts: Facts): boolean =>
+  checkupOf(node)?.server !== undefined && failuresOf(node, facts).length === 0;
 
 /** A member without failures may just not have read the page. So the advice begins with a check. */
 function cure({ name }: NodeFacts, facts: Facts): string {
@@ -41,11 +51,11 @@ function cure({ name }: NodeFacts, facts: Facts): string {
     reportOf(facts, name)?.obeys === true
       ? `run: pgcm rebuild ${name}`
       : `copy ${name} anew with the cluster manager`;
-  if (primary !== undefined && seemsGood(primary))
+  if (primary !== undefined && seemsGood(primary, facts))
     return `check that ${primary.name} can read the data, then ${rebuild}`;
   if (primary?.name !== name) return 'keep this data until the cluster has a primary without bad pages';
   const standbys = facts.nodes.filter(
-    (one) => seemsGood(one) && valueOf(one.inspection)?.postgres?.receiving,
+    (one) => seemsGood(one, facts) && valueOf(one.inspection)?.postgres?.receiving,
   );
   const synchronous = topologyOf(facts)?.members.find(({ syncState }) => syncState === 'sync')?.name;
   const good = standbys.find((one) => one.name === synchronous) ?? standbys[0];

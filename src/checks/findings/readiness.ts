@@ -30,10 +30,13 @@ export function commitFindings(facts: Facts): readonly Finding[] {
 
 /** Shows each member that keeps its data, because the primary has started without some of its commits. */
 export function missingCommitFindings(facts: Facts): readonly Finding[] {
-  return (valueOf(facts.coordination)?.reports ?? []).flatMap(({ name, keptCommits }) => {
+  const { members = [], reports = [] } = valueOf(facts.coordination) ?? {};
+  const absent = members.filter(({ name }) => reportOf(facts, name) === undefined);
+  return [...reports, ...absent].flatMap(({ name, keptCommits }) => {
     if (keptCommits === undefined) return [];
     const text = `${keptCommits}. They may have been acknowledged, because the member that took over may have lost WAL`;
-    return [finding('missing-commits', name, text, adviceForKept(name))];
+    const start = reportOf(facts, name) === undefined ? `start ${name}, and do not remove it. ` : '';
+    return [finding('missing-commits', name, text, start + adviceForKept(name))];
   });
 }
 

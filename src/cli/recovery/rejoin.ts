@@ -51,7 +51,7 @@ export const run: Command<'rejoin'> = async (context) => {
     if (lost === undefined && !(await system.exists(places.rejoining)))
       throw new PgcmError(
         'refused',
-        `${host.name} has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To copy the data of a member anew, run: pgcm rebuild ${host.name}`,
+        `${host.name} keeps no commits that the primary lacks. It has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To copy the data of a standby anew, run: pgcm rebuild MEMBER`,
       );
     const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
     const admission = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;

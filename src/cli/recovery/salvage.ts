@@ -29,7 +29,7 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
     if (lost === undefined)
       throw new PgcmError(
         'refused',
-        `${options.member} keeps no commits that the primary lacks, and has not heard that pgcm recover declared it lost. If it did, start pgcm-supervise here, and connect this host to the cluster`,
+        `${options.member} keeps no commits that the primary lacks, and has not heard that pgcm recover declared it lost. If it did, start pgcm-supervise here, and connect this host to the cluster. To see which member has such commits, run: pgcm status`,
       );
     await becomeOwner(undefined, signal);
     stdout.write(`${describeLostCommits(await accountFor(options, lost, signal))}.\n`);

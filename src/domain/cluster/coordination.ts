@@ -28,6 +28,8 @@ export interface ListedMember {
   readonly port: number;
   /** The HOST:PORT of the gRPC API of `pgcm supervise` on this member. */
   readonly api: string;
+  /** As in the member's last report. */
+  readonly keptCommits?: string | undefined;
 }
 
 /** What a member tells the others about the rehearsal. */
@@ -69,6 +71,8 @@ export interface MemberReport {
   readonly keptCommits?: string | undefined;
   /** Why this member makes no further attempt to copy the primary, and what to do. */
   readonly stoppedCopy?: string | undefined;
+  /** Set if the cause is a page with a wrong checksum on the primary: its file and block. */
+  readonly badPage?: string | undefined;
   /**
    * If this member cannot reach the host of the primary, it asks the primary through etcd: "Are you alive?" This field
    * is the sequence number of the last such liveness check, or 0 if there has been none.

@@ -1,5 +1,5 @@
 import type { Entitlement, TimelineRange } from './entitlement.js';
-import type { LostCommits } from './recovery.js';
+import { describeLostCommits, type LostCommits } from './recovery.js';
 
 /** A disk can forget: after a bad sector, a write cache that lies, or a return to a snapshot, flushed WAL is gone. */
 
@@ -8,6 +8,10 @@ export interface KeptCommits extends LostCommits {
   /** An administrator has agreed to their loss. */
   readonly isGivenUp: boolean;
 }
+
+/** Undefined if there is nothing to keep. */
+export const describeKept = (kept: KeptCommits | undefined): string | undefined =>
+  kept?.isGivenUp === false ? describeLostCommits(kept) : undefined;
 
 const MOST_RANGES = 50;
 
@@ -37,4 +41,4 @@ export function timelineInDoubt(record: Entitlement, own: number, hasDiverged: b
 }
 
 export const adviceForKept = (member: string): string =>
-  `pgcm keeps the data of ${member} as it is. To read it, run there: pgcm salvage. To discard these commits, and make it a standby again: pgcm rejoin`;
+  `pgcm keeps the data of ${member} as it is. To read it, run there: pgcm salvage. To discard these commits, and make it a standby again: pgcm rejoin. See "If the primary has lost commits" in docs/recover.md`;

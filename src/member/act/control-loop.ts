@@ -155,8 +155,8 @@ export class ControlLoop implements Service {
   #report(local: LocalView, doing: string): void {
     // A member that has lost a promotion to another one is stopped too, but nothing is wrong with it.
     const failedStart = local.state === 'stopped' && this.#action !== 'promote' ? this.#problem : undefined;
-    const stoppedCopy = this.#data.stopped;
-    this.#publish({ ...local, stoppedCopy }, doing, failedStart ?? this.#deaths.current);
+    const { stopped: stoppedCopy, badPage } = this.#data;
+    this.#publish({ ...local, stoppedCopy, badPage }, doing, failedStart ?? this.#deaths.current);
     const noData = ['empty', 'unfinished'].includes(local.state) ? stoppedCopy : undefined;
     this.#options.director?.onReport(local, doing, this.#problem ?? noData, this.#isTimeout);
   }

@@ -6,14 +6,16 @@ import { monotonic } from '../../util/time/clock.js';
 /** A short fault of the repository must not cost a delta restore its files. */
 const DELTA_PATIENCE: Milliseconds = 60_000;
 
-/** A member that streams again shows the cause for this long. */
+/** A member that streams again shows the cause for this long, unless that is a bad page. */
 const SHOWN_FOR: Milliseconds = 3_600_000;
 
 /** Remembers how the attempts to get new data from one primary have failed. */
 export class CopyAttempts {
   /** When each cause was first seen. */
   readonly #causes = new Map<string, Milliseconds>();
-  #stop: { readonly why: string; readonly at: Milliseconds } | undefined;
+  #stop:
+    | { readonly why: string; readonly at: Milliseconds; readonly badPage: string | undefined }
+    | undefined;
   #timeline: number | undefined;
   #order: string | undefined;
 
@@ -22,10 +24,15 @@ export class CopyAttempts {
     return this.#stop?.why;
   }
 
+  get badPage(): string | undefined {
+    return this.#stop?.badPage;
+  }
+
   /** Each promotion, and each new order to rebuild, allows new attempts. */
   see(timeline: number | undefined, order: string | undefined, streams: boolean): void {
     const now = [timeline ?? this.#timeline, order ?? this.#order] as const;
-    const isOver = streams && monotonic() - (this.#stop?.at ?? Infinity) >= SHOWN_FOR;
+    const isOver =
+      streams && this.badPage === undefined && monotonic() - (this.#stop?.at ?? Infinity) >= SHOWN_FOR;
     if (isOver || now[0] !== this.#timeline || now[1] !== this.#order) this.forget();
     [this.#timeline, this.#order] = now;
   }
@@ -39,7 +46,7 @@ export class CopyAttempts {
   noteCopy(error: FailedCopy, command: string): string | undefined {
     if (this.#note(error) === undefined) return undefined;
     const why = `the copy has stopped, after it failed twice in the same way: ${describeError(error)}. Remove the cause, and then run: ${command}`;
-    this.#stop = { why, at: monotonic() };
+    this.#stop = { why, at: monotonic(), badPage: error.badPage };
     return why;
   }
 

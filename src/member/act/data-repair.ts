@@ -65,6 +65,10 @@ export class DataRepair {
     return this.#attempts.stopped;
   }
 
+  get badPage(): string | undefined {
+    return this.#attempts.badPage;
+  }
+
   /** Holds back an action that needs a copy which has stopped. PostgreSQL then keeps running on its old data. */
   restrain(decision: Decision, { streams }: LocalView): Decision {
     const { shared, orders, observer, director } = this.#options;

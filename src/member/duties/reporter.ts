@@ -63,6 +63,7 @@ export class Reporter {
       ...(local.walEnd !== undefined && { walEnd: local.walEnd }),
       ...(local.keptCommits !== undefined && { keptCommits: local.keptCommits }),
       ...(local.stoppedCopy !== undefined && { stoppedCopy: local.stoppedCopy }),
+      ...(local.badPage !== undefined && { badPage: local.badPage }),
       ...(local.progress !== undefined && { progress: local.progress }),
       ...(local.isPromoting === true && { isPromoting: true }),
       ...(isOldProgram === true && { isOldProgram }),

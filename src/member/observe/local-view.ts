@@ -35,6 +35,7 @@ export interface LocalView {
   readonly walEnd?: bigint | undefined;
   readonly keptCommits?: string | undefined;
   readonly stoppedCopy?: string | undefined;
+  readonly badPage?: string | undefined;
   /** See `View`. */
   readonly mayLackWal?: boolean;
   readonly progress?: string | undefined;

@@ -5,7 +5,7 @@ import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import type { LocalRole, LocalRoles, PostgresSnapshot } from '../../domain/replication/local-role.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
-import { describeLostCommits } from '../../domain/replication/recovery.js';
+import { describeKept } from '../../domain/replication/lost-wal.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { Backlog } from '../decide/backlog.js';
@@ -178,7 +178,7 @@ export class Observer {
     const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
     if (isConfirmed) await this.commits.forget();
     const kept = await this.commits.kept();
-    const keptCommits = kept?.isGivenUp === false ? describeLostCommits(kept) : undefined;
+    const keptCommits = describeKept(kept);
     const view: View = {
       maintenance: shared.maintenance,
       record: this.#recordState(),

@@ -1,6 +1,7 @@
 import { archiveStanding } from '../duties/archive-standing.js';
 import { EtcdLeader } from '../duties/etcd-leader.js';
 import { LastKnownKeeper } from '../duties/last-known-keeper.js';
+import { listingChore } from '../duties/listing.js';
 import { Reporter } from '../duties/reporter.js';
 import type { Acting } from './acting.js';
 import type { Common } from './common.js';
@@ -45,7 +46,13 @@ export function dutyParts(common: Common, acting: Acting, observing: Observing):
         (kind, text) => acting.chronicle?.note(kind, text),
       ),
   };
-  const chores = [observing.rehearsal, observing.sorting, etcdLeader, acting.layout];
+  const chores = [
+    observing.rehearsal,
+    observing.sorting,
+    etcdLeader,
+    acting.layout,
+    listingChore(options, shared),
+  ];
   const slowRound = round('the slow round', superviseRounds.slow, () => undefined, chores);
   const native = isNative ? nativeDuties(common, observing) : [];
   return { lastKnown, services: [options.removals, slowRound, lastKnown, archive, ...native] };

@@ -1,4 +1,5 @@
 import { memberIn } from '../../domain/operations/spec.js';
+import { adviceForKept } from '../../domain/replication/lost-wal.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
 import {
@@ -30,7 +31,9 @@ export const rebuild: Planner = {
     if (refusal !== undefined) return refusal;
     if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
     const copy = `stop ${member}, ${has(world, 'discard-data') ? 'give up its data, ' : ''}and copy ${source(world)} to it`;
-    return end('done', `pgcm would ${copy}. ${stopEffect(world, member)}`);
+    const kept = reportOf(world, member)?.keptCommits;
+    const loss = kept === undefined ? '' : `${kept}. These would be lost. `;
+    return end('done', `pgcm would ${copy}. ${loss}${stopEffect(world, member)}`);
   },
 
   spare(world) {
@@ -79,5 +82,7 @@ function whyNot(world: World, member: string): Next | undefined {
   }
   if (report === undefined)
     return end('refused', `pgcm supervise on ${member} is down, or cannot reach etcd`);
+  if (report.keptCommits !== undefined && !has(world, 'discard-data'))
+    return end('refused', `${report.keptCommits}. ${adviceForKept(member)}`);
   return report.state === 'foreign' ? end('refused', `${member}: ${report.doing}`) : undefined;
 }

@@ -103,10 +103,13 @@ export async function endTurn(host: ThisHost, advances: Advances): Promise<boole
 }
 
 /** True on a host where it need not run. */
-function postgresWorks(name: string, { members, reports, spec, maintenance }: Coordination): boolean {
+export function postgresWorks(name: string, { members, reports, spec, maintenance }: Coordination): boolean {
   const mayBeStopped = maintenance || memberIn(spec, name).maintenance || spec?.upgraded?.reserve === name;
   if (mayBeStopped || !members.some((one) => one.name === name)) return true;
   const report = reports.find((one) => one.name === name);
+  // It waits for an administrator, and will get no better by itself.
+  if (report?.keptCommits !== undefined || (report?.stoppedCopy !== undefined && !report.streams))
+    return true;
   if (report === undefined || (!report.streams && report.primaryOf === 0)) return false;
   // A standby with much WAL left to replay could not take over yet. One that sorts differently never will.
   return report.unfit === undefined || report.sortsOtherwise !== undefined;

@@ -28,5 +28,6 @@ export function copyError(
     return new PgcmError('unavailable', `${failed}: ${reason}`);
   return new FailedCopy(
     `${failed}: ${page === undefined ? reason : `${page}. See "A bad page" in docs/troubleshooting.md`}`,
+    page,
   );
 }

@@ -26,15 +26,19 @@ const position = (description: string): z.ZodCodec<z.ZodString, z.ZodBigInt> =>
 export const listedMember = new StoredRecord<ListedMember>(
   'entry',
   4_096,
-  object({
-    name: name('The name of the member.'),
-    host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
-    address: z
-      .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
-      .meta({ description: 'The IP address of the host.' }),
-    port: count('The port of PostgreSQL.'),
-    api: text(300, 'The failover API of the member, as HOST:PORT.'),
-  }),
+  sparse(
+    object({
+      name: name('The name of the member.'),
+      host: id('A random ID of the host. pgcm uses it to detect two hosts with the same member name.'),
+      address: z
+        .codec(z.string(), z.custom<ListedMember['address']>(), { decode: parseAddress, encode: String })
+        .meta({ description: 'The IP address of the host.' }),
+      port: count('The port of PostgreSQL.'),
+      api: text(300, 'The failover API of the member, as HOST:PORT.'),
+      kept_commits: text(400, "As in the member's last report, also while its host is off.").optional(),
+    }),
+    'keptCommits',
+  ),
 );
 
 /** Version 0.1.0 ignores larger reports, so this limit cannot be raised. */
@@ -68,6 +72,7 @@ export const memberReport = new StoredRecord<MemberReport>(
         1_000,
         'Why the member has given up copying the primary. Otherwise omitted.',
       ).optional(),
+      bad_page: text(300, "The primary's page at which that copy has stopped. Otherwise omitted.").optional(),
       asks: count(
         'A member that cannot reach the primary asks through etcd whether the primary is alive. Such a question is a liveness check. This field is the sequence number of the last check that the member has sent, or 0 if it has sent none.',
       ),
@@ -223,6 +228,7 @@ export const memberReport = new StoredRecord<MemberReport>(
     'walEnd',
     'keptCommits',
     'stoppedCopy',
+    'badPage',
     'rehearsal',
     'limits',
     'size',

@@ -33,21 +33,32 @@ describe('members that accept no connections, because a transaction with many sa
     await allHave(2, cluster.members);
   });
 
-  it('a standby that has WAL from beyond the fork is repaired', async () => {
-    const { primary, standby, third } = await begin(3);
-    // With pgcm stopped, nobody replaces the lost standby. So only the third member gets the next row.
-    await Promise.all(cluster.members.map((member) => member.stop('SIGKILL')));
-    await standby.crash();
-    const client = primary.client();
-    await client.connect();
-    await client.query('SET synchronous_commit = local; INSERT INTO t VALUES (-1)');
-    await allHave(2, [third]);
-    await powerCut(cluster);
-    standby.start();
-    await (await cluster.primary()).ask('INSERT INTO t SELECT generate_series(2, 3)');
-    primary.start();
-    third.start();
-    await allHave(3, cluster.members);
-    assert.equal(await third.ask('SELECT min(n) FROM t'), 1);
-  });
+  // A standby that has restarted cannot prove that it never had the row.
+  for (const hasRestarted of [false, true])
+    it(`a standby that has WAL from beyond the fork is repaired ${hasRestarted ? 'with consent' : 'unasked'}`, async () => {
+      const { primary, standby, third } = await begin(3);
+      // With pgcm stopped, nobody replaces the lost standby. So only the third member gets the next row.
+      await Promise.all(cluster.members.map((member) => member.stop('SIGKILL')));
+      if (hasRestarted) await standby.crash();
+      else {
+        await standby.ask("ALTER SYSTEM SET primary_conninfo = ''");
+        await standby.ask('SELECT pg_reload_conf()');
+        await until(cluster, 'the stream has ended', async () => !(await standby.streams()));
+      }
+      const client = primary.client();
+      await client.connect();
+      await client.query('SET synchronous_commit = local; INSERT INTO t VALUES (-1)');
+      await allHave(2, [third]);
+      await Promise.all([primary.crash(), third.crash()]);
+      standby.start();
+      await (await cluster.primary()).ask('INSERT INTO t SELECT generate_series(2, 3)');
+      primary.start();
+      third.start();
+      for (const member of hasRestarted ? [primary, third] : []) {
+        await member.logs(/has 1 commit that the cluster lacks/);
+        assert.equal((await member.pgcm('recover-data', 'give-up')).status, 0);
+      }
+      await allHave(3, cluster.members);
+      assert.equal(await third.ask('SELECT min(n) FROM t'), 1);
+    });
 });

@@ -56,6 +56,6 @@ async function requireReplayed({ local, member }: ServerOptions, signal: AbortSi
   const why = role.kind === 'silent' ? describeError(role.error) : 'it is starting, or replaying its WAL';
   throw new PgcmError(
     'unavailable',
-    `PostgreSQL on ${member} cannot show them yet: ${why}. Check that pgcm-supervise runs here, and run pgcm salvage again`,
+    `PostgreSQL on ${member} cannot show them yet: ${why}. Check that pgcm-supervise runs here, and run pgcm salvage again. If that lasts, see docs/recover.md`,
   );
 }

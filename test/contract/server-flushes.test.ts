@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, readFileSync, readlinkSync } from 'node:fs';
-import { open, type FileHandle } from 'node:fs/promises';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { after, afterEach, before, beforeEach, describe, it, type TestContext } from 'node:test';
+import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { Pauses } from '../../src/adapters/postgres/archive/archive-pauses.js';
 import { withConnection } from '../../src/adapters/postgres/client/connection.js';
 import { PostgresReplication } from '../../src/adapters/postgres/replication/replication.js';
@@ -11,28 +10,13 @@ import { readSettings } from '../../src/adapters/postgres/settings/settings.js';
 import { becomePrimary } from '../../src/member/act/promotion.js';
 import { FakeEntitlements } from '../fakes/entitlements.js';
 import { eventually } from '../support/eventually.js';
+import { recordSyncs } from '../support/syncs.js';
 import { Members, type ManagedMember } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 
 becomeServerUser();
 
 const never = new AbortController().signal;
-
-/** Lists the files and folders that this process syncs from now on. */
-async function recordSyncs(t: TestContext): Promise<readonly string[]> {
-  const sample = await open('/');
-  await sample.close();
-  const prototype = Object.getPrototypeOf(sample) as Record<'sync' | 'datasync', () => Promise<void>>;
-  const synced: string[] = [];
-  for (const name of ['sync', 'datasync'] as const) {
-    const real = prototype[name];
-    t.mock.method(prototype, name, function (this: FileHandle) {
-      synced.push(basename(readlinkSync(`/proc/self/fd/${this.fd}`)));
-      return real.call(this);
-    });
-  }
-  return synced;
-}
 
 describe('the flushes that pgcm adds to a promotion', () => {
   let members: Members;

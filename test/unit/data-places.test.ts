@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { rm } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { afterEach, beforeEach, it } from 'node:test';
 import { replaceData } from '../../src/adapters/postgres/data/replace-data.js';
@@ -11,8 +12,12 @@ import {
   expectFolder,
   placeFor,
   moveWalOut,
+  retire,
 } from '../../src/adapters/postgres/disk/places.js';
+import { unfinishedWork } from '../../src/adapters/postgres/data/state-files.js';
+import { mayCreateData } from '../../src/domain/permits/old-data.js';
 import { MemberDisk } from '../fakes/member-disk.js';
+import { recordSyncs } from '../support/syncs.js';
 import { mayReplace } from '../support/permits.js';
 import { DATA_DIRECTORY_VARIABLE, findProcesses } from '../../src/adapters/postgres/process/processes.js';
 
@@ -116,6 +121,54 @@ it('WAL moves to its own disk with its content', async () => {
   await moveWalOut(disk.at('side'), await place('side', 'pg_wal'), never);
   assert.ok(disk.has('side/pg_wal/segment') && disk.has('fast/pgcm-1/segment'));
 });
+
+it('WAL stays where it is if its new disk cannot flush it', async (test) => {
+  const path = process.env['PATH'];
+  test.after(() => void (process.env['PATH'] = path));
+  process.env['PATH'] = `${disk.at('bin')}:${path}`;
+  disk.program('sync', 'echo "cannot flush $2" >&2; exit 1');
+  disk.put('side/pg_wal/segment');
+  await assert.rejects(
+    moveWalOut(disk.at('side'), await place('side', 'pg_wal'), never),
+    /cannot flush .*pgcm-1/,
+  );
+  disk.remove('fast');
+  assert.ok(disk.has('side/pg_wal/segment'));
+});
+
+it('kept tables survive a power loss: their place, its note, the move and the link are flushed in turn', async (test) => {
+  const synced = await recordSyncs(test);
+  await retire(disk.options, disk.at('data'), []);
+  assert.deepEqual(synced, ['fast', 'data', 'places', 'pgcm-1', 'fast', 'pg_tblspc']);
+  assert.ok(disk.hasTables);
+});
+
+it('a deletion that fails leaves nothing that looks like complete data', async () => {
+  disk.control(1, 'side');
+  disk.link('loop', 'loop');
+  disk.link('state/places/side/9', 'loop/pgcm-1');
+  await assert.rejects(dropData(disk.options, disk.at('side')), { code: 'ELOOP' });
+  assert.deepEqual([disk.has('side/global'), disk.has('side/global/pg_control')], [true, false]);
+});
+
+it('data that cannot be moved as a whole is not replaced', async () => {
+  disk.put('data/inner/PG_15_1/table');
+  disk.link('data/pg_tblspc/8', 'data/inner');
+  await assert.rejects(
+    replaceData(disk.options, mayReplace, () => assert.fail('the copy has begun'), never),
+    /Move that folder out of the data directory/,
+  );
+  assert.ok(disk.hasTables);
+});
+
+for (const permit of [mayReplace, mayCreateData(true, undefined) ?? assert.fail()])
+  it(`an interrupted exchange counts as a first attempt only in a new cluster: ${permit.act}`, async () => {
+    const isNew = permit !== mayReplace;
+    if (isNew) disk.remove('data');
+    const fill = (folder: string) => rm(folder, { recursive: true });
+    await assert.rejects(replaceData(disk.options, permit, fill, never), { code: 'ENOENT' });
+    assert.equal((await unfinishedWork(disk.options)) === 'create', isNew);
+  });
 
 it('a program that an earlier pgcm has left at work on the data is ended first', async (test) => {
   disk.program('pg_rewind', 'echo; read line');

@@ -19,6 +19,15 @@ export interface JobWaiter {
   readonly signal: AbortSignal;
 }
 
+export function jobWaiter(
+  etcd: Etcd,
+  masterKey: string,
+  stdout: { write(text: string): unknown },
+  signal: AbortSignal,
+): JobWaiter {
+  return { etcd, masterKey, signal, say: (text) => stdout.write(`${text}\n`) };
+}
+
 export function awaitJobs(waiter: JobWaiter, wanted: WantedJob): Promise<void> {
   return whileBusy(waiter, () => jobGate(waiter, wanted)(waiter.signal));
 }

@@ -16,7 +16,7 @@ import { isOwnEtcd, openEtcd } from '../../daemons/parts.js';
 import { refusing, unfinished } from './commands.js';
 import { requireRoot, showPlan } from '../setup/setup.js';
 import { readAlarms } from '../../adapters/etcd/alarms.js';
-import { awaitJobs } from '../../setup/await-jobs.js';
+import { awaitJobs, jobWaiter } from '../../setup/await-jobs.js';
 
 export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) =>
   refusing(stderr, async () => {
@@ -46,12 +46,7 @@ export const run: Command<'repair-etcd'> = ({ config, signal, stdout, stderr }) 
     const host = { name: memberName(config), address };
     const etcd = await openEtcd(config, log);
     try {
-      const waiter = {
-        etcd,
-        signal,
-        masterKey: config['etcd-postgres-master-key'],
-        say: (text: string) => stdout.write(`${text}\n`),
-      };
+      const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
       // During an alarm, or without a majority, no job can end.
       const isWritable = await readAlarms(etcd, signal).then(
         (alarms) => alarms.length === 0,

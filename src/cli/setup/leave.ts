@@ -12,7 +12,7 @@ import type { Command, CommandOutput } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { requireRoot, showPlan } from './setup.js';
-import { awaitJobs, leaveInTurn } from '../../setup/await-jobs.js';
+import { awaitJobs, jobWaiter, leaveInTurn } from '../../setup/await-jobs.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
@@ -23,12 +23,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const system = new System(signal);
   const isWitness = await system.exists(places.witness);
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
-  const waiter = {
-    etcd,
-    signal,
-    masterKey: config['etcd-postgres-master-key'],
-    say: (text: string) => stdout.write(`${text}\n`),
-  };
+  const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
   const job = { kind: isWitness ? 'etcd-change' : 'leave', host: name } as const;
   try {
     const secrets = await readSecrets(system);

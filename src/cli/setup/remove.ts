@@ -4,7 +4,7 @@ import { removeHost } from '../../setup/leave/remove.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import type { Command } from '../context.js';
 import { openEtcd } from '../../daemons/parts.js';
-import { awaitJobs } from '../../setup/await-jobs.js';
+import { awaitJobs, jobWaiter } from '../../setup/await-jobs.js';
 
 export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const { node: name } = config;
@@ -12,12 +12,7 @@ export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {
-    const waiter = {
-      etcd,
-      signal,
-      masterKey: config['etcd-postgres-master-key'],
-      say: (text: string) => stdout.write(`${text}\n`),
-    };
+    const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
     const removed = await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal }, () =>
       awaitJobs(waiter, { kind: 'etcd-change', host: name }),
     );

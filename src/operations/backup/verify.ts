@@ -2,6 +2,7 @@ import { join } from 'node:path';
 import type { BackupPolicy } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
+import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import { textOf, withConnection } from '../../adapters/postgres/client/connection.js';
@@ -118,8 +119,9 @@ async function findDamage(
     const percent = [...text.matchAll(/pages \((\d+)%\)/g)].at(-1)?.[1];
     onProgress('checking the data', Number(percent ?? 0));
   };
-  // The settings of a database, such as a statement_timeout, must not fail the check.
-  const environment = ['LC_ALL=C', 'PGOPTIONS=-c statement_timeout=0 -c default_transaction_read_only=off'];
+  // The settings of a database, such as a timeout or a role, must not fail the check. SQL_ASCII converts no name.
+  const settings = `${SESSION_OPTIONS} -c default_transaction_read_only=off -c client_encoding=SQL_ASCII`;
+  const environment = ['LC_ALL=C', `PGOPTIONS=${settings}`];
   const args = [
     ...environment,
     await server.program('pg_amcheck'),

@@ -37,7 +37,7 @@ export const subjects: readonly Subject[] = [
     'failover',
     [
       'native|native-(hazards|logins|lost-slot|lost-wal|rebuild|network|serving|settings|starting|twin|without-etcd)',
-      'torture|standby-lost|reverted-disks|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
+      'regression-suite|torture|standby-lost|reverted-disks|hanging-disk|slow-disks|far-apart|idle-and-busy|watchdog|dependencies',
       'idle-counts|diverged-standby|failover-slots|full-disk-names|names-lock|replication-manager|synchronous-names',
     ],
     src('member/ daemons/supervise/ daemons/identity/ domain/cluster/ domain/replication/ proxy/holding/'),
@@ -185,7 +185,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'status',
-    ['status|native-status|(native-)?notify|mistakes|many-databases|http|(monitoring|web)-.*'],
+    ['status|native-status|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*'],
     src(
       'checks/ domain/checks/ cli/status/ cli/report/ notify/ web/ daemons/http adapters/telemetry/ member/metrics/ proxy/metrics',
     ),

@@ -2,7 +2,7 @@ import type { TopologyMember } from '../domain/cluster/topology.js';
 import type { WalSender } from '../domain/checks/inspection.js';
 import type { PublishedMember } from '../domain/cluster/published-topology.js';
 import type { NodeFacts } from './node-facts.js';
-import { checkupOf, isNative, labelOf, topologyOf, valueOf, type Facts } from './observe.js';
+import { checkupOf, isNative, labelOf, reportOf, topologyOf, valueOf, type Facts } from './observe.js';
 import type { Milliseconds } from '../domain/time.js';
 import { roundedSize } from '../util/text/sizes.js';
 import { finding, type Finding } from '../domain/checks/finding.js';
@@ -111,7 +111,7 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   const members = membersOf(facts);
   const native = isNative(facts);
   const findings = members.flatMap((member) => {
-    const text = whatIsWrong(member, native);
+    const text = whatIsWrong(member, native, reportOf(facts, member.name)?.state);
     // Without another primary, this member may have the only copy of some commits.
     const isSpare = members.some((one) => one.online === true && answersAsPrimary(one));
     const ifLost = isSpare
@@ -141,14 +141,23 @@ export function memberFindings(facts: Facts): readonly Finding[] {
   return findings;
 }
 
+/** The role of these members is `stopped`, although their postmaster runs. */
+const UNUSABLE_STATES: ReadonlyMap<string, string> = new Map([
+  ['starting', 'accepts no connections yet'],
+  ['stopping', 'is shutting down'],
+  ['hanging', 'hangs'],
+  ['giving-up', 'runs, but cannot serve'],
+]);
+
 function whatIsWrong(
   { online, role, streaming, timeline }: MemberStatus,
   native: boolean,
+  state = '',
 ): string | undefined {
   if (online === false && native)
     return 'this member is offline: its host or its pgcm supervise is down, or cannot write to etcd';
   if (online === false) return 'the cluster manager reports this member as offline';
-  if (role === 'stopped') return 'PostgreSQL on this member is stopped';
+  if (role === 'stopped') return `PostgreSQL on this member ${UNUSABLE_STATES.get(state) ?? 'is stopped'}`;
   if (role !== 'standby' || streaming !== false) return undefined;
   return `this standby receives no WAL${timeline === undefined ? '' : ` (timeline ${timeline})`}`;
 }

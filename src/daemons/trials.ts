@@ -46,7 +46,7 @@ export function proxyTrials(
   const role = { port, user, database, password: config['probe-password'], tls, mayBePooled: true };
   const knocker = new Knocker();
   const login = (address: string, signal: AbortSignal): Promise<Trial> =>
-    withConnection({ ...role, socketDir: address, timeout: 0 }, LOGIN_LIMIT, signal, (connection) =>
+    withConnection({ ...role, socketDir: address, timeout: Infinity }, LOGIN_LIMIT, signal, (connection) =>
       connection.query('SELECT 1'),
     ).then(
       () => ({ kind: 'passed' }),
@@ -64,7 +64,7 @@ export function proxyTrials(
     const clients = ways.flatMap(({ client, isServed }) => (isServed === true && client) || []);
     if (user === '' || clients.length === 0) return [];
     const closed = await withConnection(
-      { ...role, socketDir: primary, timeout: 0 },
+      { ...role, socketDir: primary, timeout: Infinity },
       LOGIN_LIMIT,
       signal,
       (connection) => closedLogins(connection, clients),

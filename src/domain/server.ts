@@ -2,6 +2,7 @@ import type { Located } from './cluster/topology.js';
 import { PgcmError } from './errors.js';
 import type { Milliseconds } from './time.js';
 import type { ReplacePermit } from './permits/member-data.js';
+import type { ServerProcess } from './checks/server-access.js';
 
 /** A running PostgreSQL server on another host, from which this member copies data or streams WAL. */
 export interface Upstream extends Located {
@@ -25,7 +26,7 @@ export interface StandbyData {
  *   other member has.
  * - `stopped`: there is data, and no process uses it. `isNew` is true if the data has not been used since `create`.
  * - `remains`: the postmaster is gone, but other processes of PostgreSQL still use the data.
- * - `running`: the postmaster runs. It may still be starting. `isGuarded` is true if PostgreSQL was launched by the
+ * - `running`: the postmaster runs. It may be starting or stopping. `isGuarded` is true if PostgreSQL was launched by the
  *   method `start`. That method always starts PostgreSQL as a standby, with a "barrier" in synchronous_standby_names.
  *   The barrier is a value that no standby matches. So after a promotion, commits block until the barrier is removed.
  */
@@ -34,7 +35,7 @@ export type ServerState =
   | { readonly kind: 'unfinished'; readonly isIntact: boolean }
   | { readonly kind: 'remains' }
   | { readonly kind: 'stopped'; readonly systemIdentifier: string; readonly isNew?: boolean }
-  | { readonly kind: 'running'; readonly isGuarded: boolean };
+  | { readonly kind: 'running'; readonly isGuarded: boolean; readonly isStopping?: true };
 
 export interface LostData {
   readonly systemIdentifier: string;
@@ -201,6 +202,12 @@ export interface Server {
    * WAL, so other methods need not wait for its end.
    */
   fetchWal(primary: Upstream, signal: AbortSignal): Promise<WalFetch>;
+
+  /** Reads the state of a running server from its files and processes. It may run beside any other method. */
+  process(signal: AbortSignal): Promise<ServerProcess>;
+
+  /** The newest timeline in pg_wal. A promotion takes a number above all others, so a primary writes to this one. */
+  writtenTimeline(signal: AbortSignal): Promise<number>;
 
   /** Call this regularly while PostgreSQL accepts no connections: the result compares two calls. */
   recovery(): Promise<Recovery>;

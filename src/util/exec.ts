@@ -8,7 +8,7 @@ import { abortError } from './time/deadline.js';
 import { describeLimit, spanOf, type Limit } from './time/limits.js';
 import type { Milliseconds } from '../domain/time.js';
 import { startTimer } from './time/clock.js';
-import { exposeToOomKiller } from './memory.js';
+import { makeOrdinary } from './service-children.js';
 
 /** How long to wait for a killed program to exit. */
 const KILL_GRACE: Milliseconds = 500;
@@ -70,7 +70,7 @@ export function exec(file: string, args: readonly string[], options: ExecOptions
       detached: true,
       env: options.environment,
     });
-    exposeToOomKiller(child.pid);
+    makeOrdinary(child.pid);
     // Ignore write errors: the program may exit before it has read all its input.
     child.stdin?.on('error', () => undefined).end(options.input);
     // If this process has run out of file descriptors, the pipes are undefined. Node's type declarations omit this

@@ -1,8 +1,6 @@
-import { writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
-import { env } from 'node:process';
 
 /**
  * The bytes that this process and its children may use: the host's memory, or the lowest limit of a cgroup above them.
@@ -27,17 +25,4 @@ export async function usableMemory(root = '/'): Promise<number> {
 
 function upwards(group = '/'): readonly string[] {
   return group === dirname(group) ? [group] : [group, ...upwards(dirname(group))];
-}
-
-/**
- * A service that is protected from the OOM killer sets PG_OOM_ADJUST_FILE, with which the children of the
- * postmaster give that protection up. pgcm's other children must do so too.
- */
-export function exposeToOomKiller(pid: number | undefined): void {
-  if (pid === undefined || env['PG_OOM_ADJUST_FILE'] === undefined) return;
-  try {
-    writeFileSync(`/proc/${pid}/oom_score_adj`, '0');
-  } catch {
-    // It has exited.
-  }
 }

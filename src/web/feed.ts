@@ -7,6 +7,7 @@ import { monotonic } from '../util/time/clock.js';
 import { sleep } from '../util/time/deadline.js';
 import type { Service } from '../util/tasks/service-group.js';
 import { WakeUp } from '../util/tasks/wake-up.js';
+import { resetPriority } from '../util/service-children.js';
 
 export interface FeedOptions {
   /** The program that collects the views. It gets `input` as its first message, and sends each view as JSON. */
@@ -98,6 +99,7 @@ export class Feed implements Service {
       serialization: 'advanced',
       execArgv: ['--optimize-for-size'],
     });
+    resetPriority(child.pid);
     child.on('error', (error) => onEnd(`the collector does not start: ${describeError(error)}`));
     child.on('exit', (status, killedBy) =>
       onEnd(`the collector has ended with ${killedBy ?? `status ${status}`}`),

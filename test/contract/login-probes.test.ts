@@ -11,10 +11,15 @@ import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { eventually } from '../support/eventually.js';
 import { Member } from './server-member.js';
 import { becomeServerUser } from './server-process.js';
+import type { AccessFailure } from '../../src/domain/checks/server-access.js';
+import { isWaitingLogin, processesAt } from '../../src/adapters/postgres/process/waits.js';
+import { KeptConnection } from '../../src/adapters/postgres/client/kept-connection.js';
+import { losesLargePackets } from '../../src/adapters/postgres/client/large-packets.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
 const [SHORT, LONG] = [300, 30_000];
+const causeOf = (failure: AccessFailure | undefined): string => failure?.cause ?? 'accepted';
 
 describe('new connections to the local PostgreSQL', () => {
   let member: Member;
@@ -29,7 +34,7 @@ describe('new connections to the local PostgreSQL', () => {
   after(() => member.remove());
 
   const both = (limit: number): Promise<unknown> =>
-    Promise.all([probes.login(limit, never), probes.isFrozen(limit, never)]);
+    Promise.all([probes.login(limit, never).then(causeOf), probes.isFrozen(limit, never)]);
 
   /** Takes `count` connection slots. A slot of an earlier test may need a moment to become free. */
   async function fill(isReplication: boolean, count: number, taken: Connection[]): Promise<void> {
@@ -58,7 +63,7 @@ describe('new connections to the local PostgreSQL', () => {
     const postmaster = Number.parseInt(readFileSync(join(dataDirectory, 'postmaster.pid'), 'utf8'), 10);
     sendSignal(postmaster, 'SIGSTOP');
     try {
-      assert.deepEqual(await both(SHORT), ['hangs', true]);
+      assert.deepEqual(await both(SHORT), ['stuck', true]);
       const isQueued = (): Promise<boolean> =>
         new Promise((resolve) => {
           const socket = connect(`${local.socketDir}/.s.PGSQL.${local.port}`, () => {
@@ -67,24 +72,76 @@ describe('new connections to the local PostgreSQL', () => {
           }).on('error', () => resolve(false));
         });
       while (await isQueued());
-      assert.deepEqual(await both(SHORT), ['hangs', true]);
+      assert.deepEqual(await both(SHORT), ['stuck', true]);
     } finally {
       sendSignal(postmaster, 'SIGCONT');
     }
-    await eventually(async () => (await probes.login(LONG, never)) === 'accepted');
+    await eventually(async () => (await probes.login(LONG, never)) === undefined);
   });
 
-  it('a login that waits for a lock hangs, but the postmaster is not frozen', async () => {
+  async function whileLocked(table: string, work: (locker: Connection) => Promise<void>): Promise<void> {
     const connection = Connection.start(member.options.local);
     await connection.ready();
     try {
-      await connection.query('BEGIN; LOCK pg_db_role_setting');
-      assert.equal(await probes.login(SHORT, never), 'hangs');
-      assert.equal(await probes.isFrozen(LONG, never), false);
+      await connection.query(`BEGIN; LOCK ${table}`);
+      await work(connection);
     } finally {
       connection.destroy();
     }
+    await eventually(async () => (await probes.login(LONG, never)) === undefined);
+  }
+
+  for (const catalog of ['pg_db_role_setting', 'pg_authid', 'pg_database', 'pg_class']) {
+    it(`a lock on ${catalog} is no hang, and abandoned logins do not pile up behind it`, async () => {
+      const reader = new LocalRoleReader(member.options.local, () => undefined);
+      await reader.flush(LONG, never);
+      await whileLocked(catalog, async ({ backend }) => {
+        assert.deepEqual(await both(LONG), ['lock', false]);
+        for (let count = 0; count < 6; count += 1)
+          assert.equal(causeOf(await probes.login(SHORT, never)), 'lock');
+        assert.equal(processesAt(member.options.local).filter(isWaitingLogin).length, 3);
+        // Behind a lock on pg_class, a session can only repeat what it has done before.
+        if (catalog !== 'pg_class')
+          await eventually(
+            async () => (await reader.catalogLocker(never))?.startsWith(`PID ${backend} `) === true,
+          );
+        await reader.flush(LONG, never);
+      }).finally(() => reader.close());
+    });
+  }
+
+  it('a kept session outlasts a timeout, and never sends a statement late', async () => {
+    await member.ask('CREATE TABLE late (n int)');
+    const kept = new KeptConnection(member.options.local, () => undefined);
+    await kept.query('SELECT', never, LONG);
+    const { backend } = kept;
+    await whileLocked('late', async () => {
+      await assert.rejects(kept.query(`SELECT 'old' AS n, count(*) FROM late`, never, SHORT), /no answer/);
+      await assert.rejects(kept.query('INSERT INTO late VALUES (1)', never, SHORT), /no answer/);
+    });
+    assert.deepEqual(await kept.query('SELECT count(*)::int AS n FROM late', never, LONG), [{ n: 0 }]);
+    assert.equal(kept.backend, backend);
+    kept.close();
   });
+
+  it('a statement that pgcm has given up stops waiting for its lock', () =>
+    whileLocked('late', async () => {
+      const waiting = (): Promise<unknown> =>
+        member.ask('SELECT count(*)::int FROM pg_locks WHERE NOT granted');
+      const connection = Connection.start(member.options.local);
+      await connection.ready();
+      const refused = assert.rejects(connection.query('TABLE late'));
+      await eventually(async () => (await waiting()) === 1);
+      connection.destroy();
+      await refused;
+      await eventually(async () => (await waiting()) === 0, { limit: LONG });
+    }));
+
+  it('a lock does not look like a network that loses large packets', () =>
+    whileLocked('pg_authid', async () => {
+      assert.equal(await losesLargePackets('127.0.0.1', member.options.local.port, never), false);
+      await eventually(() => member.output.includes('no PostgreSQL user name'));
+    }));
 
   it('a server without a free connection slot does not hang, and still tells its role', async () => {
     const taken: Connection[] = [];
@@ -92,14 +149,15 @@ describe('new connections to the local PostgreSQL', () => {
     try {
       const senders = Number(await member.ask('SHOW max_wal_senders'));
       await fill(false, Number(await member.ask('SHOW max_connections')), taken);
-      assert.deepEqual(await both(LONG), ['refused', false]);
+      assert.deepEqual(await both(LONG), ['full', false]);
       const role = await reader.read(never);
       assert.equal(role.kind === 'answered' && role.timeline, 2);
       assert.deepEqual(await reader.standbys(never), { names: '', streaming: [] });
       await reader.flush(LONG, never);
       reader.close();
       await fill(true, senders, taken);
-      assert.deepEqual(await reader.read(never), { kind: 'full' });
+      const failed = await reader.read(never);
+      assert.equal(failed.kind === 'failed' && failed.cause, 'full');
     } finally {
       reader.close();
       for (const connection of taken) connection.destroy();
@@ -108,6 +166,6 @@ describe('new connections to the local PostgreSQL', () => {
 
   it('a stopped server does not hang', async () => {
     await member.end();
-    assert.deepEqual(await both(LONG), ['down', false]);
+    assert.deepEqual(await both(LONG), ['closed', false]);
   });
 });

@@ -1,12 +1,17 @@
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
+import { isWaitingLogin } from '../../src/adapters/postgres/process/waits.js';
+import { listProcesses } from '../../src/adapters/postgres/process/process-table.js';
+import { clientOf } from './postgres-client.js';
 
 becomeServerUser();
 
@@ -50,18 +55,113 @@ describe('a native cluster in which nobody can log in to a member', () => {
     }
   }
 
-  it('a primary on which logins wait for a lock is replaced', async () => {
+  async function sessionOn(member: NativeMember): Promise<Client> {
+    const client = member.client(limit);
+    await client.connect();
+    return client;
+  }
+
+  async function keepsRole(member: NativeMember): Promise<void> {
+    const works = async (): Promise<boolean> => (await cluster.report(member))?.state === 'primary';
+    await eventually(works, { limit });
+    await stays(works, 5_000 + 2 * HANG_TIMEOUT);
+    assert.equal((await cluster.record())?.primary, member.name);
+  }
+
+  async function movesOnlyByForce(old: NativeMember, cause: RegExp): Promise<void> {
+    const { stdout } = await old.pgcm('status');
+    assert.match(stdout, new RegExp(`^Not well.* ${old.name} is the primary`));
+    assert.match(stdout, cause);
+    assert.doesNotMatch(stdout, /stopped|pgcm recover/);
+    const refused = await old.pgcm('failover');
+    assert.match(refused.stdout + refused.stderr, /use --force/);
+    const forced = await old.pgcm('failover', '--force');
+    assert.equal(forced.status, 0, forced.stdout + forced.stderr);
+    await cluster.primary(old);
+  }
+
+  /** @returns a function that lets local logins in again */
+  async function rejectLocalLogins(member: NativeMember): Promise<() => void> {
+    const file = join(member.data, 'pg_hba.conf');
+    const rules = readFileSync(file, 'utf8');
+    await member.stop();
+    writeFileSync(file, `local all all reject\n${rules}`);
+    sendSignal(member.postmaster, 'SIGHUP');
+    await eventually(async () => (await member.role()) === undefined);
+    member.start();
+    // Without a reload, only the next postmaster reads the file.
+    return () => writeFileSync(file, rules);
+  }
+
+  it('a primary on which logins wait for a lock keeps its role, until an administrator forces a move', async () => {
     const [old, next] = await roles();
     // The lock reaches the standby too. So its promotion depends on the connections that pgcm opens in advance.
     const unused = `SELECT count(*)::int FROM pg_stat_activity WHERE application_name = 'pgcm' AND query = ''`;
     await eventually(async () => Number(await next.ask(unused)) >= 2, { limit });
-    const client = old.client();
-    await client.connect();
-    await client.query('BEGIN; LOCK pg_db_role_setting');
-    await eventually(async () => (await cluster.record())?.primary === next.name, { limit }).catch(() =>
-      assert.fail(cluster.story()),
-    );
-    await cluster.isComplete();
+    await (await sessionOn(old)).query('BEGIN; LOCK pg_db_role_setting');
+    await keepsRole(old);
+    await movesOnlyByForce(old, /wait for a lock on a system catalog: PID \d+ .*LOCK pg_db_role_setting/);
+  });
+
+  it('behind a lock, pgcm ends only the logins that their clients have left, and replaces a lost standby', async () => {
+    const [primary, standby] = await roles();
+    await primary.ask(`CREATE ROLE app LOGIN PASSWORD 'app'`);
+    const [locker, writer] = [await sessionOn(primary), await sessionOn(primary)];
+    await locker.query('BEGIN; LOCK pg_db_role_setting');
+    const remote = (): Client =>
+      clientOf({
+        host: primary.address,
+        port: 5432,
+        user: 'app',
+        password: 'app',
+        connectionTimeoutMillis: limit,
+      });
+    const [patient, leaving] = [remote(), Array.from({ length: 15 }, remote)];
+    const login = patient.connect();
+    for (const client of leaving) client.connect().catch(() => undefined);
+    const waiting = async (): Promise<number> =>
+      listProcesses((await primary.processes()).map(({ pid }) => pid)).filter(isWaitingLogin).length;
+    await eventually(async () => (await waiting()) > 15, { limit });
+    for (const client of leaving) client.connection.stream.destroy();
+    await eventually(async () => (await waiting()) < 10, { limit });
+    await standby.crash();
+    await writer.query(`SELECT pg_logical_emit_message(true, 'test', 'commit')`);
+    await locker.query('COMMIT');
+    await login;
+    await Promise.all([locker, writer, patient].map((client) => client.end()));
+    standby.start();
+  });
+
+  it('a primary that refuses pgcm keeps its role, and can still be moved', async () => {
+    const [old] = await roles();
+    const allow = await rejectLocalLogins(old);
+    await keepsRole(old);
+    allow();
+    await movesOnlyByForce(old, /refuses pgcm: pg_hba\.conf rejects/);
+  });
+
+  it('a smart shutdown waits for a transaction, but not for pgcm', async () => {
+    const [old, next] = await roles();
+    const { postmaster } = old;
+    assert.equal((await old.pgcm('maintenance', 'on')).status, 0);
+    const client = await sessionOn(old);
+    await client.query('BEGIN; CREATE TABLE smart ()');
+    sendSignal(postmaster, 'SIGTERM');
+    await eventually(async () => (await cluster.report(old))?.state === 'stopping', { limit });
+    await client.query('COMMIT');
+    await client.end();
+    await eventually(() => old.postmaster === 0, { limit });
+    assert.equal((await next.pgcm('maintenance', 'off')).status, 0);
+    await isRestarted(old, postmaster);
+  });
+
+  it('a smart shutdown that a forgotten session holds up ends in a failover', async () => {
+    const [old, next] = await roles();
+    const { postmaster } = old;
+    await sessionOn(old);
+    sendSignal(postmaster, 'SIGTERM');
+    assert.equal(await cluster.primary(old), next);
+    await isRestarted(old, postmaster);
   });
 
   it('a primary with a frozen postmaster is replaced, and comes back as a standby', async () => {
@@ -114,6 +214,8 @@ describe('a native cluster in which nobody can log in to a member', () => {
       await setTimeout(4 * HANG_TIMEOUT);
       assert.deepEqual(await state(), healthy);
       await eventually(async () => (await cluster.report(members[1]))?.doing === 'this member is a standby');
+      await Promise.all(clients.splice(-30).map((client) => client.end()));
+      await movesOnlyByForce(members[0], /no free connection slot/);
     } finally {
       await Promise.all(clients.map((client) => client.end()));
     }

@@ -113,6 +113,17 @@ describe('a primary that runs, but cannot serve', () => {
     await keepsRole();
   });
 
+  for (const [direction, match] of [
+    ['to', 'daddr ADDRESS tcp dport'],
+    ['from', 'saddr ADDRESS tcp sport'],
+  ] as const) {
+    it(`is replaced if the network loses large packets ${direction} it`, () =>
+      isReplacedAfter(
+        () => block(`ip ${match.replace('ADDRESS', primary.address)} 5432 ip length gt 1400 drop`),
+        /loses large packets/,
+      ));
+  }
+
   it('keeps its role, and goes on committing, if the firewalls of all members are closed', async () => {
     await block('tcp dport 5432 reject with tcp reset');
     await primary.ask(COMMIT);

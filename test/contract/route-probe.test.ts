@@ -11,6 +11,7 @@ import { sleep } from '../../src/util/time/deadline.js';
 import { probeHost } from '../../src/util/net/probe-host.js';
 import { eventually } from '../support/eventually.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
+import { LocalPostgres } from '../../src/adapters/postgres/client/postgres.js';
 
 const address = parseAddress('127.0.0.1');
 /** A TCP relay. A test can make it drop all traffic, or close its connections. */
@@ -187,6 +188,26 @@ describe('the probe of the primary', () => {
     assert.equal(await find(), 'gone');
     probe.close();
     await server.stop();
+  });
+
+  it('the kept sessions of both daemons let a smart shutdown end, whoever runs the server', async () => {
+    const server = await startPostgres();
+    const login = {
+      port: server.port,
+      user: 'postgres',
+      database: 'postgres',
+      password: '',
+      timeout: 10_000,
+    };
+    const probe = new PostgresRouteProbe({ ...login, keeps: true });
+    const local = new LocalPostgres({ ...login, socketDir: server.folder });
+    const find = async (): Promise<string> => {
+      await local.state(soon()).catch(() => undefined);
+      return (await probe.find(address, soon())).kind;
+    };
+    assert.equal(await find(), 'writes');
+    process.kill(server.pid, 'SIGTERM');
+    await eventually(async () => (await find()) === 'gone', { limit: 60_000 }).finally(() => server.stop());
   });
 
   it('if the persistent connection stops answering, find() reconnects and succeeds within the same call', async () => {

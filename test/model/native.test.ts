@@ -24,6 +24,9 @@ const streams =
   'in the model, an empty member needs no base backup: it gets all data by streaming from the primary';
 
 const absences: Record<DecisionName, Absence> = {
+  stopping: 'a shutdown is a single step in the model',
+  'draining-primary': 'a shutdown is a single step in the model',
+  'draining-standby': 'a shutdown is a single step in the model',
   'left-alone': outside,
   maintenance: outside,
   restarted: 'it only explains a wait. forgetting.ts covers that wait',

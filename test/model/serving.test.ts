@@ -19,6 +19,7 @@ describe('if one rule for giving the role away is missing, the model finds a pro
     all: /because of a fault of one standby$/,
     open: /a member that no other member reaches$/,
     clients: /a primary that served its clients$/,
+    large: /stuck$/,
   };
   for (const [rule, expected] of Object.entries(leads) as [ServingRule, RegExp][]) {
     test(`${rule}: ${servingRules[rule]}`, () => assert.match(told(exploreServing(rule).finding), expected));

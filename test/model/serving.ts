@@ -1,4 +1,4 @@
-import { isOpen, isShutOut, type Witness } from '../../src/domain/checks/serving.js';
+import { hasLossyLink, isOpen, isShutOut, type Witness } from '../../src/domain/checks/serving.js';
 import { decide, decisions, type Decision, type View } from '../../src/member/decide/decide.js';
 import { explore, type Exploration, type Step } from './explorer.js';
 
@@ -13,6 +13,7 @@ export const servingRules = {
   all: 'every other member must be shut out',
   open: 'the successor must admit a host that the primary shuts out',
   clients: 'a primary that a client can still log in to keeps its role',
+  large: 'a login of a client proves nothing if all members lose large packets',
 } as const;
 
 export type ServingRule = keyof typeof servingRules;
@@ -25,6 +26,8 @@ export interface Serving {
   readonly blocked: readonly string[];
   /** Whether the firewall also ends the connections that exist. */
   readonly endsStreams: boolean;
+  /** The member whose link loses large packets. Its connections are blocked, but a small login passes. */
+  readonly lossy?: string;
   readonly maintenance: boolean;
   readonly primary: string;
   readonly entitled: string | undefined;
@@ -45,8 +48,9 @@ function initial(): readonly Serving[] {
     const links = [...members, CLIENT].flatMap((from) => members.filter((to) => to !== from).map((to) => `${from}>${to}`));
     const subsets = links.reduce<string[][]>((all, link) => all.flatMap((some) => [some, [...some, link]]), [[]]);
     const start = { members, primary: 'A', entitled: 'B', streaming: members.slice(1), answered: [], givesUp: false, moves: 0 };
-    return subsets.flatMap((blocked) =>
-      [false, true].flatMap((endsStreams) => [false, true].map((maintenance) => ({ ...start, blocked, endsStreams, maintenance }))),
+    const lossyLinks = members.map((lossy) => ({ lossy, blocked: links.filter((link) => link.split('>').includes(lossy)) }));
+    return [...subsets.map((blocked) => ({ blocked })), ...lossyLinks].flatMap((fault) =>
+      [false, true].flatMap((endsStreams) => [false, true].map((maintenance) => ({ ...start, ...fault, endsStreams, maintenance }))),
     );
   }); // oxfmt-ignore
 }
@@ -57,12 +61,14 @@ function cannotServe(state: Serving, has: Has): boolean {
   const witnesses = answered.map((name): Witness => ({
     name,
     refusal: gets(state, name, primary) ? '' : 'blocked',
+    losesLargePackets: state.lossy === name || state.lossy === primary,
     reaches: gets(state, name, entitled) ? [entitled] : [],
   }));
+  const hasNewLogin = gets(state, CLIENT, primary) || state.lossy === primary;
   return (
     isShutOut(has('all') ? witnesses : witnesses.filter(({ name }) => name === entitled)) &&
     (!has('open') || (isOpen(entitled, witnesses) ?? gets(state, primary, entitled))) &&
-    (!has('clients') || !gets(state, CLIENT, primary))
+    (!has('clients') || !hasNewLogin || (has('large') && hasLossyLink(witnesses)))
   );
 }
 
@@ -109,11 +115,13 @@ function broken(state: Serving): string | undefined {
   return isReached ? undefined : 'the role has moved to a member that no other member reaches';
 }
 
-/** Commits must not wait for ever. And if only the firewall of A is wrong, clients must get another primary. */
+/** Commits must not wait for ever. And if only the firewall or the link of A is wrong, clients must get another primary. */
 function goal(state: Serving): boolean {
   const { members, blocked, maintenance, primary, entitled, streaming } = state;
   const isWalledIn = blocked.length === members.length && blocked.every((link) => link.endsWith('>A'));
-  if (isWalledIn && !maintenance && primary === 'A') return false;
+  // Two members cannot tell whose link it is.
+  const isLossy = state.lossy === 'A' && members.length > 2;
+  if ((isWalledIn || isLossy) && !maintenance && primary === 'A') return false;
   return entitled === undefined || streaming.includes(entitled);
 }
 

@@ -133,6 +133,8 @@ describe('the loop that runs PostgreSQL', () => {
       look: () => Promise.reject(new Error('not used')),
       create: () => Promise.reject(new Error('not used')),
       run: undefined,
+      process: () => assert.fail(),
+      writtenTimeline: () => assert.fail(),
       compareReplay: () => Promise.resolve({ kind: 'fits' }),
       fetchWal: () => Promise.resolve('none' as const),
       replacing: (work) => work(),

@@ -18,11 +18,13 @@ import { commits, FakeOwnWal } from '../fakes/own-wal.js';
 import { eventually } from '../support/eventually.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 import type { SortVerdict } from '../../src/domain/checks/sort-order.js';
+import type { ServerProcess } from '../../src/domain/checks/server-access.js';
 
 useVirtualTime({ limit: 150_000 });
 
 const never = new AbortController().signal;
-const silent: LocalRole = { kind: 'silent', error: new Error('no answer') };
+const silent: LocalRole = { kind: 'failed', cause: 'silent' };
+const starting: LocalRole = { kind: 'failed', cause: 'not-accepting' };
 const running: ServerState = { kind: 'running', isGuarded: true };
 const primary: LocalRole = {
   ...{ kind: 'answered', system: '7', inRecovery: false, timeline: 3 },
@@ -48,6 +50,9 @@ const blank = {
 class Host {
   state: ServerState = running;
   role: LocalRole = primary;
+  process: Partial<ServerProcess> = {};
+  writtenTimeline = 3;
+  hasEndedSessions = false;
   host: HostState = 'answers';
   isAnswered = false;
   hang = 10_000;
@@ -98,6 +103,15 @@ class Host {
           return host().state.kind === 'running' ? host().run : undefined;
         },
         look: () => Promise.resolve(this.state),
+        process: () =>
+          Promise.resolve({
+            phase: 'ready',
+            role: member === 'pg01' ? 'primary' : 'standby',
+            system: '7',
+            streams: false,
+            ...this.process,
+          }),
+        writtenTimeline: () => Promise.resolve(this.writtenTimeline),
         compare: () => Promise.resolve(this.comparison),
         compareReplay: () => Promise.resolve(this.replay),
         recovery: () => Promise.resolve(this.recovery),
@@ -105,7 +119,10 @@ class Host {
       },
       fitness: () => this.fitness,
       sorting: () => this.sorting,
-      local: { read: () => Promise.resolve(this.role) },
+      local: {
+        read: () => Promise.resolve(this.role),
+        endOwnSessions: () => Promise.resolve(void (this.hasEndedSessions = true)),
+      },
       host: {
         watch: () => undefined,
         get presentFor(): number {
@@ -123,7 +140,7 @@ class Host {
           return host().isAnswered;
         },
       },
-      logins: { isFrozen: false },
+      logins: { failure: undefined },
       lacksStandby: (signal) => {
         const found = { names: '', streaming: this.allStream ? ['pg02'] : [] };
         return lacksStandby(member, shared, { standbys: () => Promise.resolve(found) }, signal);
@@ -186,7 +203,7 @@ describe('how a member judges the cluster state and chooses its next action', ()
     let host: Host;
     beforeEach(async () => {
       host = await new Host('pg02').begin();
-      host.role = { kind: 'starting' };
+      host.role = starting;
     });
 
     it('it is promoted once it has replayed its WAL, if that WAL is complete and pgcm has started it', async () => {
@@ -215,6 +232,27 @@ describe('how a member judges the cluster state and chooses its next action', ()
     });
   });
 
+  it('the smart shutdown of a standby may wait for its readers, until the primary is lost', async () => {
+    const host = await new Host('pg02').begin();
+    host.reports({});
+    host.state = { ...running, isStopping: true };
+    host.process = { phase: 'draining' };
+    await host.look();
+    await setTimeout(2 * host.hang);
+    assert.equal(await host.decides(), 'stopping');
+    host.reports({ state: 'stopped', primaryOf: 0 });
+    assert.equal(await host.decides(), 'draining-standby');
+  });
+
+  it('a standby that shuts pgcm out stays a standby, but is not promoted', async () => {
+    const host = await new Host('pg02').begin();
+    host.role = { kind: 'failed', cause: 'refused' };
+    host.reports({ state: 'stopped', primaryOf: 0 });
+    const { view, local } = await host.observer.look(never);
+    assert.deepEqual([view.local, view.isPromotable], ['standby', false]);
+    assert.match(local.unfit ?? '', /refuses pgcm/);
+  });
+
   it('a standby that needs a restart gets it before a promotion', async () => {
     const host = await new Host('pg02').begin();
     [host.role, host.fitness] = [standby, { unfit: 'a recovery target', needsRestart: true }];
@@ -236,25 +274,58 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.deepEqual([state, timeline, isKnown], ['primary', 3, true]);
     });
 
-    it('after pgcm starts, the role of PostgreSQL is unknown until PostgreSQL answers or hang-timeout expires', async () => {
-      host.role = silent;
-      assert.equal(await host.decides(), 'starting');
-      assert.equal((await host.look()).isKnown, false);
-      host.hang = 0;
-      assert.equal((await host.look()).isKnown, true);
+    for (const cause of ['lock', 'full', 'overload', 'refused', 'closed', 'silent'] as const) {
+      it(`without any session (${cause}), it keeps its role, and is stopped once it is replaced`, async () => {
+        host.role = { kind: 'failed', cause };
+        assert.equal(await host.decides(), 'primary');
+        await setTimeout(2 * host.hang);
+        assert.equal(await host.decides(), 'primary');
+        assert.equal(host.observer.unansweredSince !== undefined, cause === 'silent');
+        host.writes({ ...record, counter: 6, primary: 'pg02', timeline: 4, highest: 4 });
+        assert.equal(await host.decides(), 'unconfirmed');
+      });
+    }
+
+    it('an answer says nothing about the next postmaster', async () => {
+      assert.equal(await host.decides(), 'primary');
+      Object.assign(host, { role: silent, run: 'second', writtenTimeline: 4 });
+      assert.equal(await host.decides(), 'unconfirmed');
+    });
+
+    it("another cluster's server is left alone, also without a session", async () => {
+      Object.assign(host, { role: silent, process: { system: '8' }, writtenTimeline: 1 });
+      assert.equal(await host.decides(), 'foreign');
+    });
+
+    it("a smart shutdown loses pgcm's sessions at once, and those of clients after hang-timeout", async () => {
+      await host.look();
+      assert.equal(host.hasEndedSessions, false);
+      host.state = { ...running, isStopping: true };
+      host.process = { phase: 'draining' };
+      assert.deepEqual([await host.decides(), host.hasEndedSessions], ['primary', true]);
+      await setTimeout(host.hang);
+      assert.equal(await host.decides(), 'draining-primary');
+      host.tells({ maintenance: true });
+      assert.equal(await host.decides(), 'maintenance');
+    });
+
+    it('a fast shutdown ends its role at once, and is left to finish', async () => {
+      host.state = { ...running, isStopping: true };
+      host.process = { phase: 'stopping' };
+      assert.deepEqual([await host.decides(), (await host.look()).timeline], ['stopping', 0]);
     });
 
     it('PostgreSQL does not count as unresponsive while it starts, even if WAL replay takes a long time', async () => {
       host.role = silent;
       await host.look();
       assert.notEqual(host.observer.unansweredSince, undefined);
-      host.role = { kind: 'starting' };
+      host.role = starting;
       assert.deepEqual([(await host.look()).state, host.observer.unansweredSince], ['starting', undefined]);
     });
 
     it('PostgreSQL counts as primary only while its timeline matches the timeline in the record', async () => {
       assert.equal(await host.decides(), 'primary');
-      host.role = { kind: 'starting' };
+      host.role = starting;
       assert.equal(await host.decides(), 'starting');
       host.role = { ...primary, timeline: 2 };
       assert.equal(await host.decides(), 'unconfirmed');
@@ -576,7 +647,7 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await end(), undefined);
     host.role = at(0x80n);
     assert.equal(await end(), 0n);
-    [host.role, host.files.end] = [{ kind: 'starting' }, 0x180n];
+    [host.role, host.files.end] = [starting, 0x180n];
     assert.equal(await settled(), undefined);
     host.recovery = 'waits';
     assert.equal(await settled(), 0x180n);

@@ -90,9 +90,21 @@ describe('the parts of a primary', () => {
     }
   });
 
+  it('keep it running if overload has cost it etcd and its streams, unless it is also cut off', async () => {
+    for (const [reachesEtcd, expected] of [
+      [true, 'no-etcd'],
+      [false, 'cut-off'],
+    ] as const) {
+      const { decision, logins } = primary({ streaming: [], reachesEtcd });
+      Object.defineProperty(logins, 'failure', { value: { cause: 'overload' } });
+      await setTimeout(10_000);
+      assert.equal(await decision(), expected);
+    }
+  });
+
   it('stop a frozen postmaster, unless its disk is the cause', async () => {
     const { decision, logins, disk } = primary();
-    Object.defineProperty(logins, 'isFrozen', { value: true });
+    Object.defineProperty(logins, 'failure', { value: { cause: 'frozen' } });
     assert.equal(await decision(), 'frozen');
     Object.defineProperty(disk, 'hasStalled', { value: true });
     assert.equal(await decision(), 'primary');

@@ -125,3 +125,20 @@ it('a probe that is interrupted while the host is paused has no result', async (
 it('a host that answers only on the port of PostgreSQL is not silent', async () => {
   assert.equal(await probeOf(0).isHostSilent(address, never), false);
 });
+
+it('a primary that is too slow for the probe is not lost while its port answers and its member reports it up', async () => {
+  for (const [isUp, port, expected] of [
+    [true, 'answers', 'accepts'],
+    [false, 'answers', 'silent'],
+    [true, 'silent', 'silent'],
+  ] as const) {
+    const probe = new PatientProbe({
+      postgres: { find: () => Promise.resolve({ kind: 'silent', why: 'no answer' }) },
+      host: () => Promise.resolve(port),
+      isReportedUp: () => isUp,
+      port: 5432,
+      otherPorts: [],
+    });
+    assert.equal((await probe.find(address, never)).kind, expected);
+  }
+});

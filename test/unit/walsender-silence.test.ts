@@ -46,6 +46,13 @@ describe('a silent walsender', () => {
     );
   });
 
+  it('is not blamed on its standby while it waits for a processor', () => {
+    assert.equal(
+      silentAfter((ms) => look({ isRunnable: () => ms <= 6_000 })),
+      8_000,
+    );
+  });
+
   it('gets more time if the disk of the primary is slow too, but never less', () => {
     assert.equal(
       silentAfter(() => look(), 10_000, 4_500),

@@ -122,6 +122,7 @@ const postgres = object({
     }),
   ),
   without_role: optionalText,
+  access_cause: optionalText,
   written_lately_bytes: optionalInteger,
 });
 
@@ -138,7 +139,7 @@ const inspectMessage = object({
   node: name,
   proxy: name,
   manager: optional(manager),
-  postgres: optional(sparse(postgres, 'withoutRole', 'writtenLately')),
+  postgres: optional(sparse(postgres, 'withoutRole', 'accessCause', 'writtenLately')),
   bouncers: many(
     object({
       name,

@@ -31,15 +31,17 @@ const mandate = z
     switchover,
     lock_revision: z.string().regex(/^[1-9]\d{0,18}$/),
     no_rejoin: z.boolean(),
+    without_login: z.boolean(),
     handover_ms: z.number().int().min(0).max(86_400_000),
   })
   .nullable()
   .transform((sent): Mandate | undefined => {
     if (sent === null) return undefined;
-    const found = {
+    const found: Mandate = {
       switchover: sent.switchover,
       lockRevision: BigInt(sent.lock_revision),
       ...(sent.handover_ms > 0 && { handover: sent.handover_ms }),
+      ...(sent.without_login && { withoutLogin: true }),
     };
     return sent.no_rejoin ? { ...found, noRejoin: true } : found;
   });
@@ -163,12 +165,13 @@ export const MEMBER = 'pgcm-member';
 /** Builds the `mandate` field of a request. Omits the field if `sent` is undefined. */
 export function mandateMessage(sent: Mandate | undefined): { mandate?: object } {
   if (sent === undefined) return {};
-  const { switchover: id, lockRevision, noRejoin = false, handover = 0 } = sent;
+  const { switchover: id, lockRevision, noRejoin = false, handover = 0, withoutLogin = false } = sent;
   return {
     mandate: {
       switchover: id,
       lock_revision: String(lockRevision),
       no_rejoin: noRejoin,
+      without_login: withoutLogin,
       handover_ms: Math.ceil(handover),
     },
   };

@@ -65,6 +65,9 @@ import { watchWork } from './process/work-watch.js';
 import { labelledStart } from './wal/needed-wal.js';
 import { patient } from './data/patience.js';
 import type { ReplacePermit } from '../../domain/permits/member-data.js';
+import type { ServerProcess } from '../../domain/checks/server-access.js';
+import { readServerProcess, statusIn } from './process/process-table.js';
+import { timelinesIn } from './wal/local-wal.js';
 
 /** The time limit for `look()`, which inspects the data directory. This limit is reached only if a disk hangs. */
 const LOOK_LIMIT: Milliseconds = 2_000;
@@ -129,7 +132,8 @@ export class PostgresServer implements Server {
   async #look(): Promise<ServerState> {
     const { dataDirectory } = this.#options;
     // Not from the cache: a file system that has failed may still answer `stat`.
-    const postmaster = await findPostmaster(dataDirectory, readFile);
+    const pidFile = readFile(join(dataDirectory, 'postmaster.pid'));
+    const postmaster = await findPostmaster(dataDirectory, () => pidFile);
     this.#running = undefined;
     this.run = postmaster && identityOf(postmaster);
     if (postmaster !== undefined) {
@@ -139,7 +143,7 @@ export class PostgresServer implements Server {
         this.#guarded = identity;
       const state = { kind: 'running', isGuarded: identity === this.#guarded } as const;
       if (state.isGuarded) this.#running = { postmaster, state };
-      return state;
+      return statusIn(String(await pidFile)) === 'stopping' ? { ...state, isStopping: true } : state;
     }
     const unfinished = await unfinishedWork(this.#options);
     if (unfinished !== undefined) return { kind: 'unfinished', isIntact: unfinished === 'refused rewind' };
@@ -149,6 +153,24 @@ export class PostgresServer implements Server {
     return systemIdentifier === undefined
       ? { kind: 'empty', lost: await lostData(this.#options) }
       : { kind: 'stopped', systemIdentifier, isNew: await isNew(this.#options, systemIdentifier) };
+  }
+
+  process(signal: AbortSignal): Promise<ServerProcess> {
+    const { dataDirectory } = this.#options;
+    return runWithDeadline(`looking at the processes of ${dataDirectory}`, LOOK_LIMIT, signal, async () =>
+      readServerProcess(
+        dataDirectory,
+        this.#systemIdentifier ?? (await systemIdentifierOf(dataDirectory)) ?? '',
+      ),
+    );
+  }
+
+  async writtenTimeline(signal: AbortSignal): Promise<number> {
+    const folder = join(this.#options.dataDirectory, 'pg_wal');
+    return Math.max(
+      0,
+      ...(await runWithDeadline(`listing ${folder}`, LOOK_LIMIT, signal, () => timelinesIn(folder))),
+    );
   }
 
   async #remember(systemIdentifier: string | undefined): Promise<void> {

@@ -1,6 +1,6 @@
 import type { Milliseconds } from '../../domain/time.js';
 import { memberFindings } from '../members.js';
-import { topologyOf, valueOf, type Facts } from '../observe.js';
+import { primaryNode, topologyOf, valueOf, type Facts } from '../observe.js';
 import { accessFindings } from './access.js';
 import { badBackupFindings, badPageFindings } from './bad-pages.js';
 import { checkupFindings, isSlowToPromote, uncheckedFindings } from './checkups.js';
@@ -19,6 +19,7 @@ import { lostBackupFindings, lostSlotFindings, unreadySlotFindings } from './los
 import {
   alarmFindings,
   commitFindings,
+  loginFindings,
   missingCommitFindings,
   outdatedFindings,
   postgresErrorFindings,
@@ -91,6 +92,8 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
     ...serverFindings(facts).map((one): Finding => {
       // standbyFindings() refuses an unfit target.
       if (one.kind === 'unfit') return asNotice(one);
+      const isInMove = one.subject === target || one.subject === primaryNode(facts)?.name;
+      if (one.kind === 'logins-fail' && !isInMove) return asNotice(one);
       if (one.kind !== 'replay-lag') return one;
       // Clients are paused while the target replays, so the limit is lower than in `pgcm status`.
       return {
@@ -112,6 +115,7 @@ export function switchoverFindings(facts: Facts, options: CheckOptions, ownId: s
 
 function serverFindings(facts: Facts): readonly Finding[] {
   return [
+    ...loginFindings(facts),
     ...commitFindings(facts),
     ...missingCommitFindings(facts),
     ...postgresErrorFindings(facts),

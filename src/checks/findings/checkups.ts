@@ -256,8 +256,8 @@ function slot(
 export function uncheckedFindings({ nodes }: Facts): readonly Finding[] {
   return nodes.flatMap((node): readonly Finding[] => {
     const [checkup, postgres] = [checkupOf(node), valueOf(node.inspection)?.postgres];
-    // If PostgreSQL does not answer at all, another finding says so.
-    if (checkup === undefined || postgres === undefined) return [];
+    // If PostgreSQL does not answer at all, or shuts pgcm out, another finding says so.
+    if (checkup === undefined || postgres === undefined || postgres.accessCause !== undefined) return [];
     if (checkup.failure !== undefined) {
       const text = `pgcm could not check the configuration, the archive and the slots: ${checkup.failure}`;
       const wayOut = 'if this lasts, see the log of PostgreSQL';

@@ -4,6 +4,7 @@ import type { PostgresInspection } from '../../domain/checks/inspection.js';
 import { adviceForKept } from '../../domain/replication/lost-wal.js';
 import { checkupOf, isNative, primaryNode, reportOf, topologyOf, valueOf, type Facts } from '../observe.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { accessCauses } from '../../domain/checks/server-access.js';
 
 /** Checks that the primary accepts commits. */
 export function commitFindings(facts: Facts): readonly Finding[] {
@@ -26,6 +27,16 @@ export function commitFindings(facts: Facts): readonly Finding[] {
     findings.push(finding('commits-wait', primary.name, `commits wait: ${why}`, wayOut));
   }
   return findings;
+}
+
+/** Says why pgcm cannot log in to a PostgreSQL that runs. No failover follows, because it could not help. */
+export function loginFindings(facts: Facts): readonly Finding[] {
+  return facts.nodes.flatMap(({ name, inspection }) => {
+    const { withoutRole = '', accessCause } = valueOf(inspection)?.postgres ?? {};
+    if (accessCause === undefined) return [];
+    const row = Object.entries(accessCauses).find(([cause]) => cause === accessCause)?.[1];
+    return [finding('logins-fail', name, withoutRole, row?.wayOut ?? '')];
+  });
 }
 
 /** Shows each member that keeps its data, because the primary has started without some of its commits. */

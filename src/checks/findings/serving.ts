@@ -5,7 +5,7 @@ import { finding, type Finding } from '../../domain/checks/finding.js';
 /** Shows bad disks, why a primary that runs does not serve as it should, and why it has not given its role away. */
 export function servingFindings({ coordination }: Pick<Facts, 'coordination'>): readonly Finding[] {
   const wayOut =
-    'check the firewall, listen_addresses, pg_hba.conf and the disk of this member; see "The primary cannot serve" in docs/troubleshooting.md';
+    'check the firewall, the MTU, listen_addresses, pg_hba.conf and the disk of this member; see "The primary cannot serve" in docs/troubleshooting.md';
   return (valueOf(coordination)?.reports ?? []).flatMap((report) => {
     const { name, unserved } = report;
     const disks = [...diskFindings(report), ...layoutFindings(report)];

@@ -103,10 +103,12 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
   const { manager, postgres } = (node && valueOf(node.inspection)) ?? {};
   const members = manager?.topology.members.filter(({ name }) => name !== node?.name) ?? [];
   const { asyncTargets, handsOver } = manager?.topology ?? {};
+  // Only the entitlement record then says which standby has every commit.
+  const isShutOut = postgres?.accessCause !== undefined;
   return members
     .map((member) => {
       // Before a handover, pgcm makes the standby that the administrator has named synchronous.
-      const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined);
+      const mustBeSync = asyncTargets !== true && !(handsOver === true && to !== undefined && !isShutOut);
       const why = member.barred ?? barredBySpec(member.name, facts);
       const barred: Problems = why === undefined ? [] : [{ kind: 'not-a-candidate', text: why }];
       const inManager: Problems = managerProblems(member, mustBeSync).map((text) => ({
@@ -117,7 +119,9 @@ function candidatesOf(facts: Facts, { to, maxLag }: TargetOptions): readonly Can
         kind: 'no-sync-standby',
         text,
       }));
-      const atPrimary = problemsAtPrimary(member.name, postgres, facts, { maxLag, mustBeSync });
+      const atPrimary = isShutOut
+        ? []
+        : problemsAtPrimary(member.name, postgres, facts, { maxLag, mustBeSync });
       return {
         name: member.name,
         problems: [...barred, ...inManager, ...atPrimary, ...itself, ...unfitness(member.name, facts)],

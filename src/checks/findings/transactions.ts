@@ -53,10 +53,10 @@ export function blockerFindings(facts: Facts, options: BlockerOptions): readonly
 const LONG_CHECKPOINT = 1_024 ** 3;
 
 function withoutRole(
-  { withoutRole: why, writtenLately }: PostgresInspection,
+  { withoutRole: why, writtenLately, accessCause }: PostgresInspection,
   node: string,
 ): readonly Finding[] {
-  if (why === undefined) return [];
+  if (why === undefined || accessCause !== undefined) return [];
   const size =
     writtenLately === undefined
       ? ''

@@ -1,6 +1,6 @@
 import { LocalRoleReader } from '../../adapters/postgres/client/local-role.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import { describeLostCommits } from '../../domain/replication/recovery.js';
 import { ownLoss } from '../../operations/recovery/installed.js';
 import { accountFor, openReadOnly } from '../../operations/recovery/lost-data.js';
@@ -12,6 +12,7 @@ import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { refusing } from './commands.js';
 import { memberNotices } from '../../daemons/supervise/recovery.js';
 import { requireRoot } from '../setup/setup.js';
+import { describeAccess } from '../../domain/checks/server-access.js';
 
 export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr }) =>
   refusing(stderr, async () => {
@@ -53,7 +54,7 @@ async function requireReplayed({ local, member }: ServerOptions, signal: AbortSi
   const reader = new LocalRoleReader(local, () => undefined);
   const role = await reader.read(signal).finally(() => reader.close());
   if (role.kind === 'answered' && role.readsOwnWal !== true) return;
-  const why = role.kind === 'silent' ? describeError(role.error) : 'it is starting, or replaying its WAL';
+  const why = role.kind === 'failed' ? describeAccess(role) : 'it is replaying its WAL';
   throw new PgcmError(
     'unavailable',
     `PostgreSQL on ${member} cannot show them yet: ${why}. Check that pgcm-supervise runs here, and run pgcm salvage again. If that lasts, see docs/recover.md`,

@@ -84,7 +84,7 @@ export const managerOptions = {
     explain:
       'Only with cluster-manager = "native": how long a test write or a new login on the primary may hang. After ' +
       'this time, the primary counts as lost, even if open connections still work. Until then, clients wait. ' +
-      'On a saturated host, the time in which pgcm waits for a processor does not count.',
+      'A wait for a lock or for a processor is no hang. A smart shutdown of the primary may wait as long for its sessions.',
   }),
   'isolation-timeout': option({
     kind: duration(),

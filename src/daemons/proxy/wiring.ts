@@ -63,6 +63,8 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
     postgres: primaryProbe,
     host: probeHost,
     silence,
+    // Only a native cluster has a silence-timeout. Other cluster managers notice a hang too late for a hold.
+    isReportedUp: (): boolean => silence() > 0 && daemon.topology.value?.primary.state === 'up',
     port: config['probe-port'],
     // Database hosts usually run etcd, so their firewalls admit the proxies on its port.
     otherPorts: config['etcd-endpoints'].flatMap(

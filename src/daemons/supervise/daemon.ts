@@ -29,6 +29,7 @@ import {
 import { NativeControl } from '../../member/view/native-control.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
+import { observedPostgres } from '../../member/api/observed-postgres.js';
 
 /** Who decides which member is the primary. With pgcm's own resource agent, the manager directs the member. */
 export type Deciders =
@@ -107,7 +108,7 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     cluster,
     routes,
     bouncers,
-    postgres,
+    postgres: observed(outside),
     gate,
     doctor,
     recordSeen,
@@ -133,6 +134,13 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
     replication,
   ];
   return { ...publishing, node, keeper, janitor, member, services, localName: (on) => control.localName(on) };
+}
+
+/** Only a member may look at the files and processes of its PostgreSQL. */
+function observed({ postgres, deciders: { member } }: SuperviseAdapters): Postgres {
+  if (member === undefined) return postgres;
+  const { server, probes } = member.options;
+  return observedPostgres(postgres, { server, probes, local: member.observing.local });
 }
 
 type MoveParts = Pick<SuperviseParts, 'promotion' | 'onDemotion' | 'handover' | 'prepare' | 'upgradeFile'>;
@@ -206,7 +214,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
   const localName = (signal: AbortSignal): Promise<string> => control.localName(signal);
   const cluster = new ClusterWatch(control, outside.allows);
   const monitor: PostgresMonitor = new PostgresMonitor({
-    postgres,
+    postgres: observed(outside),
     manager,
     dataDirectory,
     log,

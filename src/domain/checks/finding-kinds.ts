@@ -63,6 +63,7 @@ export const findingKinds = {
   'supervise-down': { switchover: 'notice' },
   'standby-down': { switchover: 'overridable' },
   'cannot-serve': { status: 'problem', switchover: 'notice', alert: 'critical', harms: 'clients' },
+  'logins-fail': { status: 'problem', switchover: 'overridable', alert: 'critical', transient: true, wait: 5_000, harms: 'clients' },
   'postgres-error': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
   'copy-stopped': { status: 'problem', switchover: 'notice', alert: 'warning', harms: 'spare' },
   'outdated-report': { status: 'problem', switchover: 'notice', alert: 'critical', transient: true, planned: true },

@@ -58,6 +58,8 @@ export interface PostgresInspection {
    * CHECKPOINT on this server.
    */
   readonly withoutRole?: string | undefined;
+  /** The `AccessCause` of `withoutRole`, if the server runs but shuts pgcm out. `senders` is then empty too. */
+  readonly accessCause?: string | undefined;
   /** Roughly how many bytes of WAL the primary writes in five minutes, if the cluster manager knows that. */
   readonly writtenLately?: number | undefined;
 }

@@ -14,19 +14,28 @@ export interface Admission {
   readonly recheck: number;
   /** Why the member did not get in. Empty if it did. */
   readonly refusal: string;
+  /** Set if the cause is that the network loses large packets, but no small ones. */
+  readonly losesLargePackets?: boolean | undefined;
   /** After a refusal: the other entitled standbys at which the member could log in. */
   readonly reaches: readonly string[];
 }
 
 export const MOST_REFUSAL_LENGTH = 200;
 
-export interface Witness extends Pick<Admission, 'refusal' | 'reaches'> {
+export interface Witness extends Pick<Admission, 'refusal' | 'losesLargePackets' | 'reaches'> {
   readonly name: string;
 }
 
 export function isShutOut(witnesses: readonly Witness[]): boolean {
   return witnesses.length > 0 && witnesses.every(({ refusal }) => refusal !== '');
 }
+
+/** A login may fit into small packets. So if the primary's link loses large ones, clients that log in prove nothing. */
+export function hasLossyLink(witnesses: readonly Witness[]): boolean {
+  return witnesses.every(({ losesLargePackets }) => losesLargePackets === true);
+}
+
+export type PrimaryRefusal = Pick<Admission, 'refusal' | 'losesLargePackets'>;
 
 /**
  * Whether `successor` admits a host that the primary shuts out. If it does not, the fault is on the witnesses' side or
@@ -45,9 +54,9 @@ export interface AdmissionProbes {
    * is slow, full or starting, or that rejects only the password, is not closed.
    * @param logsIn without this, only the port is tried, which costs less
    */
-  whyClosed(member: Upstream, logsIn: boolean, signal: AbortSignal): Promise<string | undefined>;
+  whyClosed(member: Upstream, logsIn: boolean, signal: AbortSignal): Promise<PrimaryRefusal | undefined>;
 
-  /** Whether a login at this member succeeds. */
+  /** Whether a login and a large query at this member succeed. */
   admits(member: Upstream, signal: AbortSignal): Promise<boolean>;
 }
 

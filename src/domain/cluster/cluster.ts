@@ -73,8 +73,15 @@ export interface ClusterControl {
    * request is stored in the cluster manager, not in this process. If nobody withdraws the request, it expires. It is
    * safe to retry the request, even from another host.
    * @param handover how long the shutdown of the primary may take. See `Topology.handsOver`.
+   * @param withoutLogin see `Mandate`
    */
-  switchover(member: string, id: string, signal: AbortSignal, handover?: Milliseconds): Promise<void>;
+  switchover(
+    member: string,
+    id: string,
+    signal: AbortSignal,
+    handover?: Milliseconds,
+    withoutLogin?: boolean,
+  ): Promise<void>;
 
   /**
    * Withdraws the request that `switchover()` made with this id, or all such requests if `id` is undefined. Requests

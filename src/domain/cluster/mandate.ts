@@ -18,6 +18,11 @@ export interface Mandate {
   readonly noRejoin?: true;
   /** The option handover-timeout. Absent if the command is too old to know it. */
   readonly handover?: Milliseconds;
+  /**
+   * pgcm cannot log in to the primary, and --force was given. The move then runs no query there. The entitlement record
+   * protects the acknowledged commits, as in a failover.
+   */
+  readonly withoutLogin?: true;
 }
 
 /**

@@ -46,6 +46,8 @@ export interface Walsender {
   readonly flushed: bigint | undefined;
   /** reply_time: the time of the last report. Every report changes this value. */
   readonly reply: string;
+  /** Whether the walsender runs or waits for a processor now. A reply may then be unread. */
+  readonly isRunnable?: () => boolean;
 }
 
 /**
@@ -143,7 +145,8 @@ export interface ReplicationControl {
   /**
    * Like `ReplicationSession.look`, but on a new connection. An existing session can be misleading: after the
    * postmaster has died, the session may still answer queries, but it shows no walsenders.
+   * @param kept answers instead if logins fail although the postmaster works
    */
-  lookAnew(signal: AbortSignal): Promise<ReplicationSnapshot>;
+  lookAnew(signal: AbortSignal, kept?: Pick<ReplicationSession, 'look'>): Promise<ReplicationSnapshot>;
   testRow(signal: AbortSignal): Promise<TestRow>;
 }

@@ -40,6 +40,12 @@ export const SESSION_OPTIONS = Object.entries(SETTINGS)
   .map(([name, value]) => `-c ${name}=${value.replaceAll(' ', '\\ ')}`)
   .join(' ');
 
+/**
+ * On the cluster's own servers, a statement also ends when pgcm has given it up. Otherwise one more would wait behind a
+ * lock after each timeout. A server on Windows, such as the source of an import, would refuse this setting.
+ */
+export const MEMBER_SESSION_OPTIONS = `${SESSION_OPTIONS} -c client_connection_check_interval=2s`;
+
 /** Turns off transaction_timeout. This cannot be done at login, because PostgreSQL 16 and older would refuse the name. */
 export const NO_TRANSACTION_TIMEOUT = 'SET transaction_timeout = 0';
 export const TRANSACTION_TIMEOUT_MIN_VERSION = 17;

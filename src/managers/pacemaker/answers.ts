@@ -38,6 +38,7 @@ export function answerOf(
     const text = 'the postmaster is gone, but other processes of PostgreSQL still run';
     return { status: OCF.error, text };
   }
+  if (state === 'stopping' && !comesBack) return { status: OCF.error, text: 'PostgreSQL is shutting down' };
   if (state !== 'primary') return { status: OCF.success };
   if (record === undefined) return { status: OCF.primary };
   if (record.primary === member && record.timeline === timeline) return { status: OCF.primary };

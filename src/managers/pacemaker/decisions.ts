@@ -5,6 +5,8 @@ import type { AgentOrder } from './agent-socket.js';
 const PACEMAKER_DECIDES = [
   'cut-off',
   'frozen',
+  'draining-primary',
+  'draining-standby',
   'no-cluster',
   'requested-away',
   'requested',

@@ -388,7 +388,7 @@ export class AgentOrders implements Director {
       if (waitingSince !== undefined && monotonic() - waitingSince > 1_000 * limit) {
         return { status: OCF.error, text: `PostgreSQL has not answered a new connection for ${limit} s` };
       }
-      // Answer only when the state is known. After pgcm restarts, the state is unknown until PostgreSQL responds. An
+      // Answer only when the state is known. After pgcm restarts, the state is unknown until its first look. An
       // earlier answer would say "standby", even if PostgreSQL is a slow primary. Pacemaker would then restart
       // PostgreSQL.
       if (report.isKnown) {

@@ -1,8 +1,9 @@
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import type { Entitlement, EntitlementStore } from '../../domain/replication/entitlement.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import type { Server, ServerState } from '../../domain/server.js';
 import type { LocalRole } from '../../domain/replication/local-role.js';
+import { describeAccess } from '../../domain/checks/server-access.js';
 
 export interface CreateOptions {
   readonly member: string;
@@ -102,7 +103,7 @@ async function ownData(
         await server.prepare(signal);
         return role;
       }
-      const why = role.kind === 'silent' ? describeError(role.error) : 'it is a standby, or still starting';
+      const why = role.kind === 'failed' ? describeAccess(role) : 'it is a standby';
       throw refused(`PostgreSQL in ${dataDirectory} cannot become the first primary: ${why}`);
     }
     default:

@@ -47,8 +47,17 @@ export class Handover {
     return this.#options.postgres.untilReplayed(member, limit, signal);
   }
 
-  /** Sends all WAL to the target, and writes the request. Works on every member. */
-  async request(to: string, id: string, handover: Milliseconds, signal: AbortSignal): Promise<void> {
+  /**
+   * Sends all WAL to the target, and writes the request. Works on every member.
+   * @param withoutLogin leaves it to the shutdown to send the asynchronous commits. See `Mandate`.
+   */
+  async request(
+    to: string,
+    id: string,
+    handover: Milliseconds,
+    signal: AbortSignal,
+    withoutLogin = false,
+  ): Promise<void> {
     const { member, shared, coordination, onDue } = this.#options;
     const { trusted } = shared;
     if (trusted === undefined)
@@ -57,7 +66,7 @@ export class Handover {
     // A retry finds the primary shutting down, so it must not try to commit there.
     if (shared.move?.id === id && shared.move.to === to) return;
     let at = monotonic();
-    const drained = this.#drain(from, to, signal).then(() => void (at = monotonic()));
+    const drained = this.#drain(from, to, withoutLogin, signal).then(() => void (at = monotonic()));
     await coordination.requestMove({ id, from, timeline, to, handover }, signal, drained);
     // A late request can name the member that has already become the primary.
     if (from !== member || to === member) return;
@@ -65,13 +74,13 @@ export class Handover {
     onDue();
   }
 
-  async #drain(from: string, to: string, signal: AbortSignal): Promise<void> {
+  async #drain(from: string, to: string, withoutLogin: boolean, signal: AbortSignal): Promise<void> {
     const { member, shared, postgres } = this.#options;
     try {
       const primary = from === member ? undefined : shared.upstream(from);
       if (from !== member && primary === undefined)
         throw new PgcmError('unavailable', 'its address is not known');
-      await postgres.drain(to, signal, primary);
+      if (!withoutLogin) await postgres.drain(to, signal, primary);
     } catch (cause) {
       const text = `the primary ${from} could not send its last WAL to ${to}: ${describeError(cause)}. To see why, run: pgcm status`;
       throw new PgcmError('refused', text, { cause });

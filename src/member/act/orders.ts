@@ -38,7 +38,7 @@ const MOST_WARNINGS = 5;
 const PLAIN = { problem: '', pending: [], lowered: [], isOldProgram: false, revision: 0 };
 
 /** The states in which the member has files that the spec can go into. */
-const WITH_DATA: readonly View['local'][] = ['stopped', 'starting', 'standby', 'primary'];
+const WITH_DATA: readonly View['local'][] = ['stopped', 'starting', 'stopping', 'standby', 'primary'];
 
 /**
  * This member's part in operations. It keeps the files in line with the spec, and carries out the orders that leave

@@ -163,7 +163,7 @@ export class SuperviseNode implements NodeService {
     // Clients are waiting. To save time, check the lock and choose the target in parallel.
     // If both steps fail, report the failed lock check.
     const checking = gate.open(mandate ?? 'unnamed-run', signal);
-    const choosing = this.#target(member, signal).catch(async (error: unknown) => {
+    const choosing = this.#target(member, mandate, signal).catch(async (error: unknown) => {
       await checking;
       throw error;
     });
@@ -178,13 +178,20 @@ export class SuperviseNode implements NodeService {
     // checkpoint, or `pgcm supervise` was restarted after the checkpoint.
     if (isHere && mandate !== undefined) onPrepared?.(mandate);
     if (isHere) onDemotion?.();
-    await manager.switchover(target.name, mandate?.switchover ?? UNNAMED, signal, mandate?.handover);
+    await manager.switchover(
+      target.name,
+      mandate?.switchover ?? UNNAMED,
+      signal,
+      mandate?.handover,
+      mandate?.withoutLogin,
+    );
     return target;
   }
 
   /** Chooses a member that can safely be promoted now. `isHere` is true if the current primary is on this node. */
   async #target(
     member: string | undefined,
+    mandate: Mandate | undefined,
     signal: AbortSignal,
   ): Promise<{ readonly target: Located; readonly isHere: boolean }> {
     const { manager, cluster, postgres } = this.#parts;
@@ -202,7 +209,7 @@ export class SuperviseNode implements NodeService {
     const isHere = isPrimary(local, view.topology);
     // Normally, the target must be a streaming synchronous standby. If asynchronous targets are allowed, skip this
     // check: `manager.switchover` then waits for the target to catch up.
-    if (isHere && view.topology.asyncTargets !== true) {
+    if (isHere && view.topology.asyncTargets !== true && mandate?.withoutLogin !== true) {
       requireStreamingSync(name, address, await postgres.senders(signal));
     }
     return { target: { name, address }, isHere };

@@ -21,6 +21,7 @@ export interface View {
    * - `unfinished`: a copy or a rewind was interrupted.
    * - `remains`: the postmaster is gone, but other processes still use the data.
    * - `starting`: PostgreSQL accepts no connections yet.
+   * - `stopping`: somebody else shuts PostgreSQL down.
    */
   readonly local:
     | 'empty'
@@ -30,8 +31,11 @@ export interface View {
     | 'remains'
     | 'stopped'
     | 'starting'
+    | 'stopping'
     | 'standby'
     | 'primary';
+  /** The role of a server whose smart shutdown waits for clients. For `hang-timeout`, a primary is not yet `stopping`. */
+  readonly draining?: 'primary' | 'standby';
   /** The postmaster has not answered a new connection for `hang-timeout`. */
   readonly isFrozen?: boolean;
   /** The record names this member as the primary, and PostgreSQL here is on the timeline in the record. */
@@ -171,7 +175,7 @@ export const decisions = [
   },
   {
     name: 'halting',
-    when: { isHalted: true, local: ['remains', 'starting', 'standby', 'primary'] },
+    when: { isHalted: true, local: ['remains', 'starting', 'stopping', 'standby', 'primary'] },
     action: 'restart',
     why: 'an administrator has ordered a restore of the cluster',
   },
@@ -237,9 +241,21 @@ export const decisions = [
   },
   {
     name: 'frozen',
-    when: { isFrozen: true, local: ['starting', 'standby', 'primary'] },
+    when: { isFrozen: true, local: ['starting', 'stopping', 'standby', 'primary'] },
     action: 'stop',
     why: 'the postmaster has not answered new connections within hang-timeout, so nobody can log in',
+  },
+  {
+    name: 'draining-primary',
+    when: { local: 'stopping', draining: 'primary' },
+    action: 'restart',
+    why: 'a smart shutdown has refused all logins for hang-timeout, so pgcm ends the sessions that it waits for',
+  },
+  {
+    name: 'draining-standby',
+    when: { local: 'stopping', draining: 'standby', primary: 'lost' },
+    action: 'restart',
+    why: 'the primary is lost, and this standby cannot take over while its smart shutdown waits for clients',
   },
   {
     name: 'requested-away',
@@ -362,6 +378,12 @@ export const decisions = [
     when: { local: 'starting' },
     action: 'wait',
     why: 'PostgreSQL is replaying WAL and does not accept connections yet',
+  },
+  {
+    name: 'stopping',
+    when: { local: 'stopping' },
+    action: 'wait',
+    why: 'PostgreSQL is shutting down. pgcm starts it again afterwards',
   },
   {
     name: 'sort-order',

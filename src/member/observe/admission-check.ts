@@ -65,9 +65,10 @@ export class AdmissionCheck implements Service {
     const isInDoubt = last !== undefined && (last.refusal !== '' || last.recheck < recheck);
     const logsIn = isInDoubt || monotonic() >= this.#loginAt;
     if (logsIn) this.#loginAt = monotonic() + superviseRounds.primaryLogin;
-    const refusal = (await probes.whyClosed(primary, logsIn, signal))?.slice(0, MOST_REFUSAL_LENGTH) ?? '';
+    const closed = await probes.whyClosed(primary, logsIn, signal);
+    const refusal = closed?.refusal.slice(0, MOST_REFUSAL_LENGTH) ?? '';
     const reaches = refusal === '' ? [] : await this.#reached(record, signal);
-    const found = { timeline, recheck, refusal, reaches };
+    const found = { ...closed, timeline, recheck, refusal, reaches };
     if (this.#workingPrimary()?.name !== primary.name || isDeepStrictEqual(found, last)) return;
     this.#admission = found;
     onChange();

@@ -2,7 +2,7 @@ import type { Recovery } from '../../domain/server.js';
 import type { View } from '../decide/decide.js';
 import type { Exposure } from '../../domain/server.js';
 
-/** A member reports this state if its PostgreSQL has not answered since pgcm was started. */
+/** A member reports this state until it has been able to look at its PostgreSQL. */
 export const UNKNOWN = 'unknown';
 
 /** The state of this member's PostgreSQL. */
@@ -16,15 +16,11 @@ export interface LocalView {
   /** The WAL position of this standby, or 0 if the position is unknown or this member is not a standby. */
   readonly position: bigint;
   readonly replayed?: bigint | undefined;
-  /**
-   * Whether `state` can be relied on. False while PostgreSQL is running but has not answered yet. During that time,
-   * pgcm cannot tell whether PostgreSQL is a primary or a standby. After hang-timeout without an answer, pgcm
-   * assumes that PostgreSQL is starting up: `state` is 'starting', and `isKnown` becomes true.
-   */
+  /** False until pgcm has been able to look at PostgreSQL. */
   readonly isKnown: boolean;
   /** What is wrong, and what an administrator can do about it. */
   readonly advice?: string | undefined;
-  /** Set if PostgreSQL itself says that it is starting. */
+  /** Set while PostgreSQL is starting. */
   readonly recovery?: Recovery;
   /** Why this member could not take over now. */
   readonly unfit?: string | undefined;
@@ -40,4 +36,8 @@ export interface LocalView {
   readonly mayLackWal?: boolean;
   readonly progress?: string | undefined;
   readonly isPromoting?: boolean;
+}
+
+export function onlyState(state: View['local']): LocalView {
+  return { state, timeline: 0, streams: false, position: 0n, isKnown: true };
 }

@@ -1,3 +1,4 @@
+import { isUnexplainedWait, verdictOf, type AccessFailure } from '../../domain/checks/server-access.js';
 import type { LoginProbes } from '../../domain/replication/local-role.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -10,9 +11,9 @@ export interface LoginCheckOptions {
   readonly probes: LoginProbes;
   /** The option hang-timeout. */
   readonly hang: Milliseconds;
-  /** Whether the local PostgreSQL was a primary when it last answered. */
+  /** Whether the local PostgreSQL was a primary at the last look. */
   readonly isPrimary: () => boolean;
-  /** Called when `hangs` or `isFrozen` changes. */
+  /** Called when the cause of `failure` changes. */
   readonly onChange: () => void;
 }
 
@@ -20,15 +21,13 @@ export interface LoginCheckOptions {
 const PAUSE_AFTER_REFUSAL: Milliseconds = 15_000;
 
 /**
- * Detects a PostgreSQL on which new connections hang. All other checks use connections that stay open, and these keep
- * working. A refusal is an answer: a server whose connection slots are all taken is busy, but does not hang.
- *
- * On a standby, only the postmaster is checked. Logins there can wait for a lock that the primary holds.
+ * Finds out whether new connections fail, and why. All other checks use connections that stay open, and these keep
+ * working. On a standby, only the postmaster is checked.
  */
 export class LoginCheck implements Service {
   readonly name = 'checking new connections';
   readonly #options: LoginCheckOptions;
-  #state: 'answers' | 'hangs' | 'frozen' = 'answers';
+  #failure: AccessFailure | undefined;
   #waitingSince: Milliseconds | undefined;
   #nextLoginAt: Milliseconds = 0;
 
@@ -36,17 +35,16 @@ export class LoginCheck implements Service {
     this.#options = options;
   }
 
-  /** Whether a new connection has got no answer within hang-timeout. */
+  get failure(): AccessFailure | undefined {
+    return this.#failure;
+  }
+
+  /** Whether a new connection has got no answer within hang-timeout, through a fault of this server. */
   get hangs(): boolean {
-    return this.#state !== 'answers';
+    return verdictOf(this.#failure) === 'hangs';
   }
 
-  /** Whether the postmaster itself does not answer. Unlike a login that waits for a lock, this needs a restart. */
-  get isFrozen(): boolean {
-    return this.#state === 'frozen';
-  }
-
-  /** Since when new connections have been waiting for an answer. Undefined if none is waiting. */
+  /** Since when new connections have been waiting without a known cause. Undefined if none is waiting. */
   get waitingSince(): Milliseconds | undefined {
     return this.#waitingSince;
   }
@@ -56,32 +54,34 @@ export class LoginCheck implements Service {
       await periodically({ interval: onBeat(superviseRounds.login), first: 'at once' }, signal, async () => {
         this.#waitingSince = monotonic();
         // Check without a pause during a hang, so that its end is noticed at once.
-        while (!(await this.#answers(signal)));
+        do await this.#check(signal);
+        while (isUnexplainedWait(this.#failure));
         this.#waitingSince = undefined;
-        this.#set('answers');
+        if (this.#failure?.cause === 'lock' || this.#failure?.cause === 'full')
+          await this.#options.probes.endOrphans();
       });
     } catch (error) {
       if (!signal.aborted) throw error;
     }
   }
 
-  async #answers(signal: AbortSignal): Promise<boolean> {
+  async #check(signal: AbortSignal): Promise<void> {
     const { probes, hang, isPrimary } = this.#options;
-    const logsIn = isPrimary() && !this.isFrozen && monotonic() >= this.#nextLoginAt;
-    if (logsIn) {
-      const outcome = await probes.login(hang, signal);
-      if (outcome === 'refused') this.#nextLoginAt = nextBeat(PAUSE_AFTER_REFUSAL);
-      if (outcome !== 'hangs') return true;
-      this.#set('hangs');
+    const checksLogins = isPrimary() && this.#failure?.cause !== 'frozen';
+    if (checksLogins && monotonic() >= this.#nextLoginAt) {
+      const failure = await probes.login(hang, signal);
+      if (failure?.cause === 'refused' || failure?.cause === 'full')
+        this.#nextLoginAt = nextBeat(PAUSE_AFTER_REFUSAL);
+      this.#set(failure);
+      if (!this.hangs) return;
     }
-    if (!(await probes.isFrozen(hang, signal))) return !logsIn;
-    this.#set('frozen');
-    return false;
+    if (await probes.isFrozen(hang, signal)) this.#set({ cause: 'frozen' });
+    else if (!checksLogins) this.#set(undefined);
   }
 
-  #set(state: 'answers' | 'hangs' | 'frozen'): void {
-    if (state === this.#state) return;
-    this.#state = state;
-    this.#options.onChange();
+  #set(failure: AccessFailure | undefined): void {
+    const isNew = failure?.cause !== this.#failure?.cause;
+    this.#failure = failure;
+    if (isNew) this.#options.onChange();
   }
 }

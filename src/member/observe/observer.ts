@@ -3,7 +3,7 @@ import type { SortVerdict } from '../../domain/checks/sort-order.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { memberIn } from '../../domain/operations/spec.js';
 import type { Entitlement } from '../../domain/replication/entitlement.js';
-import type { LocalRole, LocalRoles, PostgresSnapshot } from '../../domain/replication/local-role.js';
+import type { LocalAnswer, PostgresSnapshot } from '../../domain/replication/local-role.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
 import { describeKept } from '../../domain/replication/lost-wal.js';
 import type { Fitness, Server, ServerState } from '../../domain/server.js';
@@ -13,8 +13,8 @@ import type { View } from '../decide/decide.js';
 import { placeOf } from '../decide/succession.js';
 import type { HostWatch } from './host-watch.js';
 import { OwnCommits } from './wal/own-commits.js';
-import { UNKNOWN, type LocalView } from './local-view.js';
-import type { LoginCheck } from './login-check.js';
+import { onlyState, UNKNOWN, type LocalView } from './local-view.js';
+import { AccessWatch, type AccessWatchOptions } from './access-watch.js';
 import type { SecondOpinion } from './second-opinion.js';
 import { StreamCheck } from './stream-check.js';
 import { WalContest, type ContestEntry } from './wal/contest.js';
@@ -24,19 +24,21 @@ import { tryPort } from '../../util/net/listens.js';
 import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
+import type { ServerAccess } from '../../domain/checks/server-access.js';
 
-export interface ObserverOptions {
+export interface ObserverOptions extends AccessWatchOptions {
   readonly member: string;
   readonly shared: SharedState;
-  readonly server: Pick<Server, 'look' | 'compare' | 'compareReplay' | 'recovery' | 'hasWal' | 'run'>;
+  readonly server: AccessWatchOptions['server'] &
+    Pick<Server, 'look' | 'compare' | 'compareReplay' | 'hasWal'>;
   readonly wal: MemberWal;
   /** The result of the last check of PostgreSQL's settings. */
   readonly fitness: () => Fitness;
-  readonly local: Pick<LocalRoles, 'read'>;
   readonly host: Pick<HostWatch, 'watch' | 'state'> &
     Partial<Pick<HostWatch, 'heardAt' | 'presentFor' | 'silence'>>;
   readonly opinion: Pick<SecondOpinion, 'isAnswered'>;
-  readonly logins: Pick<LoginCheck, 'isFrozen'>;
+  /** Whether a disk explains why this primary hangs. A restart would not help then. */
+  readonly waitsForDisk?: () => boolean;
   /** Whether at least one promotable standby is not streaming from this member. */
   readonly lacksStandby: (signal: AbortSignal) => Promise<boolean>;
   /** Whether this member's own disk explains why it has not streamed. */
@@ -56,8 +58,6 @@ export interface ObserverOptions {
   readonly onLook?: (local: LocalView) => void;
   /** The option isolation-timeout. */
   readonly isolation: Milliseconds;
-  /** The option hang-timeout. */
-  readonly hang: Milliseconds;
   /** The option postgres-data-dir. It is used only in messages. */
   readonly dataDirectory: string;
 }
@@ -83,12 +83,7 @@ export class Observer {
   readonly commits: OwnCommits;
   readonly #contest: WalContest;
   readonly #backlog = new Backlog();
-  /** PostgreSQL's last answer. While PostgreSQL is unresponsive, pgcm assumes that its role has not changed. */
-  #answered: LocalView | undefined;
-  /**
-   * The time at which PostgreSQL stopped answering. Undefined while PostgreSQL is responsive, stopped or starting up.
-   */
-  unansweredSince: Milliseconds | undefined;
+  readonly #running: AccessWatch;
   /** The last time at which this standby was streaming. */
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
@@ -107,14 +102,23 @@ export class Observer {
   hasOwnChanges = false;
   /** Undefined if PostgreSQL has not answered the last query. */
   readonly snapshot = new Latest<PostgresSnapshot | undefined>(undefined);
-  /** Whether PostgreSQL answered the last query. */
-  get acceptsQueries(): boolean {
-    return this.#answered !== undefined && this.unansweredSince === undefined;
+  /** Undefined unless PostgreSQL ran at the last look. */
+  get access(): ServerAccess | undefined {
+    return this.#running.last?.access;
   }
 
-  /** Whether PostgreSQL was a primary when it last answered. */
+  /** Whether PostgreSQL answered the last query. */
+  get acceptsQueries(): boolean {
+    return this.#running.last?.answer !== undefined;
+  }
+
+  get unansweredSince(): Milliseconds | undefined {
+    return this.#running.unansweredSince;
+  }
+
+  /** Whether PostgreSQL was a primary at the last look. */
   get isPrimary(): boolean {
-    return this.#answered?.state === 'primary';
+    return this.#running.last?.local.state === 'primary';
   }
 
   /** Why this member takes the primary for lost, and since when it has had no sign of life. */
@@ -135,6 +139,7 @@ export class Observer {
 
   constructor(options: ObserverOptions) {
     this.#options = options;
+    this.#running = new AccessWatch(options);
     this.stream = new StreamCheck(options);
     const { member, shared, wal, onCompared: onChange } = options;
     this.proof = new WalProof({ member, shared, wal, onChange });
@@ -179,11 +184,13 @@ export class Observer {
     if (isConfirmed) await this.commits.forget();
     const kept = await this.commits.kept();
     const keptCommits = describeKept(kept);
+    const { access } = this;
     const view: View = {
       maintenance: shared.maintenance,
       record: this.#recordState(),
       local: local.state,
-      isFrozen: this.#options.logins.isFrozen,
+      isFrozen: access?.login?.cause === 'frozen' && this.#options.waitsForDisk?.() !== true,
+      ...(access?.process.phase === 'draining' && { draining: access.process.role }),
       isConfirmed,
       isCutOff: local.state === 'primary' && !this.isSure && shared.silence >= isolation,
       primary,
@@ -211,7 +218,7 @@ export class Observer {
       (mayLackWal && missesPrimary ? awaited : undefined) ??
       this.#adviceAbout(view, found.clockAhead) ??
       fitness.advice;
-    const unfit = local.state === 'starting' ? 'PostgreSQL does not accept connections yet' : fitness.unfit;
+    const unfit = local.unfit ?? fitness.unfit;
     const { isOldProgram, exposure } = fitness;
     const code = { ...(isOldProgram && { isOldProgram }), ...(exposure && { exposure }) };
     const sorts = sorting && { sortsOtherwise: sorting.difference };
@@ -220,14 +227,12 @@ export class Observer {
   }
 
   async #seeWal(
-    { local, role }: { readonly local: LocalView; readonly role: LocalRole | undefined },
+    { local, role: answer }: { readonly local: LocalView; readonly role: LocalAnswer | undefined },
     isConfirmed: boolean,
     isUpgrading: boolean,
   ): Promise<ContestEntry['end']> {
-    const answer = role?.kind === 'answered' ? role : undefined;
     const sighting = { run: isUpgrading ? undefined : this.#options.server.run, position: answer?.position };
     if (isUpgrading) this.proof.expectStop();
-    // Without an answer, `local` may still describe an earlier postmaster.
     await this.proof.see({ ...sighting, isConfirmed: isConfirmed && !!answer, streams: local.streams });
     const hasReadAll = answer === undefined ? local.recovery === 'waits' : answer.readsOwnWal !== true;
     return hasReadAll ? sighting : undefined;
@@ -241,13 +246,13 @@ export class Observer {
   async #isPromotable(
     record: Entitlement | undefined,
     { recovery }: LocalView,
-    role: LocalRole | undefined,
+    role: LocalAnswer | undefined,
     signal: AbortSignal,
   ): Promise<boolean> {
     const position = record?.entitled.get(this.#options.member);
     if (position === undefined) return false;
     if (recovery === 'waits') return this.#options.server.hasWal(position, signal);
-    return role?.kind === 'answered' && role.inRecovery && role.position >= position;
+    return role?.inRecovery === true && role.position >= position;
   }
 
   #adviceAbout({ record, local, primary }: View, clockAhead: Milliseconds): string | undefined {
@@ -280,73 +285,46 @@ export class Observer {
 
   async #lookLocally(signal: AbortSignal): Promise<{
     readonly local: LocalView;
-    readonly role: LocalRole | undefined;
+    readonly role: LocalAnswer | undefined;
     readonly isGuarded: boolean;
     readonly clockAhead: Milliseconds;
   }> {
-    const { server, local } = this.#options;
+    const { server } = this.#options;
     const state = await server.look(signal);
     this.hasOwnChanges = state.kind === 'unfinished' && state.isIntact;
     if (state.kind !== 'running') {
       return { ...this.#withoutLook(), local: this.#withoutPostmaster(state) };
     }
     const at = monotonic();
-    const role = await local.read(signal);
-    this.snapshot.set(role.kind === 'answered' ? { ...role, at } : undefined);
-    if (role.kind === 'starting') {
-      const starting = { ...this.#withoutAnswer(role), recovery: await server.recovery() };
-      return { ...nothing, local: starting, isGuarded: state.isGuarded };
+    const { access, local, answer } = await this.#running.look(state.isStopping === true, signal);
+    this.snapshot.set(answer && { ...answer, at });
+    const advice = this.#whyForeign(access.process.system);
+    if (advice !== undefined) {
+      this.#running.forget();
+      return { ...nothing, local: { ...onlyState('foreign'), advice } };
     }
-    if (role.kind !== 'answered') return { ...nothing, local: this.#withoutAnswer(role) };
-    this.unansweredSince = undefined;
-    const advice = this.#whyForeign(role.system);
-    if (advice !== undefined) return { ...nothing, local: { ...only('foreign'), advice } };
-    if (role.receives) this.#streamedAt = monotonic();
-    this.#answered = {
-      ...only(role.inRecovery ? 'standby' : 'primary'),
-      received: role.received,
-      timeline: role.timeline,
-      streams: role.receives,
-      position: role.inRecovery ? role.position : 0n,
-      replayed: role.replayed,
-    };
-    return { local: this.#answered, role, isGuarded: state.isGuarded, clockAhead: role.clockAhead };
+    if (answer?.receives === true) this.#streamedAt = monotonic();
+    return { local, role: answer, isGuarded: state.isGuarded, clockAhead: answer?.clockAhead ?? 0 };
   }
 
   #withoutLook(): typeof nothing & { readonly local: LocalView } {
-    [this.#answered, this.unansweredSince] = [undefined, undefined];
+    this.#running.forget();
     this.snapshot.set(undefined);
     this.stream.forget();
-    return { ...nothing, local: only('stopped') };
+    return { ...nothing, local: onlyState('stopped') };
   }
 
   #withoutPostmaster(state: Exclude<ServerState, { kind: 'running' }>): LocalView {
     if (state.kind === 'stopped') {
       const advice = this.#whyForeign(state.systemIdentifier);
-      return advice === undefined ? only('stopped') : { ...only('foreign'), advice };
+      return advice === undefined ? onlyState('stopped') : { ...onlyState('foreign'), advice };
     }
     const lost = state.kind === 'empty' && this.#options.order?.() !== 'rebuild' ? state.lost : undefined;
     // `lost` is set if the data directory is empty but used to hold data. Report 'vanished' only if that data
     // belonged to this cluster. Another cluster's data was probably removed on purpose by an administrator.
     return lost !== undefined && lost.systemIdentifier === this.#system
-      ? { ...only('vanished'), advice: lost.advice }
-      : only(state.kind);
-  }
-
-  #withoutAnswer({ kind }: LocalRole): LocalView {
-    if (kind === 'starting') {
-      this.#answered = undefined;
-      this.unansweredSince = undefined;
-      return only('starting');
-    }
-    if (kind === 'full') {
-      this.unansweredSince = undefined;
-      return this.#answered ?? { ...only('starting'), isKnown: false };
-    }
-    const now = monotonic();
-    this.unansweredSince ??= now;
-    const isKnown = now - this.unansweredSince >= this.#options.hang;
-    return this.#answered ?? { ...only('starting'), isKnown };
+      ? { ...onlyState('vanished'), advice: lost.advice }
+      : onlyState(state.kind);
   }
 
   /** The system identifier of the cluster, or undefined if this member does not belong to a cluster yet. */
@@ -431,7 +409,7 @@ export class Observer {
     { timeline }: Entitlement,
     signal: AbortSignal,
   ): Promise<boolean> {
-    if (this.acceptsQueries && this.#answered?.received === timeline) return false;
+    if (this.#running.last?.answer?.received === timeline) return false;
     return (await tryPort(address, port, PORT_TIMEOUT, signal)) === 'closed';
   }
 
@@ -456,7 +434,3 @@ export class Observer {
 }
 
 const nothing = { role: undefined, isGuarded: false, clockAhead: 0 };
-
-function only(state: View['local']): LocalView {
-  return { state, timeline: 0, streams: false, position: 0n, isKnown: true };
-}

@@ -2,6 +2,7 @@ import { cripples, describeDisk, isClearlyBetter } from '../../domain/checks/dis
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { standbysOf } from '../../domain/replication/entitlement-plan.js';
 import {
+  hasLossyLink,
   isOpen,
   isShutOut,
   type AdmissionProbes,
@@ -278,6 +279,10 @@ export class ServingCheck implements Service, ServingWatch {
       return 'the standby that could take over cannot be reached either';
     const trial = (this.#trial ??= { since: monotonic() });
     const age = monotonic() - trial.since;
+    if (hasLossyLink(witnesses)) {
+      if (age >= hang) trial.offeredAt ??= monotonic();
+      return undefined;
+    }
     if (await clients.hasNewLogin(age, signal)) return this.#beginRest('clients on other hosts still log in');
     // Clients with open connections prove nothing, so some proxies must log in again. That is left until late, because
     // a proxy that fails holds its clients. But while the last standby is kept, their commits wait anyway.

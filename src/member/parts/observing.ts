@@ -23,6 +23,7 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { formatWholeSeconds } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { mayBeDistant, type SyncPolicy } from '../../domain/operations/spec.js';
+import { isUnexplainedWait } from '../../domain/checks/server-access.js';
 
 /** The parts that find out the state of this member and of the others. */
 export interface Observing {
@@ -32,6 +33,7 @@ export interface Observing {
   readonly opinion: SecondOpinion;
   readonly peers: Peers;
   readonly standbyHosts: SilentHosts;
+  readonly local: LocalRoles;
   readonly logins: LoginCheck;
   readonly disk: DiskCheck;
   readonly loss: ReporterOptions['loss'];
@@ -55,7 +57,14 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
   const isPrimary = (): boolean => observer.isPrimary;
   const logins = new LoginCheck({ probes: options.probes, hang, onChange, isPrimary });
   const disk = diskCheck(common, local);
-  const isUnresponsive = (): boolean => disk.hangs || logins.hangs;
+  const isUnresponsive = (): boolean => disk.hangs || isUnexplainedWait(logins.failure);
+  const isOverloaded = (): boolean =>
+    [observer.access?.session, logins.failure].some((failure) => failure?.cause === 'overload');
+  // Without a session, the process table can still show that nobody streams.
+  const standbys: Pick<LocalRoles, 'standbys'> = {
+    standbys: async (signal) =>
+      observer.access?.process.hasWalsender === false ? { names: '', streaming: [] } : local.standbys(signal),
+  };
   // If a disk explains why the primary hangs, the other members may be no better. So ServingCheck decides.
   const waitsForDisk = (): boolean => isNative && disk.hasStalled && shared.trusted?.primary === member;
   const slow = new SlowStandbys();
@@ -97,18 +106,15 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     local,
     host,
     opinion,
-    logins: {
-      get isFrozen() {
-        return logins.isFrozen && !waitsForDisk();
-      },
-    },
+    logins,
+    waitsForDisk,
     isolation,
     hang,
     dataDirectory,
-    // If etcd is within reach but does not work, all storage has stalled, and nobody can have been promoted.
+    // If etcd is within reach but does not answer, the disks or the processors have stalled. That is no partition.
     lacksStandby: async (signal) =>
-      (await lacksStandby(member, shared, local, signal)) &&
-      !(waitsForDisk() && (await options.reachesEtcd?.(signal)) === true),
+      (await lacksStandby(member, shared, standbys, signal)) &&
+      !((waitsForDisk() || isOverloaded()) && (await options.reachesEtcd?.(signal)) === true),
     hasStalled: () => disk.hasStalled,
     isHandingOver: () => handover.due !== undefined,
     cannotServe: () => serving?.cannotServe === true,
@@ -130,10 +136,11 @@ export function observingParts(common: Common, { handover, orders, upgrading, se
     ...others,
     observer,
     promotion,
+    local,
     logins,
     disk,
     loss: () =>
-      isUnresponsive() && !waitsForDisk()
+      (disk.hangs || logins.hangs) && !waitsForDisk()
         ? 'hanging'
         : serving?.cannotServe === true
           ? 'giving-up'

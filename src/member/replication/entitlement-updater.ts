@@ -249,7 +249,7 @@ export class EntitlementUpdater {
    * every standby would seem to be gone.
    */
   async #areGone(read: ReadRecord, { removed }: EntitlementPlan, signal: AbortSignal): Promise<boolean> {
-    const plan = this.#plan(read, await this.#options.replication.lookAnew(signal));
+    const plan = this.#plan(read, await this.#options.replication.lookAnew(signal, this.#session));
     return removed.every((name) => plan.removed.includes(name));
   }
 

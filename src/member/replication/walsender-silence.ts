@@ -79,10 +79,12 @@ function seenNow(
   const { reply, flushed } = walsender;
   const lacks = flushed === undefined || flushed < look.flushed;
   const same = before?.reply === reply;
+  // On an overloaded primary, the silence is not the standby's fault.
+  const isStarved = same && now - before.repliedAt >= DOUBT_AFTER && walsender.isRunnable?.() === true;
   return {
     reply,
     isReported: same && before.isReported,
-    repliedAt: same ? before.repliedAt : now,
+    repliedAt: same && !isStarved ? before.repliedAt : now,
     lackingSince: lacks ? (before?.lackingSince ?? now) : undefined,
   };
 }

@@ -121,8 +121,9 @@ export class NativeControl implements ClusterControl {
     id: string,
     signal: AbortSignal,
     handover = DEFAULT_HANDOVER_TIMEOUT,
+    withoutLogin = false,
   ): Promise<void> {
-    return this.#member.acting.handover.request(to, id, handover, signal);
+    return this.#member.acting.handover.request(to, id, handover, signal, withoutLogin);
   }
 
   /**

@@ -33,6 +33,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
 import { whileAdvancing, type Gauge } from '../../util/time/advancing.js';
 import { childrenOf, effortOf, familyOf } from '../../util/effort.js';
+import { resetPriority } from '../../util/service-children.js';
 
 const POLL_INTERVAL: Milliseconds = 50;
 const QUERY_LIMIT: Milliseconds = 60_000;
@@ -126,6 +127,7 @@ export class SeparateServer {
         cwd: '/',
         env: { ...env, [DATA_DIRECTORY_VARIABLE]: data, NOTIFY_SOCKET: undefined },
       });
+      resetPriority(child.pid);
       await once(child, 'spawn');
       child.unref();
       this.#process = findProcess(child.pid ?? 0);

@@ -91,6 +91,8 @@ export interface Pausing {
 }
 
 export interface PlannedMove {
+  /** See `Mandate`. */
+  readonly withoutLogin?: boolean;
   /** The name of the old primary. */
   readonly primary: string;
   /** The timeline of the old primary before the move. */

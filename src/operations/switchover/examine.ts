@@ -109,6 +109,7 @@ function planFrom({ facts, options, findings }: SwitchoverContext): PlannedMove 
   return {
     primary: primary.name,
     timeline: postgres.timeline,
+    ...(postgres.accessCause !== undefined && { withoutLogin: true }),
     target,
     targetAddress: address === undefined ? undefined : parseAddress(address),
     exempt: new Set([...faulty, ...lost.map(({ id }) => id)]),

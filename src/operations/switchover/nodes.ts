@@ -11,12 +11,13 @@ import { handoverLimit } from './pausing/pace.js';
  * Returns the mandate: the proof that this `pgcm failover` process holds the failover lock in etcd. pgcm sends the
  * mandate with every request that changes something on a node.
  */
-export function mandateOf({ held, holder, options, pace }: SwitchoverContext): Mandate {
+export function mandateOf({ held, holder, options, pace, plan }: SwitchoverContext): Mandate {
   if (held === undefined) throw new PgcmError('internal', 'the failover lock has not been taken yet');
-  const mandate = {
+  const mandate: Mandate = {
     switchover: holder.id,
     lockRevision: held.revision,
     handover: handoverLimit({ pace, options }),
+    ...(plan?.withoutLogin === true && { withoutLogin: true }),
   };
   return options.rejoinTimeout === 'skip' ? { ...mandate, noRejoin: true } : mandate;
 }

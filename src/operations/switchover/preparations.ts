@@ -41,7 +41,7 @@ export async function prepareFor(
   signal: AbortSignal,
   cached: readonly CachedRelation[] = [],
 ): Promise<readonly CachedRelation[]> {
-  if (!handsOver(context)) return [];
+  if (!handsOver(context) || planOf(context).withoutLogin === true) return [];
   const { on, limit, what, cost } = tasks[task];
   const node = planOf(context)[on];
   try {

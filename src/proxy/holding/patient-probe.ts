@@ -30,6 +30,8 @@ export interface PatientProbeOptions {
   readonly otherPorts: readonly number[];
   /** The cluster's silence-timeout, if it has one. */
   readonly silence?: () => Milliseconds | undefined;
+  /** Whether the primary's own member, which can tell a lock or overload from a hang, says that it works. */
+  readonly isReportedUp?: () => boolean;
 }
 
 /**
@@ -49,7 +51,7 @@ export class PatientProbe implements PrimaryProbe {
     const what = this.#what(address);
     for (;;) {
       const finding = await this.#ask(address, signal);
-      if (finding !== 'port-silent') return finding;
+      if (finding !== 'port-silent') return this.#unlessOnlySlow(finding, address, signal);
       // The host may only be paused. If it returns, PostgreSQL gets a new question, with its full time to answer.
       const limit = Math.max(SILENCE, silence?.() ?? 0);
       if (
@@ -62,6 +64,14 @@ export class PatientProbe implements PrimaryProbe {
         };
       if (signal.aborted) throw abortError(signal, what);
     }
+  }
+
+  async #unlessOnlySlow(finding: ProbeFinding, host: Address, signal: AbortSignal): Promise<ProbeFinding> {
+    const { host: probe, port, isReportedUp } = this.#options;
+    if (finding.kind !== 'silent' || isReportedUp?.() !== true) return finding;
+    const answer = await probe({ host, ports: [port] }, SILENCE, signal);
+    if (signal.aborted) throw abortError(signal, this.#what(host));
+    return answer === 'answers' ? { kind: 'accepts', trouble: finding.why } : finding;
   }
 
   #what(host: Address): string {

@@ -21,6 +21,7 @@ import { until } from '../../../src/util/time/until.js';
 import { Process, type Host, type World } from '../world/world.js';
 import { askOnce, Session, type Login } from './postgres-sessions.js';
 import { Data, FLUSHES, positionOf, Postmaster } from './postgres.js';
+import type { ServerProcess } from '../../../src/domain/checks/server-access.js';
 
 /** The limits of src/postgres/server/. */
 const LIMITS = { start: 5_000, promotion: 60_000, fast: 60_000, immediate: 500, stall: 1_000, margin: 250 };
@@ -217,6 +218,22 @@ export class FakeServer implements Server, OldPrimary {
     await this.#shutDown(postmaster, limit, limit / 4, this.#target, signal);
     await this.stop('immediate', signal);
     return postmaster.hasShutDown;
+  }
+
+  process(): Promise<ServerProcess> {
+    const { postmaster, data } = this.#own;
+    const state = postmaster?.state ?? 'starting';
+    return Promise.resolve({
+      phase: state === 'running' ? 'ready' : state,
+      role: postmaster?.inRecovery === false ? 'primary' : 'standby',
+      system: data?.system ?? '',
+      streams: postmaster?.receiver?.isStreaming === true,
+      hasWalsender: (postmaster?.senders.size ?? 0) > 0,
+    });
+  }
+
+  writtenTimeline(): Promise<number> {
+    return Promise.resolve(this.#own.data?.last.timeline ?? 0);
   }
 
   recovery(): Promise<Recovery> {

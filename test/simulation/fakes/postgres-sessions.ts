@@ -3,7 +3,7 @@ import type { Address } from '../../../src/domain/address.js';
 import { slotOf } from '../../../src/domain/replication/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../../../src/domain/errors.js';
 import type { WalSender } from '../../../src/domain/checks/inspection.js';
-import type { LocalRoles, LoginOutcome, LoginProbes } from '../../../src/domain/replication/local-role.js';
+import type { LocalRoles, LoginProbes } from '../../../src/domain/replication/local-role.js';
 import type { Postgres } from '../../../src/domain/postgres.js';
 import type {
   ReplicationControl,
@@ -29,6 +29,7 @@ import {
   type Postmaster,
 } from './postgres.js';
 import { whileAdvancing } from '../../../src/util/time/advancing.js';
+import type { AccessFailure } from '../../../src/domain/checks/server-access.js';
 
 /** It runs in PostgreSQL. */
 type Query<T> = (server: Postmaster, backend: Backend) => T | Promise<T>;
@@ -121,7 +122,7 @@ export function localRoles(login: Login, onEnd: () => void): LocalRoles {
         }, signal);
       } catch (error) {
         if (signal.aborted) throw error;
-        return error instanceof NotAccepting ? { kind: 'starting' } : { kind: 'silent', error };
+        return { kind: 'failed', ...failureOf(error) };
       }
     },
     flush: (limit, signal) => disk(() => undefined, signal, limit),
@@ -130,17 +131,30 @@ export function localRoles(login: Login, onEnd: () => void): LocalRoles {
         const streaming = [...senders].filter(({ state }) => state === 'streaming');
         return { names, streaming: streaming.map(({ receiver }) => receiver.name) };
       }, signal),
+    catalogLocker: () => Promise.resolve(undefined),
+    endOwnSessions: () => Promise.resolve(),
     close: () => undefined,
   };
 }
 
+/** The simulated server has no locks, and is late only while it is frozen. */
+function failureOf(error: unknown): AccessFailure {
+  if (error instanceof NotAccepting) return { cause: 'not-accepting' };
+  return { cause: hasCode(error, 'timed-out') ? 'stuck' : 'closed' };
+}
+
 export function loginProbes(login: Login): LoginProbes {
-  const attempt = (limit: number, signal: AbortSignal): Promise<LoginOutcome> =>
-    askOnce(login, (): LoginOutcome => 'accepted', signal, limit).catch((error: unknown) => {
+  const attempt: LoginProbes['login'] = (limit, signal) =>
+    askOnce(login, () => undefined, signal, limit).catch((error: unknown) => {
       if (signal.aborted) throw error;
-      return hasCode(error, 'timed-out') ? 'hangs' : 'down';
+      return failureOf(error);
     });
-  return { login: attempt, isFrozen: async (limit, signal) => (await attempt(limit, signal)) === 'hangs' };
+  return {
+    login: attempt,
+    isFrozen: async (limit, signal) => (await attempt(limit, signal))?.cause === 'stuck',
+    explain: failureOf,
+    endOrphans: () => Promise.resolve(),
+  };
 }
 
 function sendersOf(server: Postmaster): readonly WalSender[] {
@@ -311,9 +325,9 @@ export function admissionProbes(login: Login): AdmissionProbes {
     whyClosed: async ({ address, port }, _logsIn, signal) =>
       (await listens(address, port, 1_000, signal))
         ? undefined
-        : `port ${port} of ${address} accepts no connection`,
+        : { refusal: `port ${port} of ${address} accepts no connection` },
     admits: async ({ address }, signal) =>
-      (await loginProbes({ ...login, address }).login(login.timeout, signal)) === 'accepted',
+      (await loginProbes({ ...login, address }).login(login.timeout, signal)) === undefined,
   };
 }
 

@@ -6,7 +6,9 @@ import {
 } from '../../../domain/routing/client-names.js';
 import { textOf, type Session } from './connection.js';
 
+/** Without the timeout, each round would leave one more statement waiting behind a lock. */
 const CLIENTS = `
+  SET LOCAL lock_timeout = '5s';
   SELECT name::text, secret::text, NULL AS why FROM pgcm.clients()
   UNION ALL SELECT name, NULL, why FROM (${RESERVED_NAMES}) AS reserved ORDER BY 1, 2`;
 

@@ -1,3 +1,4 @@
+import type { ClientConfig } from 'pg';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
@@ -16,6 +17,8 @@ export interface PostgresOptions {
   readonly password: string | undefined;
   /** The time limit for each query. If the query needs a new connection, this time includes the login. */
   readonly timeout: Milliseconds;
+  /** The time limit for the login alone. By default `timeout`. */
+  readonly loginTimeout?: Milliseconds;
   readonly tls?: PostgresTls | undefined;
   /** Whether the connection also accepts replication commands, such as IDENTIFY_SYSTEM. */
   readonly isReplication?: boolean;
@@ -67,20 +70,30 @@ export class Connection {
     return this.#ended;
   }
 
+  /** The process ID of the backend. Undefined until the login has succeeded. */
+  get backend(): number | undefined {
+    // The type definitions of the `pg` library lack this field.
+    return (this.#pg.client as unknown as { readonly processID: number | null }).processID ?? undefined;
+  }
+
   /**
    * Creates the connection object. Call `ready()` to connect and log in.
    * @param onEnd called when the connection has ended
    */
   static start(options: PostgresOptions, onEnd: () => void = () => undefined): Connection {
-    const { socketDir: host, timeout, isReplication = false } = options;
+    const { socketDir: host, isReplication = false } = options;
     // The type definitions of the `pg` library lack the connection parameter `replication`.
     const replication = isReplication ? { replication: 'database' } : {};
-    const made = newClient({ ...options, host }, { connectionTimeoutMillis: timeout, ...replication });
+    const made = newClient({ ...options, host }, replication as ClientConfig);
     return new Connection(options, made, onEnd);
   }
 
   ready(): Promise<void> {
-    this.#login ??= this.#pg.connect();
+    const { timeout, loginTimeout = timeout } = this.#options;
+    this.#login ??= this.#pg.connect(setBy(loginTimeout, 'postgres-timeout')).catch((error: unknown) => {
+      this.#ended = true;
+      throw error;
+    });
     return this.#login;
   }
 
@@ -97,9 +110,7 @@ export class Connection {
    */
   async work(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
     const { socketDir, timeout } = this.#options;
-    // The type definitions of the `pg` library lack this field.
-    const { processID } = this.#pg.client as unknown as { readonly processID: number };
-    const progress = socketDir.startsWith('/') ? progressOf(processID, sql, timeout) : undefined;
+    const progress = socketDir.startsWith('/') ? progressOf(this.backend ?? 0, sql, timeout) : undefined;
     if (progress === undefined) return this.#send(sql, values);
     this.#workedAt = Infinity;
     try {
@@ -243,7 +254,8 @@ export async function withConnection<T>(
 
 /** The SQLSTATE if PostgreSQL has answered with an error. */
 export function sqlState(error: unknown): string | undefined {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined;
+  // A system error such as EPIPE has five letters too.
+  const code = error instanceof Error && 'code' in error && !('syscall' in error) ? error.code : undefined;
   return typeof code === 'string' && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
 }
 

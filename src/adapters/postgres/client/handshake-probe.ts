@@ -52,7 +52,11 @@ export class HandshakeProbe implements PrimaryProbe {
 }
 
 export function startupMessage({ user, database }: Pick<HandshakeProbeOptions, 'user' | 'database'>): Buffer {
-  const parameters = ['user', user, 'database', database, 'application_name', 'pgcm'];
+  return startupPacket(['user', user, 'database', database, 'application_name', 'pgcm']);
+}
+
+/** @param parameters names and values, in turn */
+export function startupPacket(parameters: readonly string[]): Buffer {
   const body = Buffer.from(`${parameters.join('\0')}\0\0`);
   const head = Buffer.alloc(8);
   head.writeInt32BE(head.length + body.length, 0);

@@ -3,18 +3,25 @@ import { monotonic } from '../../../util/time/clock.js';
 import {
   Connection,
   PAUSE_WHILE_FULL,
+  placeOf,
+  postgresError,
   sqlState,
   TOO_MANY_CONNECTIONS,
   withConnection,
   type PostgresOptions,
   type Row,
 } from './connection.js';
+import { hasCode } from '../../../domain/errors.js';
 
 /** How long a connection may occupy a slot of max_wal_senders before pgcm tries an ordinary one again. */
 const BORROW_TIME: Milliseconds = 30_000;
 
+/** A backend that has owed its answer for this long may be frozen by itself, so another one is tried. */
+const MAX_LATE: Milliseconds = 30_000;
+
 /**
- * A connection that stays open for the next query. After an error, the next query opens a new connection.
+ * A connection that stays open for the next query. After an error, the next query opens a new connection. A local
+ * one outlasts a timeout: on a busy or locked server, a new login would be slower still, or impossible.
  *
  * If clients have taken all slots of max_connections, it uses a replication connection. Those have slots of their own,
  * and accept SQL too.
@@ -27,10 +34,18 @@ export class KeptConnection {
   #keepUntil: Milliseconds = Infinity;
   /** Set if there was no slot of either kind. Until the given time, queries fail without a new attempt. */
   #full: { readonly error: unknown; readonly until: Milliseconds } | undefined;
+  /** The last statement. The next is sent only after its end, so none runs that its caller has given up before. */
+  #running: Promise<unknown> = Promise.resolve();
+  #lateSince: Milliseconds | undefined;
 
   constructor(options: PostgresOptions, onEnd: () => void) {
     this.#options = options;
     this.#onEnd = onEnd;
+  }
+
+  /** Undefined unless a session is open. */
+  get backend(): number | undefined {
+    return this.#connection?.backend;
   }
 
   /** @param limit the time limit for the query, and for the login if the query needs a new connection */
@@ -58,10 +73,13 @@ export class KeptConnection {
   }
 
   #open(timeout: Milliseconds, isReplication: boolean): Connection {
-    const connection = Connection.start({ ...this.#options, timeout, isReplication }, () =>
-      this.#forget(connection),
+    const connection = Connection.start(
+      { ...this.#options, timeout, loginTimeout: Infinity, isReplication },
+      () => this.#forget(connection),
     );
     this.#connection = connection;
+    this.#running = Promise.resolve();
+    this.#lateSince = undefined;
     this.#keepUntil = isReplication ? monotonic() + BORROW_TIME : Infinity;
     return connection;
   }
@@ -72,16 +90,31 @@ export class KeptConnection {
     signal: AbortSignal,
     limit: Milliseconds,
   ): Promise<readonly Row[]> {
-    const ask = async (): Promise<readonly Row[]> => {
+    const ask = async (on: AbortSignal): Promise<readonly Row[]> => {
       await connection.ready();
-      return connection.query(sql);
+      await this.#running;
+      on.throwIfAborted();
+      const answer = connection.query(sql);
+      this.#running = answer.then(
+        () => (this.#lateSince = undefined),
+        () => this.#drop(connection),
+      );
+      return answer;
     };
     try {
-      return await connection.withTimeout(signal, ask, limit);
+      return await connection.within(limit, signal, ask);
     } catch (error) {
-      this.#connection = undefined;
-      throw error;
+      this.#lateSince ??= monotonic();
+      const mayAnswer = hasCode(error, 'timed-out') && monotonic() - this.#lateSince < MAX_LATE;
+      // Over TCP, the network may have lost the connection.
+      if (!mayAnswer || !this.#options.socketDir.startsWith('/')) this.#drop(connection);
+      throw postgresError(placeOf(this.#options), error);
     }
+  }
+
+  #drop(connection: Connection): void {
+    if (this.#connection === connection) this.#connection = undefined;
+    connection.destroy();
   }
 
   #forget(connection: Connection): void {

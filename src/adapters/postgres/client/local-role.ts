@@ -1,16 +1,12 @@
 import type { LocalRole, LocalRoles, LocalStandbys } from '../../../domain/replication/local-role.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
-import {
-  sqlState,
-  textOf,
-  WRITTEN_TIMELINE,
-  type PostgresOptions,
-  TOO_MANY_CONNECTIONS,
-} from './connection.js';
+import { textOf, WRITTEN_TIMELINE, type PostgresOptions } from './connection.js';
 import { KeptConnection } from './kept-connection.js';
 import { WalDisk } from './wal-disk.js';
 import { LAG, lagIn, RECEIVER } from './postgres.js';
+import { excuseAt, failureOf } from '../process/waits.js';
+import { oneLine } from '../../../domain/one-line.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
@@ -29,21 +25,36 @@ const IS_IDLE = `
 
 const STANDBYS = `
   SELECT current_setting('synchronous_standby_names') AS names,
-         ARRAY(SELECT application_name FROM pg_stat_replication WHERE state = 'streaming') AS streaming`;
+         ARRAY(SELECT application_name FROM pg_stat_get_wal_senders() AS w JOIN pg_stat_get_activity(NULL) USING (pid)
+               WHERE w.state = 'streaming') AS streaming`;
 
-const CANNOT_CONNECT_NOW = '57P03';
+/** Catalogs have OIDs below 16384. The functions, unlike their views, read none of the shared catalogs. */
+const CATALOG_LOCKER = `
+  SELECT pid, application_name, left(query, 100) AS query, array_to_string((pg_blocking_pids(pid))[:3], ', ') AS behind
+  FROM pg_lock_status() AS l JOIN pg_stat_get_activity(NULL) AS a USING (pid)
+  WHERE mode = 'AccessExclusiveLock' AND locktype = 'relation' AND relation < 16384
+  ORDER BY l.database, xact_start LIMIT 1`;
+
+/** If the lock blocks the query above too, status must still answer in time. */
+const LOCKER_LIMIT: Milliseconds = 500;
+
+const END_OWN_SESSIONS = `
+  SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity(NULL)
+  WHERE application_name IN ('pgcm', 'pgcm check') AND datid IS NOT NULL AND pid <> pg_backend_pid()`;
 
 /**
  * Asks the local PostgreSQL whether it is a primary or a standby, and checks that its disk accepts writes. Each of the
  * two tasks uses a separate connection.
  */
 export class LocalRoleReader implements LocalRoles {
+  readonly #options: PostgresOptions;
   readonly #role: KeptConnection;
   readonly #disk: KeptConnection;
   readonly #wal: WalDisk;
 
   /** @param onEnd called when a shutdown or crash of PostgreSQL closes the connection used by `read()` */
   constructor(options: PostgresOptions, onEnd: () => void) {
+    this.#options = options;
     this.#role = new KeptConnection(options, onEnd);
     this.#disk = new KeptConnection(options, () => undefined);
     this.#wal = new WalDisk(this.#disk);
@@ -73,14 +84,32 @@ export class LocalRoleReader implements LocalRoles {
       };
     } catch (error) {
       if (signal.aborted) throw error;
-      const cause = error instanceof Error ? error.cause : undefined;
-      if (sqlState(cause) === TOO_MANY_CONNECTIONS) return { kind: 'full' };
-      return sqlState(cause) === CANNOT_CONNECT_NOW ? { kind: 'starting' } : { kind: 'silent', error };
+      return { kind: 'failed', ...failureOf(error, this.#options, this.#role.backend) };
     }
   }
 
   flush(limit: Milliseconds, signal: AbortSignal): Promise<void> {
-    return this.#wal.check(limit, signal);
+    return this.#wal.check(limit, signal, () => {
+      const { backend } = this.#disk;
+      // A login that waits says nothing about the disk. LoginCheck judges that.
+      return backend === undefined ? 'closed' : excuseAt(this.#options, backend);
+    });
+  }
+
+  async catalogLocker(signal: AbortSignal): Promise<string | undefined> {
+    if (this.#disk.backend === undefined) return undefined;
+    const [row] = await this.#disk.query(CATALOG_LOCKER, signal, LOCKER_LIMIT).catch(() => []);
+    if (row === undefined) return undefined;
+    const behind = textOf(row['behind']);
+    const session = `PID ${Number(row['pid'])} (${textOf(row['application_name'])}: ${textOf(row['query'])})`;
+    return oneLine(behind === '' ? `${session} has it` : `${session} waits for it behind PID ${behind}`);
+  }
+
+  async endOwnSessions(signal: AbortSignal): Promise<void> {
+    // In a fast shutdown, the sessions end by themselves.
+    if (this.#role.backend !== undefined)
+      await this.#role.query(END_OWN_SESSIONS, signal).catch(() => undefined);
+    this.close();
   }
 
   async standbys(signal: AbortSignal): Promise<LocalStandbys> {

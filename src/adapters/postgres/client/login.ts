@@ -3,11 +3,15 @@ import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import {
+  MEMBER_SESSION_OPTIONS,
   NO_TRANSACTION_TIMEOUT,
   SESSION_OPTIONS,
   TRANSACTION_TIMEOUT_MIN_VERSION,
 } from '../../../domain/routing/session-settings.js';
 import type { Milliseconds } from '../../../domain/time.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
+import { AbandonedLogins } from './abandoned-logins.js';
+import type { Limit } from '../../../util/time/limits.js';
 
 /** Like sslmode and sslrootcert of libpq. */
 export interface PostgresTls {
@@ -39,14 +43,17 @@ const APPLICATION = 'pgcm';
 /** How long the server may take to close its side of a connection. */
 const GOODBYE_LIMIT: Milliseconds = 1_000;
 
+/** All connections of this process share the server's slots. */
+const abandoned = new AbandonedLogins();
+
 export interface NewClient {
   readonly client: Client;
   readonly socket: Socket;
   /**
-   * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text. Other errors
-   * from the `pg` library are passed through.
+   * @throws PgcmError `refused` if TLS fails, or if the password would cross the network in clear text, and `timed-out`
+   * after `limit`. Other errors from the `pg` library are passed through.
    */
-  connect(): Promise<void>;
+  connect(limit?: Limit): Promise<void>;
   /**
    * Ends the connection at any stage, and never waits, because the server may be frozen. An idle session says goodbye.
    * Otherwise PostgreSQL would log "Connection reset by peer".
@@ -70,7 +77,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     // Pass a function, because the `pg` library falls back to PGPASSWORD or ~/.pgpass if given an empty string.
     password: () => password ?? '',
     application_name: APPLICATION,
-    ...(mayBePooled ? {} : { options: SESSION_OPTIONS }),
+    ...(mayBePooled ? {} : { options: isLocal ? MEMBER_SESSION_OPTIONS : SESSION_OPTIONS }),
     ssl,
     stream: () => socket,
   });
@@ -90,11 +97,18 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);
   });
   let isLoggedIn = false;
-  let isClosed = false;
-  const connect = async (): Promise<void> => {
+  const closing = new AbortController();
+  const what = `PostgreSQL at ${host}, port ${port}`;
+  // A lock in one database must not delay the logins to the others.
+  const target = `${what} ${database}`;
+  const connect = async (limit: Limit = Infinity): Promise<void> => {
     try {
-      await client.connect();
+      await runWithDeadline(what, limit, closing.signal, async (on) => {
+        await abandoned.untilFew(target, on);
+        if (!on.aborted) await client.connect();
+      });
     } catch (error) {
+      close();
       throw isTlsTrouble(error) ? noTls(login, error) : error;
     }
     isLoggedIn = true;
@@ -102,8 +116,12 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       await client.query(NO_TRANSACTION_TIMEOUT);
   };
   const close = (): void => {
-    if (isClosed) return;
-    isClosed = true;
+    if (closing.signal.aborted) return;
+    closing.abort(new PgcmError('unavailable', `${what}: pgcm has given up the login`));
+    if (!isLoggedIn && isLocal && !socket.pending && !socket.destroyed) {
+      abandoned.add(target, socket);
+      return;
+    }
     if (!isLoggedIn || socket.destroyed) return void socket.destroy();
     const timer = setTimeout(() => socket.destroy(), GOODBYE_LIMIT).unref();
     // If a statement is running, `end` destroys the socket.

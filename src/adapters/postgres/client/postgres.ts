@@ -3,22 +3,21 @@ import type { PostgresInspection, WalSender } from '../../../domain/checks/inspe
 import type { Probe, SessionsOrder, Terminated } from '../../../domain/cluster/node-api.js';
 import type { Postgres, PostgresState, Replication } from '../../../domain/postgres.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import {
-  Connection,
   explainDenied,
   missingRight,
   placeOf,
-  postgresError,
   withConnection,
   WRITTEN_TIMELINE,
+  type Connection,
   type PostgresOptions,
   type Row,
 } from './connection.js';
 import { endIdleSessions } from './idle-sessions.js';
 import { inspectPostgres, terminateBlockers } from './inspect.js';
 import { SENDERS, toSender } from './senders.js';
+import { KeptConnection } from './kept-connection.js';
+import { ShutdownCheck } from './shutdown-check.js';
 
 export type { PostgresOptions } from './connection.js';
 
@@ -59,15 +58,11 @@ const REPLICATION = `
 export const lagIn = ({ lag }: Row = {}): number | undefined =>
   typeof lag === 'number' ? Math.max(0, lag) : undefined;
 
-/**
- * A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection.
- * After an error, the client closes this connection. Otherwise, the next query could receive the late answer to the
- * failed query.
- */
+/** A client for the local PostgreSQL server, connected through the Unix socket. Short queries share one connection. */
 export class LocalPostgres implements Postgres {
   readonly #options: PostgresOptions;
-  readonly #onEnd: () => void;
-  #connection: Connection | undefined;
+  readonly #connection: KeptConnection;
+  readonly #shutdown = new ShutdownCheck(() => this.close());
   /** Queries run one after the other. */
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -77,7 +72,7 @@ export class LocalPostgres implements Postgres {
    */
   constructor(options: PostgresOptions, onEnd: () => void = () => undefined) {
     this.#options = options;
-    this.#onEnd = onEnd;
+    this.#connection = new KeptConnection(options, onEnd);
   }
 
   async state(signal: AbortSignal): Promise<PostgresState> {
@@ -181,35 +176,15 @@ export class LocalPostgres implements Postgres {
   }
 
   #ask(sql: string, signal: AbortSignal): Promise<readonly Row[]> {
-    const what = placeOf(this.#options);
-    const answer = this.#queue.then(() =>
-      runWithDeadline(what, setBy(this.#options.timeout, 'postgres-timeout'), signal, async () =>
-        (await this.#connected()).query(sql),
-      ).catch((error: unknown) => {
-        this.close();
-        throw postgresError(what, error);
-      }),
-    );
+    this.#shutdown.startIfDue({ ...this.#options, host: this.#options.socketDir });
+    const answer = this.#queue.then(() => this.#connection.query(sql, signal));
     this.#queue = answer.catch(() => undefined);
     return answer;
   }
 
-  async #connected(): Promise<Connection> {
-    if (this.#connection !== undefined) return this.#connection;
-    const forget = (): void => {
-      if (this.#connection !== connection) return;
-      this.#connection = undefined;
-      this.#onEnd();
-    };
-    const connection = Connection.start(this.#options, forget);
-    this.#connection = connection;
-    await connection.ready();
-    return connection;
-  }
-
   /** Does not wait for the server, which may be frozen. */
   close(): void {
-    this.#connection?.destroy();
-    this.#connection = undefined;
+    this.#shutdown.reset();
+    this.#connection.close();
   }
 }

@@ -1,22 +1,14 @@
 import { DatabaseError } from 'pg';
 import { describeError, hasCode } from '../../../domain/errors.js';
 import type { ProbeFinding } from '../../../domain/routing/route-probe.js';
-
-/**
- * These SQLSTATEs mean that the server currently accepts no clients: admin_shutdown, crash_shutdown and
- * cannot_connect_now.
- */
-const ACCEPTS_NOBODY = new Set(['57P01', '57P02', '57P03']);
+import { causeOfState, verdictOf } from '../../../domain/checks/server-access.js';
 
 /** read_only_sql_transaction: the server is a standby. */
 const READ_ONLY = '25006';
 
-/**
- * Classifies an error from PostgreSQL. The SQLSTATEs above count as `rejects` or `read-only`. Any other error, such as
- * a wrong password, counts as `accepts`: the server is up and handles connections.
- */
+/** Classifies an error from PostgreSQL. A server that is full, or that refuses only this login, serves its clients. */
 export function findingOfError(sqlState: string, message: string): ProbeFinding {
-  if (ACCEPTS_NOBODY.has(sqlState)) return { kind: 'rejects', why: message };
+  if (verdictOf({ cause: causeOfState(sqlState) }) !== 'serves') return { kind: 'rejects', why: message };
   if (sqlState === READ_ONLY) return { kind: 'read-only', why: message };
   return { kind: 'accepts', trouble: message };
 }

@@ -6,6 +6,7 @@ import { runWithDeadline } from '../../../util/time/deadline.js';
 import { newClient, type Login, type NewClient } from './login.js';
 import { SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
 import { findingOf } from './probe-finding.js';
+import { ShutdownCheck } from './shutdown-check.js';
 
 export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
   /** The time limit for one probe, including the login. By default 1 s. */
@@ -25,6 +26,7 @@ const KEPT_SHARE = 0.3;
 /** Connects to the server that etcd lists as the primary, and asks whether it accepts writes. */
 export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   readonly #options: PostgresRouteProbeOptions;
+  readonly #shutdown = new ShutdownCheck(() => this.close());
   #kept: ProbeSession | undefined;
   #onEnd: (address: Address) => void = () => undefined;
 
@@ -61,6 +63,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
   }
 
   close(): void {
+    this.#shutdown.reset();
     this.#kept?.destroy();
     this.#kept = undefined;
   }
@@ -75,6 +78,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
       this.close();
       return undefined;
     }
+    this.#shutdown.startIfDue({ ...this.#options, host: address, mayBePooled: true });
     try {
       const limit = this.#timeout * KEPT_SHARE;
       return await runWithDeadline(this.#what(address), limit, signal, () => kept.ask(IS_PRIMARY));

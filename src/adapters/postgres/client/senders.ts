@@ -33,7 +33,8 @@ const SILENCE_LIMIT_WITHOUT_PINGS: Milliseconds = 60_000;
 export const REHEARSAL_NAME = 'pgcm rehearsal';
 
 /**
- * Lists the walsenders. The column `standby` is true if the receiver reports a replay position and uses no logical
+ * Lists the walsenders, except those in which pgcm only asks questions.
+ * The column `standby` is true if the receiver reports a replay position and uses no logical
  * slot. pg_receivewal reports no replay position, so it does not count as a standby.
  */
 export const SENDERS = `
@@ -48,7 +49,7 @@ export const SENDERS = `
          s.replay_lsn IS NOT NULL AND NOT EXISTS (
            SELECT FROM pg_replication_slots l WHERE l.active_pid = s.pid AND l.slot_type = 'logical'
          ) AS standby
-  FROM pg_stat_replication s WHERE (s.application_name, s.state) IS DISTINCT FROM ('${REHEARSAL_NAME}', 'startup')
+  FROM pg_stat_replication s WHERE (s.application_name ~ '^pgcm( |$)' AND s.state = 'startup') IS NOT TRUE
   ORDER BY s.application_name, s.pid`;
 
 const SETTINGS = `

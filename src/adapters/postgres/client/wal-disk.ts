@@ -1,15 +1,18 @@
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Milliseconds } from '../../../domain/time.js';
-import { runUnlessHung } from '../../../util/time/cpu-wait.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { textOf, type Row } from './connection.js';
 import type { KeptConnection } from './kept-connection.js';
+import type { AccessCause } from '../../../domain/checks/server-access.js';
+import { ExplainedWait, runUnlessExplained } from '../process/waits.js';
 
 const STATE = `SELECT pg_current_wal_flush_lsn()::text AS flushed, current_setting('data_directory') AS data`;
 
+/** The view pg_stat_activity would wait for locks on the catalogs of roles and databases. */
 const WAITS_FOR_WAL = `
-  SELECT FROM pg_stat_activity WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(?!read)' LIMIT 1`;
+  SELECT FROM pg_stat_get_activity(NULL)
+  WHERE wait_event_type IN ('IO', 'LWLock') AND wait_event ~* '^wal(?!read)' LIMIT 1`;
 
 /** Flushes a WAL record to disk without waiting for standbys. Unlike `SELECT 1`, this detects a hung disk. */
 const FLUSH = `
@@ -31,20 +34,32 @@ export class WalDisk {
     this.#connection = connection;
   }
 
-  /** @throws PgcmError `timed-out` if the disk has taken no write within `limit` */
-  check(limit: Milliseconds, signal: AbortSignal): Promise<void> {
-    return runUnlessHung('writing to the disk of the WAL', limit, signal, async (on, longest) => {
-      const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(sql, on, longest);
-      const before = this.#flushed;
-      this.#flushed = undefined;
-      const [state] = await ask(STATE);
-      const flushed = textOf(state?.['flushed']);
-      const works =
-        (before !== undefined && flushed !== before) ||
-        ((await ask(WAITS_FOR_WAL)).length === 0 &&
-          (await this.#touches(join(textOf(state?.['data']), 'pg_wal'), TOUCH_SHARE * limit, on)));
-      if (!works) await ask(FLUSH);
-      this.#flushed = flushed;
+  /** @throws PgcmError `timed-out` if the disk has taken no write within `limit`, and there is no excuse */
+  check(
+    limit: Milliseconds,
+    signal: AbortSignal,
+    excuse: () => AccessCause | undefined = () => undefined,
+  ): Promise<void> {
+    return runUnlessExplained(
+      'writing to the disk of the WAL',
+      limit,
+      signal,
+      excuse,
+      async (on, longest) => {
+        const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(sql, on, longest);
+        const before = this.#flushed;
+        this.#flushed = undefined;
+        const [state] = await ask(STATE);
+        const flushed = textOf(state?.['flushed']);
+        const works =
+          (before !== undefined && flushed !== before) ||
+          ((await ask(WAITS_FOR_WAL)).length === 0 &&
+            (await this.#touches(join(textOf(state?.['data']), 'pg_wal'), TOUCH_SHARE * limit, on)));
+        if (!works) await ask(FLUSH);
+        this.#flushed = flushed;
+      },
+    ).catch((error: unknown) => {
+      if (!(error instanceof ExplainedWait)) throw error;
     });
   }
 

@@ -27,6 +27,8 @@ import { dropTornLines, makeStandby, type Settings } from '../settings/settings.
 import { startArguments, startSettings } from './start-settings.js';
 import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from '../data/state-files.js';
+import { resetPriority } from '../../../util/service-children.js';
+import { statusIn } from './process-table.js';
 
 /**
  * How long `start` waits for PostgreSQL to accept connections. If recovery takes longer, `start` returns without an
@@ -189,6 +191,7 @@ async function launch(
         NOTIFY_SOCKET: undefined,
       },
     });
+    resetPriority(child.pid);
     await new Promise((resolve, reject) => child.once('spawn', resolve).once('error', reject));
     child.unref();
     return child.pid ?? 0;
@@ -219,9 +222,7 @@ function untilReady(
   );
 }
 
-/** The postmaster writes its state to the eighth line of postmaster.pid. It is `standby` if hot_standby is off. */
 async function isReady(dataDirectory: string, { pid }: DataProcess): Promise<boolean> {
   const text = await readFile(join(dataDirectory, 'postmaster.pid'), 'utf8').catch(() => '');
-  const lines = text.split('\n').map((line) => line.trim());
-  return lines[0] === String(pid) && (lines[7] === 'ready' || lines[7] === 'standby');
+  return text.startsWith(`${pid}\n`) && ['ready', 'standby'].includes(statusIn(text));
 }

@@ -108,7 +108,7 @@ export class DatabaseTrials {
     const { member, local } = this.#options;
     try {
       const missing = await withConnection(
-        { ...local, database, timeout: 0 },
+        { ...local, database, timeout: Infinity },
         LOGIN_LIMIT,
         signal,
         (session) => missingIn(session, path),

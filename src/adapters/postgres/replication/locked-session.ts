@@ -48,7 +48,7 @@ const WRITE_RECORD = `
 
 /** Terminates a walsender. The start time must match too, because the pid may have been reused. */
 const END_WALSENDER = `
-  SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_activity
+  SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_get_activity($1)
   WHERE pid = $1 AND backend_start::text = $2 AND backend_type = 'walsender'`;
 
 /**

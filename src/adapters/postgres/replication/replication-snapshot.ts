@@ -2,6 +2,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { ReplicationSnapshot, Walsender } from '../../../domain/replication/replication.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
+import { statOf } from '../../../util/effort.js';
 
 /**
  * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
@@ -50,6 +51,7 @@ function walsenderOf(row: Row): Walsender {
     sent: positionOf(row['sent']),
     flushed: positionOf(row['standby_flushed']),
     reply: textOf(row['reply']),
+    isRunnable: () => statOf(Number(row['pid']))?.[0] === 'R',
   };
 }
 

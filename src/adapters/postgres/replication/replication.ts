@@ -13,6 +13,10 @@ import {
 } from '../client/connection.js';
 import { LockedSession } from './locked-session.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
+import { verdictOf } from '../../../domain/checks/server-access.js';
+import { failureOf } from '../process/waits.js';
+import { pingPostmaster } from '../client/login-probes.js';
+import { runWithDeadline } from '../../../util/time/deadline.js';
 
 /** Monitors the walsenders of the local PostgreSQL server, and manages its synchronous_standby_names. */
 export class PostgresReplication implements ReplicationControl {
@@ -32,11 +36,20 @@ export class PostgresReplication implements ReplicationControl {
     return LockedSession.connect(this.#options, signal, this.#spare.take());
   }
 
-  lookAnew(signal: AbortSignal): Promise<ReplicationSnapshot> {
-    const { timeout } = this.#options;
-    return withConnection(this.#options, timeout, signal, (connection) =>
-      readReplicationSnapshot(connection, placeOf(this.#options)),
-    );
+  async lookAnew(signal: AbortSignal, kept?: Pick<ReplicationSession, 'look'>): Promise<ReplicationSnapshot> {
+    const options = this.#options;
+    try {
+      return await withConnection(options, options.timeout, signal, (connection) =>
+        readReplicationSnapshot(connection, placeOf(options)),
+      );
+    } catch (error) {
+      if (kept === undefined || verdictOf(failureOf(error, options)) !== 'serves') throw error;
+      const snapshot = await kept.look(signal);
+      await runWithDeadline(placeOf(options), options.timeout, signal, (on) => pingPostmaster(options, on));
+      // If a crash or a shutdown has ended the walsenders, the postmaster has told this session to end by now.
+      await kept.look(signal);
+      return snapshot;
+    }
   }
 
   testRow(signal: AbortSignal): Promise<TestRow> {

@@ -1,6 +1,6 @@
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { Upstream } from '../../../domain/server.js';
-import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
+import { MEMBER_SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import type { ServerOptions } from '../options.js';
 
 /** With these libpq settings, a connection to a lost host times out within a few seconds, even during pg_basebackup. */
@@ -30,7 +30,7 @@ export function conninfoTo(
   };
   // A connection to a database runs SQL. Keep the administrator's own options, but let those of pgcm override them.
   const last =
-    'dbname' in more ? { ...more, options: `${optionsIn(standbyConninfo)} ${SESSION_OPTIONS}` } : more;
+    'dbname' in more ? { ...more, options: `${optionsIn(standbyConninfo)} ${MEMBER_SESSION_OPTIONS}` } : more;
   // Each part overrides the parts before it, because libpq uses the last value of a repeated parameter.
   return [format(parameters), standbyConninfo.trim(), format(last)].filter((part) => part !== '').join(' ');
 }

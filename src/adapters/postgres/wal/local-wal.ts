@@ -20,9 +20,8 @@ export class LocalWal {
   }
 
   /** The timelines for which pg_wal has WAL files. */
-  async timelines(): Promise<readonly number[]> {
-    const names = (await readdir(this.#folder)).filter((name) => /^[0-9A-F]{24}$/.test(name));
-    return [...new Set(names.map((name) => Number.parseInt(name.slice(0, 8), 16)))];
+  timelines(): Promise<readonly number[]> {
+    return timelinesIn(this.#folder);
   }
 
   /** Whether the page with this position was written. An unused page has zeros or old WAL, and so a wrong address. */
@@ -69,4 +68,9 @@ export class LocalWal {
       await file?.close();
     }
   }
+}
+
+export async function timelinesIn(folder: string): Promise<readonly number[]> {
+  const names = (await readdir(folder)).filter((name) => /^[0-9A-F]{24}$/.test(name));
+  return [...new Set(names.map((name) => Number.parseInt(name.slice(0, 8), 16)))];
 }

@@ -41,6 +41,7 @@ export async function transactionsOn(
   context: SwitchoverContext,
   signal: AbortSignal,
 ): Promise<readonly OpenTransaction[]> {
+  if (planOf(context).withoutLogin === true) return [];
   const timeout = inspectionTimeout(context.options);
   const api = apiOf(context, planOf(context).primary);
   const { postgres } = await runWithDeadline(

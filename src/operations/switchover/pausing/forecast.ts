@@ -18,7 +18,8 @@ const MEASURE_LIMIT: Milliseconds = 20_000;
 /** The times that members publish are too coarse and too old for a promise to clients, so this measures afresh. */
 export async function measureFlushes(context: SwitchoverContext, signal: AbortSignal): Promise<void> {
   if (!handsOver(context) || context.pace.slowest !== '') return;
-  const { primary, target } = planOf(context);
+  const { primary, target, withoutLogin } = planOf(context);
+  if (withoutLogin === true) return;
   const [old, next] = await Promise.all([
     flushOn(context, primary, signal),
     flushOn(context, target, signal),

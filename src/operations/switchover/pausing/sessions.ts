@@ -80,6 +80,7 @@ async function endIdle(
   pids: ReadonlySet<number>,
   signal: AbortSignal,
 ): Promise<ReadonlySet<number>> {
+  if (planOf(context).withoutLogin === true) return pids;
   const order = { pids: [...pids], idleFor: IDLE_FOR, timeout: IDLE_TIMEOUT };
   try {
     return new Set(

@@ -24,11 +24,13 @@ const GRACE: Milliseconds = 3_000;
 export const catchUp: SwitchoverStep<SwitchoverContext> = {
   name: 'catch-up',
   describe: (context) =>
-    handsOver(context)
-      ? `wait up to ${describePatience(context.options.catchUpTimeout, 'catch-up-timeout')} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
-      : 'skipped, because only a native cluster needs this',
+    context.plan?.withoutLogin === true
+      ? 'skipped, because pgcm cannot query PostgreSQL on the primary'
+      : handsOver(context)
+        ? `wait up to ${describePatience(context.options.catchUpTimeout, 'catch-up-timeout')} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
+        : 'skipped, because only a native cluster needs this',
   async run(context, signal) {
-    if (!handsOver(context)) return;
+    if (!handsOver(context) || planOf(context).withoutLogin === true) return;
     const began = monotonic();
     const isReady = await prepare(context, signal);
     if (!isReady) return;

@@ -99,16 +99,22 @@ export const memberReport = new StoredRecord<MemberReport>(
         1_000,
         'Why PostgreSQL on the member died or does not start, in the words of PostgreSQL. Omitted if there is no such problem.',
       ).optional(),
-      admission: object({
-        timeline: count('The timeline of that primary.'),
-        recheck: count("The primary's `recheck` when the attempt began, or 0."),
-        refusal: text(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
-        reaches: list(
-          name(''),
-          MAX_STANDBYS,
-          'After a refusal: the other entitled standbys at which the member could log in.',
-        ),
-      })
+      admission: sparse(
+        object({
+          timeline: count('The timeline of that primary.'),
+          recheck: count("The primary's `recheck` when the attempt began, or 0."),
+          refusal: text(MOST_REFUSAL_LENGTH, 'Why the member did not get in. Empty if it did.'),
+          loses_large_packets: flag(
+            'True if the network loses only the large packets. Otherwise omitted.',
+          ).optional(),
+          reaches: list(
+            name(''),
+            MAX_STANDBYS,
+            'After a refusal: the other entitled standbys at which the member could log in.',
+          ),
+        }),
+        'losesLargePackets',
+      )
         .optional()
         .meta({
           description:

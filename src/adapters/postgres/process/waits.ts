@@ -1,0 +1,115 @@
+/** Finds out from the process table why PostgreSQL owes an answer. */
+import { readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
+import { causeOfState, type AccessCause, type AccessFailure } from '../../../domain/checks/server-access.js';
+import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { childrenOf } from '../../../util/effort.js';
+import { runUnlessHung } from '../../../util/time/cpu-wait.js';
+import { withEither } from '../../../util/time/deadline.js';
+import { sqlState, type PostgresOptions } from '../client/connection.js';
+import { listProcesses, type ListedProcess } from './process-table.js';
+
+type Place = Pick<PostgresOptions, 'socketDir' | 'port'>;
+
+/** A host is overloaded if this many processes want each of its processors. */
+const OVERLOAD = 8;
+
+/** How often the cause of a wait is looked for. */
+const INTERVAL: Milliseconds = 1_000;
+
+/** The postmaster and its children. The lock file of the socket names it even while the disk of the data hangs. */
+export function processesAt({ socketDir, port }: Place): readonly ListedProcess[] {
+  const postmaster = Number.parseInt(textOrNothing(`${socketDir}/.s.PGSQL.${port}.lock`), 10);
+  return postmaster > 0 ? listProcesses([postmaster, ...childrenOf(postmaster)]) : [];
+}
+
+export function isWaitingLogin({ kind, activity }: ListedProcess): boolean {
+  return (kind === 'client' || kind === 'walsender') && /^(authentication|startup) waiting$/.test(activity);
+}
+
+export interface HostLoad {
+  readonly runnable: number;
+  readonly processors: number;
+}
+
+function hostLoad(): HostLoad {
+  const runnable = Number(/(\d+)\//.exec(textOrNothing('/proc/loadavg'))?.[1] ?? 0);
+  return { runnable, processors: availableParallelism() };
+}
+
+/**
+ * @param processes the postmaster first
+ * @param owing the backend that owes the answer. The postmaster takes no locks.
+ */
+export function causeOfWait(
+  processes: readonly ListedProcess[],
+  owing: number | 'login' | 'postmaster',
+  host: HostLoad = hostLoad(),
+): AccessCause {
+  const count = (states: string): number => processes.filter(({ state }) => states.includes(state)).length;
+  const waitsForLock = (one: ListedProcess): boolean =>
+    owing === 'login' ? isWaitingLogin(one) : one.pid === owing && one.activity.endsWith(' waiting');
+  const isPostmasterFrozen = processes[0]?.state.toUpperCase() === 'T';
+  if (!isPostmasterFrozen && processes.some(waitsForLock)) return 'lock';
+  if (count('Tt') > 0) return 'stuck';
+  // The host's own count leaves out the processes that a quota holds back.
+  if (count('R') > 0 && Math.max(count('R'), host.runnable) >= OVERLOAD * host.processors) return 'overload';
+  return count('D') > 0 ? 'stuck' : 'silent';
+}
+
+/** Explains the error of a login, or of a query in the session with this backend. */
+export function failureOf(error: unknown, place: Place, backend?: number): AccessFailure {
+  if (error instanceof ExplainedWait) return { cause: error.reason };
+  if (hasCode(error, 'timed-out')) return { cause: causeOfWait(processesAt(place), backend ?? 'login') };
+  const origin = error instanceof PgcmError ? (error.cause ?? error) : error;
+  const state = sqlState(origin);
+  return { cause: state === undefined ? 'closed' : causeOfState(state), detail: describeError(origin) };
+}
+
+export class ExplainedWait extends PgcmError {
+  readonly reason: AccessCause;
+
+  constructor(what: string, reason: AccessCause) {
+    super('timed-out', `${what}: no answer yet (${reason})`);
+    this.reason = reason;
+  }
+}
+
+/** The cause of a wait that is no hang, if the process table shows one. */
+export function excuseAt(place: Place, owing: Parameters<typeof causeOfWait>[1]): AccessCause | undefined {
+  const cause = causeOfWait(processesAt(place), owing);
+  return cause === 'lock' || cause === 'overload' ? cause : undefined;
+}
+
+/**
+ * Like `runUnlessHung`, but gives up as soon as the wait has an excuse. So work hangs only if it had none at any time.
+ * @throws ExplainedWait
+ */
+export async function runUnlessExplained<T>(
+  what: string,
+  limit: Milliseconds,
+  signal: AbortSignal,
+  excuse: () => AccessCause | undefined,
+  work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
+): Promise<T> {
+  const explained = new AbortController();
+  const look = (): void => {
+    const reason = excuse();
+    if (reason !== undefined) explained.abort(new ExplainedWait(what, reason));
+  };
+  const timer = setInterval(look, Math.min(INTERVAL, limit / 2));
+  try {
+    return await withEither(signal, explained.signal, (on) => runUnlessHung(what, limit, on, work));
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+function textOrNothing(path: string): string {
+  try {
+    return readFileSync(path, 'utf8');
+  } catch {
+    return '';
+  }
+}

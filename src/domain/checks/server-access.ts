@@ -1,0 +1,99 @@
+/**
+ * What a member knows about its running PostgreSQL. A failed login alone proves little: see "When pgcm cannot log in"
+ * in docs/developers/architecture.md.
+ */
+export interface ServerAccess {
+  readonly process: ServerProcess;
+  /** Why the session that pgcm keeps open has not answered, or could not be opened. */
+  readonly session: AccessFailure | undefined;
+  /** Why the last new login has failed. */
+  readonly login: AccessFailure | undefined;
+}
+
+/** What the files and the process table show. It needs no login. */
+export interface ServerProcess {
+  /** `draining`: a smart shutdown refuses logins, and waits for the sessions of clients, which still work. */
+  readonly phase: 'starting' | 'ready' | 'draining' | 'stopping';
+  readonly role: 'primary' | 'standby';
+  /** The system identifier, as decimal text. */
+  readonly system: string;
+  /** Whether this standby receives WAL. */
+  readonly streams: boolean;
+  /** Undefined if pgcm has not looked. */
+  readonly hasWalsender?: boolean;
+}
+
+interface CauseRow {
+  /**
+   * - `serves`: open sessions work, or the next primary would have the same trouble. A failover cannot help.
+   * - `hangs`: the fault is in this server or its host.
+   * - `unknown`: only other evidence can tell.
+   */
+  readonly verdict: 'serves' | 'hangs' | 'unknown';
+  readonly text: string;
+  readonly wayOut: string;
+}
+
+const SEE_LOG = "see PostgreSQL's log on this member";
+
+export const accessCauses = {
+  lock: {
+    verdict: 'serves',
+    text: 'new logins wait for a lock on a system catalog',
+    wayOut: "wait until that work on the primary has ended, or end it with kill PID on the primary's host",
+  },
+  full: {
+    verdict: 'serves',
+    text: 'PostgreSQL has no free connection slot',
+    wayOut: 'close connections, or raise max_connections. To list them, run on this member: ps -fu postgres',
+  },
+  overload: {
+    verdict: 'serves',
+    text: 'PostgreSQL is slow, because the processors of its host are overloaded',
+    wayOut: 'to find the busy processes, run on this member: top -c',
+  },
+  refused: {
+    verdict: 'serves',
+    text: 'PostgreSQL refuses pgcm',
+    wayOut: 'undo the change to pg_hba.conf, the role or the database that this error names',
+  },
+  'not-accepting': { verdict: 'unknown', text: 'PostgreSQL is starting or shutting down', wayOut: SEE_LOG },
+  closed: { verdict: 'unknown', text: 'pgcm has no connection to PostgreSQL', wayOut: SEE_LOG },
+  silent: { verdict: 'unknown', text: 'PostgreSQL has not answered in time', wayOut: SEE_LOG },
+  stuck: {
+    verdict: 'hangs',
+    text: 'a process of PostgreSQL is frozen, or waits for a disk',
+    wayOut: SEE_LOG,
+  },
+  frozen: { verdict: 'hangs', text: 'the postmaster answers no new connection', wayOut: SEE_LOG },
+} as const satisfies Record<string, CauseRow>;
+
+export type AccessCause = keyof typeof accessCauses;
+
+export interface AccessFailure {
+  readonly cause: AccessCause;
+  /** The error, or the session that is to blame. */
+  readonly detail?: string | undefined;
+}
+
+export function verdictOf(failure: AccessFailure | undefined): CauseRow['verdict'] | undefined {
+  return failure && accessCauses[failure.cause].verdict;
+}
+
+/** Whether PostgreSQL owes an answer, and neither a lock nor the load explains that. */
+export function isUnexplainedWait(failure: AccessFailure | undefined): boolean {
+  return failure?.cause === 'silent' || verdictOf(failure) === 'hangs';
+}
+
+export function describeAccess({ cause, detail }: AccessFailure): string {
+  const { text } = accessCauses[cause];
+  return detail === undefined ? text : `${text}: ${detail}`;
+}
+
+/** Classifies an error with which PostgreSQL has answered. */
+export function causeOfState(sqlState: string): AccessCause {
+  if (sqlState === '57P03') return 'not-accepting';
+  // A shutdown, a crash or an administrator has ended the session.
+  if (sqlState === '57P01' || sqlState === '57P02') return 'closed';
+  return sqlState === '53300' ? 'full' : 'refused';
+}

@@ -111,26 +111,29 @@ describe('new connections to the local PostgreSQL', () => {
   }
 
   it('a kept session outlasts a timeout, and never sends a statement late', async () => {
-    await member.ask('CREATE TABLE late (n int)');
+    await member.ask('CREATE TABLE public.late (n int)');
     const kept = new KeptConnection(member.options.local, () => undefined);
     await kept.query('SELECT', never, LONG);
     const { backend } = kept;
-    await whileLocked('late', async () => {
-      await assert.rejects(kept.query(`SELECT 'old' AS n, count(*) FROM late`, never, SHORT), /no answer/);
-      await assert.rejects(kept.query('INSERT INTO late VALUES (1)', never, SHORT), /no answer/);
+    await whileLocked('public.late', async () => {
+      await assert.rejects(
+        kept.query(`SELECT 'old' AS n, count(*) FROM public.late`, never, SHORT),
+        /no answer/,
+      );
+      await assert.rejects(kept.query('INSERT INTO public.late VALUES (1)', never, SHORT), /no answer/);
     });
-    assert.deepEqual(await kept.query('SELECT count(*)::int AS n FROM late', never, LONG), [{ n: 0 }]);
+    assert.deepEqual(await kept.query('SELECT count(*)::int AS n FROM public.late', never, LONG), [{ n: 0 }]);
     assert.equal(kept.backend, backend);
     kept.close();
   });
 
   it('a statement that pgcm has given up stops waiting for its lock', () =>
-    whileLocked('late', async () => {
+    whileLocked('public.late', async () => {
       const waiting = (): Promise<unknown> =>
         member.ask('SELECT count(*)::int FROM pg_locks WHERE NOT granted');
       const connection = Connection.start(member.options.local);
       await connection.ready();
-      const refused = assert.rejects(connection.query('TABLE late'));
+      const refused = assert.rejects(connection.query('TABLE public.late'));
       await eventually(async () => (await waiting()) === 1);
       connection.destroy();
       await refused;

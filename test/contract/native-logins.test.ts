@@ -1,17 +1,18 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { after, afterEach, before, describe, it } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from 'pg';
 import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
 import { eventually, stays } from '../support/eventually.js';
-import { NativeCluster } from './native-cluster.js';
+import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
 import { isWaitingLogin } from '../../src/adapters/postgres/process/waits.js';
 import { listProcesses } from '../../src/adapters/postgres/process/process-table.js';
 import { clientOf } from './postgres-client.js';
+import { operatedCluster, type OperatedCluster } from './native-operated.js';
 
 becomeServerUser();
 
@@ -20,15 +21,14 @@ const limit = 60_000;
 
 describe('a native cluster in which nobody can log in to a member', () => {
   let cluster: NativeCluster;
+  let site: OperatedCluster;
+  const sessions: Client[] = [];
   before(async () => {
-    cluster = await NativeCluster.prepare();
-    const members = [cluster.add(), cluster.add()];
-    for (const member of members) member.configure(`hang-timeout = "${HANG_TIMEOUT}ms"`);
-    assert.equal((await cluster.member('pg01').pgcm('create')).status, 0);
-    for (const member of members) member.start();
-    await cluster.isComplete();
+    site = await operatedCluster('', () => ({ 'hang-timeout': `${HANG_TIMEOUT}ms` }), { members: 2 });
+    ({ cluster } = site);
   });
-  after(() => cluster.remove());
+  afterEach(() => Promise.all(sessions.splice(0).map((client) => client.end())));
+  after(() => site.remove());
 
   async function roles(): Promise<readonly [NativeMember, NativeMember]> {
     await cluster.isComplete();
@@ -58,7 +58,14 @@ describe('a native cluster in which nobody can log in to a member', () => {
   async function sessionOn(member: NativeMember): Promise<Client> {
     const client = member.client(limit);
     await client.connect();
+    sessions.push(client);
     return client;
+  }
+
+  /** A lock reaches the standby too. So its promotion depends on the connections that pgcm opens in advance. */
+  function hasSpareSessions(standby: NativeMember): Promise<void> {
+    const unused = `SELECT count(*)::int FROM pg_stat_activity WHERE application_name = 'pgcm' AND query = ''`;
+    return eventually(async () => Number(await standby.ask(unused)) >= 2, { limit });
   }
 
   async function keepsRole(member: NativeMember): Promise<void> {
@@ -95,12 +102,22 @@ describe('a native cluster in which nobody can log in to a member', () => {
 
   it('a primary on which logins wait for a lock keeps its role, until an administrator forces a move', async () => {
     const [old, next] = await roles();
-    // The lock reaches the standby too. So its promotion depends on the connections that pgcm opens in advance.
-    const unused = `SELECT count(*)::int FROM pg_stat_activity WHERE application_name = 'pgcm' AND query = ''`;
-    await eventually(async () => Number(await next.ask(unused)) >= 2, { limit });
-    await (await sessionOn(old)).query('BEGIN; LOCK pg_db_role_setting');
+    await hasSpareSessions(next);
+    await (await sessionOn(old)).query('BEGIN; LOCK pg_authid');
     await keepsRole(old);
-    await movesOnlyByForce(old, /wait for a lock on a system catalog: PID \d+ .*LOCK pg_db_role_setting/);
+    await movesOnlyByForce(old, /wait for a lock on a system catalog: PID \d+ .*LOCK pg_authid/);
+  });
+
+  it('a standby takes over although the lost primary has left it a lock that blocks all logins', async () => {
+    const [old, next] = await roles();
+    await hasSpareSessions(next);
+    const writer = await sessionOn(old);
+    // This fills the session's cache of the catalogs.
+    await writer.query(`SELECT pg_logical_emit_message(true, '', '')`);
+    await (await sessionOn(old)).query('BEGIN; LOCK pg_authid, pg_database');
+    await writer.query(`SET synchronous_commit = remote_apply; SELECT pg_logical_emit_message(true, '', '')`);
+    await old.crash();
+    assert.equal(await cluster.primary(old).finally(() => old.start()), next);
   });
 
   it('behind a lock, pgcm ends only the logins that their clients have left, and replaces a lost standby', async () => {
@@ -128,7 +145,7 @@ describe('a native cluster in which nobody can log in to a member', () => {
     await writer.query(`SELECT pg_logical_emit_message(true, 'test', 'commit')`);
     await locker.query('COMMIT');
     await login;
-    await Promise.all([locker, writer, patient].map((client) => client.end()));
+    await patient.end();
     standby.start();
   });
 

@@ -48,7 +48,7 @@ describe('a silent walsender', () => {
 
   it('is not blamed on its standby while it waits for a processor', () => {
     assert.equal(
-      silentAfter((ms) => look({ isRunnable: () => ms <= 6_000 })),
+      silentAfter((ms) => look({ isStarved: () => ms <= 6_000 })),
       8_000,
     );
   });

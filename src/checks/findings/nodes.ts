@@ -73,22 +73,26 @@ function health(node: NodeFacts, native: boolean): readonly Finding[] {
       ),
     ];
   }
-  return ill.map(({ part, message }) => {
-    const text = `${part}: ${message}`;
-    if (part === 'postgres' && node.api.isShared === true) {
-      return finding(
-        'unhealthy',
-        subject,
-        text,
-        'see the logs of the cluster manager and of PostgreSQL on this node',
-      );
-    }
-    if (part === 'postgres') return finding('unhealthy', subject, text, wayOutOfPostgres(message, native));
-    if (part !== 'pgbouncer')
-      return finding('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
-    // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
-    return finding('bouncer-silent', subject, text, 'start PgBouncer on this node');
-  });
+  // The finding `logins-fail` names the cause.
+  const isShutOut = valueOf(node.inspection)?.postgres?.accessCause !== undefined;
+  return ill
+    .filter(({ part }) => !isShutOut || part !== 'postgres')
+    .map(({ part, message }) => {
+      const text = `${part}: ${message}`;
+      if (part === 'postgres' && node.api.isShared === true) {
+        return finding(
+          'unhealthy',
+          subject,
+          text,
+          'see the logs of the cluster manager and of PostgreSQL on this node',
+        );
+      }
+      if (part === 'postgres') return finding('unhealthy', subject, text, wayOutOfPostgres(message, native));
+      if (part !== 'pgbouncer')
+        return finding('unhealthy', subject, text, `repair the failed component; ${seeLog}`);
+      // A failed PgBouncer affects only its own clients, so the operator may still start the switchover with --force.
+      return finding('bouncer-silent', subject, text, 'start PgBouncer on this node');
+    });
 }
 
 function wayOutOfPostgres(message: string, native: boolean): string {

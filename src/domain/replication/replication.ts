@@ -46,8 +46,8 @@ export interface Walsender {
   readonly flushed: bigint | undefined;
   /** reply_time: the time of the last report. Every report changes this value. */
   readonly reply: string;
-  /** Whether the walsender runs or waits for a processor now. A reply may then be unread. */
-  readonly isRunnable?: () => boolean;
+  /** Whether the walsender may be waiting for a processor now. A reply may then be unread. */
+  readonly isStarved?: () => boolean;
 }
 
 /**

@@ -80,7 +80,7 @@ function seenNow(
   const lacks = flushed === undefined || flushed < look.flushed;
   const same = before?.reply === reply;
   // On an overloaded primary, the silence is not the standby's fault.
-  const isStarved = same && now - before.repliedAt >= DOUBT_AFTER && walsender.isRunnable?.() === true;
+  const isStarved = same && now - before.repliedAt >= DOUBT_AFTER && walsender.isStarved?.() === true;
   return {
     reply,
     isReported: same && before.isReported,

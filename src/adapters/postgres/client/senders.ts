@@ -47,9 +47,11 @@ export const SENDERS = `
          (extract(epoch FROM clock_timestamp() - COALESCE(s.reply_time, s.backend_start)) * 1000)::float8
            AS silent_ms,
          s.replay_lsn IS NOT NULL AND NOT EXISTS (
-           SELECT FROM pg_replication_slots l WHERE l.active_pid = s.pid AND l.slot_type = 'logical'
+           SELECT FROM pg_get_replication_slots() l WHERE l.active_pid = s.pid AND l.slot_type = 'logical'
          ) AS standby
-  FROM pg_stat_replication s WHERE (s.application_name ~ '^pgcm( |$)' AND s.state = 'startup') IS NOT TRUE
+  FROM (SELECT w.*, a.application_name, a.client_addr, a.backend_start
+        FROM pg_stat_get_wal_senders() w JOIN pg_stat_get_activity(NULL) a USING (pid)) s
+  WHERE (s.application_name ~ '^pgcm( |$)' AND s.state = 'startup') IS NOT TRUE
   ORDER BY s.application_name, s.pid`;
 
 const SETTINGS = `

@@ -38,6 +38,10 @@ function hostLoad(): HostLoad {
   return { runnable, processors: availableParallelism() };
 }
 
+export function isOverloaded({ runnable, processors }: HostLoad = hostLoad()): boolean {
+  return runnable >= OVERLOAD * processors;
+}
+
 /**
  * @param processes the postmaster first
  * @param owing the backend that owes the answer. The postmaster takes no locks.
@@ -54,7 +58,8 @@ export function causeOfWait(
   if (!isPostmasterFrozen && processes.some(waitsForLock)) return 'lock';
   if (count('Tt') > 0) return 'stuck';
   // The host's own count leaves out the processes that a quota holds back.
-  if (count('R') > 0 && Math.max(count('R'), host.runnable) >= OVERLOAD * host.processors) return 'overload';
+  if (count('R') > 0 && isOverloaded({ ...host, runnable: Math.max(count('R'), host.runnable) }))
+    return 'overload';
   return count('D') > 0 ? 'stuck' : 'silent';
 }
 

@@ -48,9 +48,9 @@ const BLOCKER_GRACE: Milliseconds = 50;
  * transaction cannot delay recovery. So they stay connected, and can write after the promotion.
  */
 const END_BLOCKERS = `
-  SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+  SELECT pg_terminate_backend(pid) FROM pg_stat_get_activity(NULL)
   WHERE backend_type = 'client backend' AND xact_start IS NOT NULL AND pid <> pg_backend_pid() AND EXISTS (
-    SELECT FROM pg_stat_activity WHERE backend_type = 'startup'
+    SELECT FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'
     AND (wait_event_type IN ('Lock', 'BufferPin') OR wait_event LIKE 'RecoveryConflict%'))`;
 
 /**
@@ -58,7 +58,7 @@ const END_BLOCKERS = `
  * same moment. Without the reload, the promotion would then wait for wal_retrieve_retry_interval.
  */
 const WAKE_STARTUP = `
-  SELECT pg_reload_conf() FROM pg_stat_activity
+  SELECT pg_reload_conf() FROM pg_stat_get_activity(NULL)
   WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval'`;
 
 /**

@@ -87,7 +87,7 @@ export async function isRestoreCommandPaused(connection: Connection): Promise<bo
  */
 export async function isStartupIdle(connection: Connection): Promise<boolean> {
   const busy = await connection.query(
-    `SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup' AND coalesce(wait_event, '') NOT IN
+    `SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND coalesce(wait_event, '') NOT IN
      ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryPause', 'RecoveryApplyDelay')`,
   );
   return busy.length === 0;

@@ -185,7 +185,7 @@ export class LockedSession implements ReplicationSession {
   }
 
   async waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>> {
-    const sql = `SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND pid = ANY($1::int[])`;
+    const sql = `SELECT pid FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' AND pid = ANY($1::int[])`;
     const rows = await this.#query(sql, signal, [pids]);
     return new Set(rows.map((row) => Number(row['pid'])));
   }

@@ -3,10 +3,10 @@ import type { ReplicationSnapshot, Walsender } from '../../../domain/replication
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
 import { statOf } from '../../../util/effort.js';
+import { isOverloaded } from '../process/waits.js';
 
 /**
- * This query runs several times a second. So it uses pg_stat_get_wal_senders instead of the slower view
- * pg_stat_replication, which also joins pg_authid.
+ * The views of these functions join pg_authid or pg_database. That is slower, and waits for locks on these catalogs.
  */
 const REPLICATION_QUERY = `
   SELECT current_setting('synchronous_standby_names') AS names, pg_current_wal_flush_lsn()::text AS flushed,
@@ -17,7 +17,7 @@ const REPLICATION_QUERY = `
          w.reply_time::text AS reply
   FROM (SELECT) AS one
   LEFT JOIN (pg_stat_get_wal_senders() AS w JOIN pg_stat_get_activity(NULL) AS a ON a.pid = w.pid
-             LEFT JOIN pg_replication_slots AS l ON l.active_pid = w.pid AND l.slot_type = 'physical') ON true`;
+             LEFT JOIN pg_get_replication_slots() AS l ON l.active_pid = w.pid AND l.slot_type = 'physical') ON true`;
 
 /** Reads the primary's replication settings, flush position and walsenders. `what` names the server in errors. */
 export async function readReplicationSnapshot(
@@ -51,7 +51,7 @@ function walsenderOf(row: Row): Walsender {
     sent: positionOf(row['sent']),
     flushed: positionOf(row['standby_flushed']),
     reply: textOf(row['reply']),
-    isRunnable: () => statOf(Number(row['pid']))?.[0] === 'R',
+    isStarved: () => statOf(Number(row['pid']))?.[0] === 'R' || isOverloaded(),
   };
 }
 

@@ -5,14 +5,14 @@ import { textOf, type Connection } from '../client/connection.js';
 import { IS_COPYING } from '../client/slot-conditions.js';
 import { setWhileRunning, type Settings } from '../settings/settings.js';
 
-const IS_NEEDED = `${IS_COPYING} OR EXISTS (SELECT FROM pg_replication_slots WHERE failover)`;
+const IS_NEEDED = `${IS_COPYING} OR EXISTS (SELECT FROM pg_get_replication_slots() WHERE failover)`;
 
 const LOOK = `
   SELECT ${IS_NEEDED} AS is_needed, ${IS_COPYING} AS is_announced, current_setting('${GATE}') AS gate,
          pg_current_wal_flush_lsn()::text AS position`;
 
 const HAVE_FLUSHED = `
-  SELECT FROM unnest(string_to_array($1, ',')) AS name LEFT JOIN pg_replication_slots ON slot_name = name
+  SELECT FROM unnest(string_to_array($1, ',')) AS name LEFT JOIN pg_get_replication_slots() ON slot_name = name
   HAVING count(*) = count(*) FILTER (WHERE restart_lsn >= $2::pg_lsn)`;
 
 /**
@@ -21,7 +21,7 @@ const HAVE_FLUSHED = `
  */
 const HELP_SLOTS_ADVANCE = `
   SELECT pg_log_standby_snapshot() WHERE EXISTS (
-    SELECT FROM pg_replication_slots
+    SELECT FROM pg_get_replication_slots()
     WHERE failover AND active AND catalog_xmin <> xid(pg_snapshot_xmin(pg_current_snapshot())))`;
 
 const REPEAT_INTERVAL: Milliseconds = 2_000;

@@ -48,7 +48,7 @@ const WRITE_RECORD = `
 
 /** Terminates a walsender. The start time must match too, because the pid may have been reused. */
 const END_WALSENDER = `
-  SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_activity
+  SELECT pg_terminate_backend(pid) AS ended FROM pg_stat_get_activity($1)
   WHERE pid = $1 AND backend_start::text = $2 AND backend_type = 'walsender'`;
 
 /**
@@ -185,7 +185,7 @@ export class LockedSession implements ReplicationSession {
   }
 
   async waiting(pids: readonly number[], signal: AbortSignal): Promise<ReadonlySet<number>> {
-    const sql = `SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND pid = ANY($1::int[])`;
+    const sql = `SELECT pid FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep' AND pid = ANY($1::int[])`;
     const rows = await this.#query(sql, signal, [pids]);
     return new Set(rows.map((row) => Number(row['pid'])));
   }

@@ -4,6 +4,15 @@
  */
 export const SAFE_SEARCH_PATH = 'pg_catalog,pg_temp';
 
+/** Whether a statement finishes. A standby refuses serializable transactions. pgcm has deadlines of its own. */
+const FINISHING = {
+  default_transaction_isolation: 'read committed',
+  statement_timeout: '0',
+  lock_timeout: '0',
+  idle_session_timeout: '0',
+  idle_in_transaction_session_timeout: '0',
+};
+
 /**
  * The owner of a database can change all of these settings for every session in it, with ALTER DATABASE. Settings that
  * the client sends at login take precedence. Each name must exist in every supported version of PostgreSQL.
@@ -24,12 +33,7 @@ const SETTINGS = {
   IntervalStyle: 'postgres',
   extra_float_digits: '1',
   bytea_output: 'hex',
-  // Whether a statement finishes. A standby refuses serializable transactions. pgcm has deadlines of its own.
-  default_transaction_isolation: 'read committed',
-  statement_timeout: '0',
-  lock_timeout: '0',
-  idle_session_timeout: '0',
-  idle_in_transaction_session_timeout: '0',
+  ...FINISHING,
   exit_on_error: 'off',
   jit: 'off',
   max_parallel_workers_per_gather: '0',
@@ -45,6 +49,16 @@ export const SESSION_OPTIONS = Object.entries(SETTINGS)
  * lock after each timeout. A server on Windows, such as the source of an import, would refuse this setting.
  */
 export const MEMBER_SESSION_OPTIONS = `${SESSION_OPTIONS} -c client_connection_check_interval=2s`;
+
+/**
+ * SQL for a session that could not send SESSION_OPTIONS, because its port may belong to a pooler. A pooler makes up the
+ * process id that it announces at login. So this changes no backend that other clients share.
+ */
+export function finishingStatements(announcedPid: number): string {
+  const calls = Object.entries(FINISHING).map(([name, value]) => `pg_catalog.set_config('${name}', '${value}', false)`);
+  return `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0;
+    SELECT ${calls.join(', ')} WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ${announcedPid}; COMMIT`;
+}
 
 /** Turns off transaction_timeout. This cannot be done at login, because PostgreSQL 16 and older would refuse the name. */
 export const NO_TRANSACTION_TIMEOUT = 'SET transaction_timeout = 0';

@@ -3,6 +3,7 @@ import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import {
+  finishingStatements,
   MEMBER_SESSION_OPTIONS,
   NO_TRANSACTION_TIMEOUT,
   SESSION_OPTIONS,
@@ -96,6 +97,8 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
   client.connection.on('parameterStatus', (status: { parameterName: string; parameterValue: string }) => {
     if (status.parameterName === 'server_version') version = Number.parseInt(status.parameterValue, 10);
   });
+  let pid = 0;
+  client.connection.on('backendKeyData', (key: { processID: number }) => (pid = key.processID));
   let isLoggedIn = false;
   const closing = new AbortController();
   const what = `PostgreSQL at ${host}, port ${port}`;
@@ -112,7 +115,8 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       throw isTlsTrouble(error) ? noTls(login, error) : error;
     }
     isLoggedIn = true;
-    if (!mayBePooled && version >= TRANSACTION_TIMEOUT_MIN_VERSION)
+    if (mayBePooled) await client.query(finishingStatements(pid));
+    else if (version >= TRANSACTION_TIMEOUT_MIN_VERSION)
       await client.query(NO_TRANSACTION_TIMEOUT);
   };
   const close = (): void => {

@@ -15,6 +15,8 @@ import type { AccessFailure } from '../../src/domain/checks/server-access.js';
 import { isWaitingLogin, processesAt } from '../../src/adapters/postgres/process/waits.js';
 import { KeptConnection } from '../../src/adapters/postgres/client/kept-connection.js';
 import { losesLargePackets } from '../../src/adapters/postgres/client/large-packets.js';
+import { WalDisk } from '../../src/adapters/postgres/client/wal-disk.js';
+import { withoutStatements } from '../../src/domain/checks/statements.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -105,10 +107,24 @@ describe('new connections to the local PostgreSQL', () => {
           await eventually(
             async () => (await reader.catalogLocker(never))?.startsWith(`PID ${backend} `) === true,
           );
+        assert.doesNotMatch(withoutStatements((await reader.catalogLocker(never)) ?? ''), /LOCK/);
         await reader.flush(LONG, never);
       }).finally(() => reader.close());
     });
   }
+
+  it('a lock is no hang even if the titles of the processes do not show it', async () => {
+    const showTitles = async (value: string): Promise<void> => {
+      await member.ask(`ALTER SYSTEM SET update_process_title = ${value}`);
+      await member.ask('SELECT pg_reload_conf()');
+      await eventually(async () => (await member.ask('SHOW update_process_title')) === value);
+    };
+    await showTitles('off');
+    const kept = new KeptConnection(member.options.local, () => undefined);
+    await kept.query('SELECT', never, LONG);
+    await whileLocked('pg_proc', () => assert.rejects(new WalDisk(kept).check(4_000, never), /lock timeout/));
+    await showTitles('on');
+  });
 
   it('a kept session outlasts a timeout, and never sends a statement late', async () => {
     await member.ask('CREATE TABLE public.late (n int)');

@@ -7,6 +7,7 @@ import { WalDisk } from './wal-disk.js';
 import { LAG, lagIn, RECEIVER } from './postgres.js';
 import { excuseAt, failureOf } from '../process/waits.js';
 import { oneLine } from '../../../domain/one-line.js';
+import { quoteStatement } from '../../../domain/checks/statements.js';
 
 const QUERY = `
   SELECT (SELECT system_identifier FROM pg_control_system())::text AS system, pg_is_in_recovery() AS in_recovery,
@@ -101,8 +102,10 @@ export class LocalRoleReader implements LocalRoles {
     const [row] = await this.#disk.query(CATALOG_LOCKER, signal, LOCKER_LIMIT).catch(() => []);
     if (row === undefined) return undefined;
     const behind = textOf(row['behind']);
-    const session = `PID ${Number(row['pid'])} (${textOf(row['application_name'])}: ${textOf(row['query'])})`;
-    return oneLine(behind === '' ? `${session} has it` : `${session} waits for it behind PID ${behind}`);
+    const session = `PID ${Number(row['pid'])} (${textOf(row['application_name'])})`;
+    const state = behind === '' ? 'has it' : `waits for it behind PID ${behind}`;
+    // `withoutStatements` hides what follows this label.
+    return oneLine(`${session} ${state}. QUERY: ${quoteStatement(textOf(row['query']))}`);
   }
 
   async endOwnSessions(signal: AbortSignal): Promise<void> {

@@ -6,6 +6,7 @@ import { textOf, type Row } from './connection.js';
 import type { KeptConnection } from './kept-connection.js';
 import type { AccessCause } from '../../../domain/checks/server-access.js';
 import { ExplainedWait, runUnlessExplained } from '../process/waits.js';
+import { timerSpan } from '../../../util/time/clock.js';
 
 const STATE = `SELECT pg_current_wal_flush_lsn()::text AS flushed, current_setting('data_directory') AS data`;
 
@@ -46,7 +47,9 @@ export class WalDisk {
       signal,
       excuse,
       async (on, longest) => {
-        const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(sql, on, longest);
+        // If update_process_title is off, only this error tells a lock from a hang.
+      const lockLimit = `SET LOCAL lock_timeout = ${Math.ceil(timerSpan(limit) / 2)};`;
+      const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(lockLimit + sql, on, longest);
         const before = this.#flushed;
         this.#flushed = undefined;
         const [state] = await ask(STATE);

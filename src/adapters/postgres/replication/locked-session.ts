@@ -28,6 +28,7 @@ import { isHolderWriting, takeLock, tryLock } from './names-lock.js';
 import { readReplicationSnapshot } from './replication-snapshot.js';
 import { SlotGate } from './slot-gate.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import { excuseAt } from '../process/waits.js';
 
 /** How long another session of pgcm, or of a superuser, may keep the lock before pgcm terminates that session. */
 const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
@@ -234,8 +235,10 @@ export class LockedSession implements ReplicationSession {
    * failed query.
    */
   async #ask<T>(signal: AbortSignal, work: (connection: Connection) => Promise<T>): Promise<T> {
+    // Commits may be waiting at a barrier, and an overloaded server might not let the next session in to remove it.
+    const isOverloaded = (): boolean => excuseAt(this.#options, this.#connection.backend ?? 'login') === 'overload';
     try {
-      return await this.#connection.within(this.#options.timeout, signal, () => work(this.#connection));
+      return await this.#connection.within(this.#options.timeout, signal, () => work(this.#connection), isOverloaded);
     } catch (error) {
       this.#isShutdown ||= isShutdown(error);
       this.close();

@@ -3,6 +3,8 @@ import { beforeEach, describe, it } from 'node:test';
 import { nextHealth, type ReplicaHealth } from '../../src/domain/replication/replica-health.js';
 import type { PublishedMember, PublishedTopology } from '../../src/domain/cluster/published-topology.js';
 import { topologyOf } from '../fakes/topologies.js';
+import { parseAddress } from '../../src/domain/address.js';
+import { routeView, type ReplicaFallback, type RouteView } from '../../src/domain/routing/route-view.js';
 
 const MB = 1_024 ** 2;
 const MAX = 16 * MB;
@@ -92,5 +94,57 @@ describe('a standby', () => {
   it('loses its health status when its address changes, because the new address may be a different machine', () => {
     assert.equal(see({ lag: 0 }), true);
     assert.equal(see({ address: '10.77.0.99', lag: undefined, syncState: 'unknown' }), false);
+  });
+});
+
+describe('readers, while the replay of all standbys lags,', () => {
+  let health: ReplicaHealth;
+  beforeEach(() => void (health = new Map()));
+
+  const behind = (megabytes: number, parts: Partial<PublishedMember> = {}): Partial<PublishedMember> => ({
+    replay: { timeline: 1, lag: megabytes * MB },
+    ...parts,
+  });
+  function view(
+    pg02: Partial<PublishedMember>,
+    pg03: Partial<PublishedMember>,
+    fallback: ReplicaFallback = 'none',
+  ): RouteView {
+    const members = topologyOf().members.map((one, at) => ({ ...one, ...[{}, pg02, pg03][at] }));
+    const topology = topologyOf('pg01', { members });
+    health = nextHealth(topology, health, MAX, 0);
+    return routeView(parseAddress('10.77.0.11'), topology, health, fallback);
+  }
+  const readers = (...given: Parameters<typeof view>): string =>
+    view(...given)
+      .replicas.map(({ name }) => name)
+      .join();
+
+  it('keep the one that lags least, unless they may use the primary', () => {
+    assert.equal(readers(behind(64), behind(32)), 'pg03');
+    assert.equal(readers(behind(32), behind(32)), 'pg02,pg03');
+    assert.equal(readers(behind(64), behind(32), 'primary'), 'pg01');
+    assert.equal(readers({}, behind(32)), 'pg02');
+  });
+
+  it('keep it while its lag is unknown, or its pgcm restarts', () => {
+    readers(behind(64), behind(32));
+    const silent = { lag: undefined, syncState: 'unknown' } as const;
+    assert.equal(readers(silent, silent), 'pg03');
+    assert.equal(readers({ up: false }, behind(32, { role: 'unknown', up: false })), 'pg03');
+  });
+
+  it('leave one that is about to stop, if there is another', () => {
+    assert.equal(readers(behind(64), { draining: true }), 'pg02');
+    assert.equal(readers({ up: false }, behind(32, { draining: true })), 'pg03');
+  });
+
+  it('get none that is closed, or does not receive its WAL', () => {
+    assert.equal(readers({ lag: 2 * MAX }, behind(32, { role: 'unknown', closed: true })), '');
+  });
+
+  it('are also served by a template that uses Healthy or Sync', () => {
+    const { standbys, sync } = view(behind(64), behind(32));
+    assert.deepEqual([sync?.name, ...standbys.map(({ healthy }) => healthy)], ['pg02', false, true]);
   });
 });

@@ -213,6 +213,14 @@ groups:
           summary: '{{ $labels.instance }} has used 90 % of max_connections. Run `pgcm status`.'
           runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#no-connection-is-free
 
+      - alert: PgcmClientsWait
+        expr: pgcm_pool_longest_wait_seconds >= 10
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }}: clients wait long at the {{ $labels.endpoint }} endpoint. `pgcm status` names the cause.'
+          runbook_url: file:///usr/share/doc/pgcm/docs/troubleshooting.md#no-connection-is-free
+
       # The verdict of pgcm status. The severity comes with each kind of finding: see docs/reference/findings.md.
       - alert: PgcmFinding
         expr: max by (job, kind, severity) (pgcm_findings{severity!="none"})

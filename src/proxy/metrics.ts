@@ -6,6 +6,7 @@ import type { OutputState } from './outputs/output-updater.js';
 import type { RouteApplier } from './routing/route-applier.js';
 import type { RouteState } from './routing/route-applier.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
+import type { QueueWatch } from './pools/queue-watch.js';
 
 export interface ProxyMetricsSources {
   readonly proxy: Pick<
@@ -14,12 +15,19 @@ export interface ProxyMetricsSources {
   >;
   readonly hold: Pick<HoldWatch, 'state' | 'counts'>;
   readonly outputs: readonly Latest<OutputState>[];
+  readonly waiting?: readonly Pick<QueueWatch, 'endpoint' | 'queues'>[];
   readonly rehearsal?: Latest<ProxyRehearsal> | undefined;
 }
 
 const STATES = ['waiting', 'applying', 'failing', 'applied'] as const satisfies readonly RouteState['kind'][];
 
-export function proxyMetrics({ proxy, hold, outputs, rehearsal }: ProxyMetricsSources): readonly Metric[] {
+export function proxyMetrics({
+  proxy,
+  hold,
+  outputs,
+  rehearsal,
+  waiting = [],
+}: ProxyMetricsSources): readonly Metric[] {
   return [
     gauge(
       'pgcm_route_revision',
@@ -66,6 +74,26 @@ export function proxyMetrics({ proxy, hold, outputs, rehearsal }: ProxyMetricsSo
       'pgcm_output_ok',
       'Whether the last update of each output (a config file for a program other than PgBouncer) succeeded.',
       () => outputs.map(({ value: { name, error } }) => [name, error === '']),
+    ),
+    gaugeBy(
+      'endpoint',
+      'pgcm_pool_clients_waiting',
+      'How many clients wait for a connection of their pool. 0 during a pause or a hold.',
+      () =>
+        waiting.map(({ endpoint, queues }) => [
+          endpoint,
+          queues.reduce((sum, one) => sum + one.clientsWaiting, 0),
+        ]),
+    ),
+    gaugeBy(
+      'endpoint',
+      'pgcm_pool_longest_wait_seconds',
+      'The longest present wait for a connection of a pool. The time of a pause or a hold does not count.',
+      () =>
+        waiting.map(({ endpoint, queues }) => [
+          endpoint,
+          Math.max(0, ...queues.map((one) => one.longestWait)) / 1_000,
+        ]),
     ),
     gauge(
       'pgcm_hold_active',

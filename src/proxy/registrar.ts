@@ -19,6 +19,7 @@ import type { RouteState, VerifiedRoute } from './routing/route-applier.js';
 import { WriteBudget } from './write-budget.js';
 import type { ProxyRehearsal } from '../domain/checks/rehearsal.js';
 import { proxyRounds } from '../util/tasks/rounds.js';
+import type { PoolQueue } from '../domain/routing/pool-waits.js';
 
 export interface RegistrarOptions {
   readonly registration: Registration<ProxyState>;
@@ -40,6 +41,8 @@ export interface RegistrarOptions {
   readonly backends?: { readonly [Kind in keyof ProxyBackends]: Latest<readonly number[]> | undefined };
   /** One for each pooled PgBouncer. */
   readonly mostPooled?: readonly Latest<number | undefined>[];
+  /** One for each endpoint. */
+  readonly slowQueues?: readonly Latest<PoolQueue | undefined>[];
   readonly awaitsRoles?: Latest<boolean> | undefined;
   readonly shutOut?: Latest<readonly ShutOut[]> | undefined;
   readonly pooledTools?: Latest<readonly PooledTool[]> | undefined;
@@ -146,6 +149,7 @@ export class Registrar implements Service {
           requests.waits,
           pauses.status,
           ...(this.#options.mostPooled ?? []),
+          ...(this.#options.slowQueues ?? []),
           ...[this.#options.shutOut, this.#options.awaitsRoles].filter((one) => one !== undefined),
           hold,
           this.#inspections,
@@ -193,6 +197,7 @@ export class Registrar implements Service {
     const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
     const pooledTools = this.#options.pooledTools?.value ?? [];
     const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];
+    const slowQueues = this.#options.slowQueues?.flatMap(({ value }) => value ?? []) ?? [];
     const shutOut = this.#options.shutOut?.value ?? [];
     const expires = this.#options.certificateExpires?.();
     return {
@@ -215,6 +220,7 @@ export class Registrar implements Service {
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),
       ...(pooled.length + sessions.length > 0 ? { backends: { pooled, sessions } } : {}),
+      ...(slowQueues.length > 0 ? { slowQueues } : {}),
       ...(pooledTools.length > 0 ? { pooledTools } : {}),
       ...(most.length > 0 ? { mostPooled: most.reduce((sum, one) => sum + one) } : {}),
       ...(this.#public.value.length > 0 ? { publicAddresses: this.#public.value } : {}),

@@ -95,6 +95,7 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmProgramMixed', { 'pg01 pgcm_program_mixed': 1 }],
   ['PgcmSortOrderDiffers', { 'pg01 pgcm_sort_order_problems': 1 }],
   [undefined, { 'pg01 pgcm_connections_used': 80, 'pg01 pgcm_connections_limit': 97 }],
+  ['PgcmClientsWait', { 'pg01 pgcm_pool_longest_wait_seconds{endpoint="pooled"}': 12 }],
   ['PgcmConnectionsScarce', { 'pg01 pgcm_connections_used': 90, 'pg01 pgcm_connections_limit': 97 }],
   ['PgcmFinding', seriesOf(judge([finding('maintenance', '', '')]))],
   ['PgcmFinding', seriesOf(judge([finding('no-quorum', '', '')]))],

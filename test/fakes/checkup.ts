@@ -17,6 +17,7 @@ export function checkupWith(server: Partial<ServerCheckup> = {}, more: Partial<C
       ...{ readOnly: false, commitsWait: undefined, replayPaused: false, archive: undefined },
       ...{ replays: [], slots: [], denied: [], accessRules: [], logins: [], sessionUses: [] },
       checksumFailures: [],
+      blockers: [],
       connections: { used: 10, total: 500, reserved: 3 },
       ...server,
     },

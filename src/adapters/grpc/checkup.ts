@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { Checkup, UnloggedTables } from '../../domain/checks/checkup.js';
+import { blockerKinds, type Checkup, type UnloggedTables } from '../../domain/checks/checkup.js';
 import { sessionFeatures } from '../../domain/routing/session-use.js';
 import { object } from '../../util/text/wire-object.js';
 import { integer, many, optional, optionalText } from './fields.js';
@@ -66,6 +66,21 @@ const server = object({
   ),
   logins: many(object({ user: text, database: text, address: text })),
   checksum_failures: many(object({ database: text, count: integer, last_at: text })),
+  blockers: many(
+    object({
+      kind: oneOf(blockerKinds, 'transaction'),
+      pid: integer,
+      gid: text,
+      user: text,
+      database: text,
+      application: text,
+      address: text,
+      age_ms: integer,
+      state: text,
+      query: text,
+      waiters: many(integer),
+    }),
+  ),
   session_uses: many(
     object({
       pid: integer,

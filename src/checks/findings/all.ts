@@ -47,6 +47,7 @@ import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { levelOf } from '../../domain/checks/verdict.js';
 import { asNotice, finding, type Finding } from '../../domain/checks/finding.js';
 import { notifyFindings } from '../../domain/checks/notifications.js';
+import { poolWaitFindings } from '../pool-waits.js';
 
 /** The options of the checks before a switchover. Each problem or notice that a check reports is a "finding". */
 export interface CheckOptions extends TargetOptions, BlockerOptions {
@@ -158,6 +159,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...absentAddressFindings(facts),
     ...healthCheckFindings(facts),
     ...poolFindings(facts),
+    ...poolWaitFindings(facts),
     ...oldBouncerFindings(facts),
     ...needsSessionFindings(facts),
     ...unreadySlotFindings(facts),

@@ -106,9 +106,13 @@ export function blockersAmong(
 
 /** A stored text keeps all of this but the statement: see `withoutStatements`. */
 export function describeTransaction(transaction: OpenTransaction): string {
-  const { pid, user, database, application, address, age, state, query } = transaction;
+  const { age, state, query } = transaction;
+  return `${describeBackend(transaction)} has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${quoteStatement(query)}`;
+}
+
+export function describeBackend({ pid, user, database, application, address }: OpenTransaction): string {
   const who = [`user ${user}`, `database ${database}`];
   if (application !== '') who.push(`application ${application}`);
   if (address !== '') who.push(`from ${address}`);
-  return `pid ${pid} (${who.join(', ')}) has had a transaction open for ${formatDuration(Math.round(age))}, ${state}: ${quoteStatement(query)}`;
+  return `pid ${pid} (${who.join(', ')})`;
 }

@@ -37,6 +37,7 @@ import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { poolRound } from '../../proxy/pools/pool-round.js';
+import { QueueWatch } from '../../proxy/pools/queue-watch.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -105,6 +106,7 @@ export interface ProxyDaemon {
   readonly answers: ProxyAnswers;
   readonly checks: EndpointChecks;
   readonly outputs: readonly Latest<OutputState>[];
+  readonly waiting: readonly QueueWatch[];
   readonly rehearsal: Latest<ProxyRehearsal> | undefined;
   readonly topology: TopologyFeed['latest'];
 }
@@ -137,6 +139,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
+ *     QueueWatch           measures how long clients wait for their pools
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Rehearsal            tries whether this host's clients could use each member
  *     Registrar            publishes the state of this proxy in etcd
@@ -263,6 +266,16 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ? []
       : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
   const keepers = bouncers.flatMap(keeperOf);
+  const byEndpoint = [
+    { endpoint: 'pooled', bouncers },
+    ...[parts.endpoints?.session, parts.endpoints?.readOnly].flatMap((one) =>
+      one ? { endpoint: one.name, bouncers: [one.bouncer] } : [],
+    ),
+  ];
+  const waiting = byEndpoint.map(
+    (one) =>
+      new QueueWatch({ ...one, isPaused: () => pauses.pausing.value || hold.state.value.kind !== 'none' }),
+  );
   const rehearsal =
     parts.trials &&
     new ProxyRehearser({
@@ -291,6 +304,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     listen: parts.listen,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
+    slowQueues: waiting.map(({ lasting }) => lasting),
     awaitsRoles: clients?.awaitsRoles,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
@@ -334,6 +348,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         holding.length > 0 ? trouble : undefined,
         standbys,
         pooled,
+        ...waiting,
         ...keepers,
         ...keeperOf(parts.endpoints?.readOnly?.bouncer),
       ]),
@@ -344,6 +359,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     control,
     answers,
     checks,
+    waiting,
     proxy,
     pauses,
     hold,

@@ -32,7 +32,7 @@ export interface ProxyHttpParts {
 /** Creates the HTTP server of a proxy. Returns undefined if the option `http-address` is set to `off`. */
 export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
   const { address, daemon, etcd, vitals, version, log } = parts;
-  const { proxy, pauses, hold, outputs, rehearsal, answers } = daemon;
+  const { proxy, pauses, hold, outputs, rehearsal, waiting, answers } = daemon;
   return httpEndpoint({
     daemon: 'proxy',
     address,
@@ -50,6 +50,7 @@ export function proxyHttp(parts: ProxyHttpParts): HttpServer | undefined {
       hold,
       outputs,
       rehearsal,
+      waiting,
     }),
   });
 }

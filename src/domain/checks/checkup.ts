@@ -1,6 +1,7 @@
 import type { MemberReport } from '../cluster/coordination.js';
 import type { SessionUse } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
+import type { OpenTransaction } from './inspection.js';
 
 /**
  * What a member finds out about its configuration, disks, WAL archive and slots. These are plain facts:
@@ -52,7 +53,21 @@ export interface ServerCheckup {
   readonly logins: readonly RemoteLogin[];
   readonly sessionUses: readonly SessionUse[];
   readonly checksumFailures: readonly ChecksumFailures[];
+  /** The oldest first. */
+  readonly blockers: readonly LockBlocker[];
 }
+
+/** The holder of a lock for which others wait. It waits for no lock itself. */
+export interface LockBlocker extends OpenTransaction {
+  /** A `session` has no open transaction. `replay` holds the primary's locks on a standby. */
+  readonly kind: (typeof blockerKinds)[number];
+  /** The name of a prepared transaction, whose `pid` is 0. */
+  readonly gid: string;
+  /** The process ids of those that wait for it, directly or behind others. */
+  readonly waiters: readonly number[];
+}
+
+export const blockerKinds = ['transaction', 'session', 'prepared', 'replay'] as const;
 
 /** How often PostgreSQL has read a page with a wrong checksum, since its statistics were reset. */
 export interface ChecksumFailures {

@@ -120,6 +120,7 @@ export const findingKinds = {
   'wrong-route': { status: 'problem', switchover: 'forbids', alert: 'critical', harms: 'clients' },
   // PgBouncer and the proxies
   'clients-held': { status: 'problem', switchover: 'overridable', alert: 'critical', wait: 3_000, harms: 'clients', follows: [PRIMARY], planned: true },
+  'clients-wait': { status: 'problem', alert: 'critical', harms: 'clients', follows: [PRIMARY] },
   'stale-proxy': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', follows: [JUST_LOST], planned: true },
   'bouncer-silent': { status: 'problem', switchover: 'overridable', alert: 'critical', harms: 'clients', planned: true },
   'vanished-proxy': { status: 'problem', switchover: 'overridable', alert: 'warning', follows: [HOST], planned: true },

@@ -6,6 +6,7 @@ import type { PooledTool } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
 import type { ProxyRehearsal } from '../checks/rehearsal.js';
 import type { Finding } from '../checks/finding.js';
+import type { PoolQueue } from '../routing/pool-waits.js';
 
 /*
  * The records that pgcm keeps in etcd. The schemas in src/adapters/etcd/stores/ convert them to JSON, and the compiler checks
@@ -127,6 +128,8 @@ export interface ProxyState {
   readonly endpoints?: readonly EndpointState[] | undefined;
   /** Exact in the answer to a pause request. At other times, it can be some seconds old. */
   readonly backends?: ProxyBackends | undefined;
+  /** For each endpoint, the worst queue that has been slow for a while. */
+  readonly slowQueues?: readonly PoolQueue[] | undefined;
   /** The dumps and restores that have recently used a pooled endpoint. */
   readonly pooledTools?: readonly PooledTool[] | undefined;
   /** How many connections to PostgreSQL the present pools of the pooled PgBouncers can take. */

@@ -16,6 +16,7 @@ import { closedAddresses, contradictions, missingFiles, nextSettings, slotConfli
 import { sessionUses } from './session-uses.js';
 import { comparableSettings } from './settings.js';
 import { nextLibraries } from '../process/program-copy.js';
+import { lockBlockers } from './lock-blockers.js';
 
 const STATE = `
   SELECT current_setting('server_version_num')::int AS version,
@@ -86,6 +87,7 @@ export function checkServer(
       logins: await remoteLogins(connection),
       sessionUses: await sessionUses(connection),
       checksumFailures: await checksumFailures(connection),
+      blockers: (await ifAllowed('pg_locks', lockBlockers(connection))) ?? [],
     };
     return { server, dataDirectory };
   });

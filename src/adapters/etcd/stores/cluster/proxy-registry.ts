@@ -161,6 +161,18 @@ export const proxyState = new StoredRecord(
           description:
             'The connections of this host to PostgreSQL. Exact during a pause, and otherwise up to 10 s old. Absent if there are none.',
         }),
+      slow_queues: list(
+        object({
+          endpoint: text(64, '`pooled`, `session` or `read-only`.'),
+          database: text(256, 'The name of the database in PgBouncer.'),
+          user: text(256, 'The role.'),
+          clients_waiting: count('How many clients wait for this pool.'),
+          servers: count('Its connections to PostgreSQL.'),
+          longest_wait_ms: duration('The longest present wait, without pauses and holds.'),
+        }),
+        8,
+        'For each endpoint, the worst queue that has had waits of a second or more for 10 s. Up to 10 s old. Absent if there is none.',
+      ).optional(),
       pooled_tools: list(
         object({
           user: text(256, 'The role.'),
@@ -214,6 +226,7 @@ export const proxyState = new StoredRecord(
     'waits',
     'endpoints',
     'backends',
+    'slowQueues',
     'pooledTools',
     'mostPooled',
     'awaitsRoles',

@@ -70,6 +70,9 @@ export interface ProxyParts {
   ) => Promise<readonly string[]>;
   readonly listen?: (() => Promise<ProxyState['listen']>) | undefined;
   readonly hold: HoldParts;
+  readonly holdMemory?: HoldWatchOptions['memory'];
+  /** Whether another process follows this one at once. Paused clients are then left to it. */
+  readonly isRestarting?: (() => boolean) | undefined;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -145,9 +148,11 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
-  const { bouncers, config, log, timeout, detours, retryInterval } = parts;
+  const { bouncers, config, log, timeout, detours, retryInterval, holdMemory, isRestarting } = parts;
   const routes = detours?.around(parts.routes) ?? parts.routes;
-  const follows = (): BouncerConfig['follows'] => config.follows;
+  // Before the first route, `config` can only guess, and would also pause the readers of standbys.
+  const follows = (): BouncerConfig['follows'] =>
+    (proxy.verified.value === undefined ? holdMemory?.inherited?.scope : undefined) ?? config.follows;
   const ready = (signal: AbortSignal): Promise<unknown> =>
     Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
   const pauses: PauseManager = new PauseManager({
@@ -155,6 +160,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     timeout,
     log,
     scope: follows,
+    isRestarting,
     alongside: (limit, signal): Promise<void> | undefined => others.readOnly?.pause(limit, signal),
     mayLift: async (signal) => {
       await ready(signal);
@@ -168,7 +174,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     await outage.afterReload(bouncer, on);
     await pauses.afterReload(bouncer, on);
   };
-  const proxy = new RouteApplier({
+  const proxy: RouteApplier = new RouteApplier({
     routes,
     bouncers,
     config,
@@ -189,6 +195,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pausing: pauses.pausing,
     outage: outage.isOn,
     ready,
+    isRestarting,
     log,
   });
   const all = [...bouncers, ...others.bouncers];
@@ -231,6 +238,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     verified,
     pauses,
     pause: requests.pause,
+    memory: holdMemory,
+    firstReadTimeout: parts.firstReadTimeout,
     isLost: () => isLost(topologies.latest.value),
     log,
   });
@@ -248,7 +257,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pausing: pauses.pausing,
     timeout: holdTimeout,
     bouncers: all,
-    primary,
+    primary: () => primary() ?? holdMemory?.inherited?.route.address,
     log,
   });
   const trouble = new TroubleWatch({

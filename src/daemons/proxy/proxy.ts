@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import type { Address } from '../../domain/address.js';
 import type { ConfigOf } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
@@ -38,6 +40,7 @@ import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
 import { bouncersOf } from '../bouncers.js';
 import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
+import { holdFile } from '../../proxy/holding/hold-file.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
@@ -56,6 +59,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
+  const runtime = env['RUNTIME_DIRECTORY']?.split(':')[0] ?? dirname(config['proxy-socket']);
+  const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,
     vitals,
@@ -75,6 +80,9 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     publicAddresses: publicAddressesOf,
     listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
+    holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
+    // systemd/pgcm-proxy.service creates this.
+    isRestarting: () => existsSync(join(runtime, 'restarting')),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {

@@ -33,6 +33,8 @@ type PassedOn =
   | 'listen'
   | 'outputs'
   | 'clients'
+  | 'holdMemory'
+  | 'isRestarting'
   | 'log';
 
 /** A proxy's access to PgBouncer, PostgreSQL and its files. The simulation passes fakes. */

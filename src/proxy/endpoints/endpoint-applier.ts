@@ -36,6 +36,10 @@ export class EndpointApplier {
     this.state = new Latest<EndpointState>({ name: options.endpoint.name, error: '' });
   }
 
+  get hasApplied(): boolean {
+    return this.#applied !== undefined;
+  }
+
   /** Whether there is a primary that PgBouncer has not been told about. */
   get isBehind(): boolean {
     return this.#wanted !== this.#applied;

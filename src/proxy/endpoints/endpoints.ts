@@ -13,7 +13,9 @@ export interface EndpointParts {
 }
 
 export interface EndpointSurroundings
-  extends Omit<EndpointApplierOptions, 'endpoint'>, Pick<SessionEndpointOptions, 'pausing' | 'ready'> {
+  extends
+    Omit<EndpointApplierOptions, 'endpoint'>,
+    Pick<SessionEndpointOptions, 'pausing' | 'ready' | 'isRestarting'> {
   readonly topology: Latest<PublishedTopology | undefined>;
   readonly outage?: Latest<boolean>;
 }

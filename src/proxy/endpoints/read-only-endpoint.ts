@@ -22,6 +22,8 @@ export interface ReadOnlyEndpointOptions {
   readonly pausing: Latest<boolean>;
   /** Whether the standbys stop too. */
   readonly outage?: Latest<boolean>;
+  /** Whether another process follows this one at once. Paused clients are then left to it. */
+  readonly isRestarting?: (() => boolean) | undefined;
   /** Resolves when the proxy knows whether a switchover needs a pause that an earlier process has left. */
   readonly ready: (signal: AbortSignal) => Promise<unknown>;
 }
@@ -83,8 +85,9 @@ export class ReadOnlyEndpoint implements Service {
       await next;
       await this.#giveWay(signal);
     }
+    if (pausing.value && this.#options.isRestarting?.() === true) return;
     const never = new AbortController().signal;
-    if (this.#told === 'paused') await applier.reporting(() => this.#resume(never), never);
+    if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
   }
 
   /** In a short pause, the pooled clients come first. Readers of standbys lose nothing by a later RELOAD. */
@@ -119,7 +122,9 @@ export class ReadOnlyEndpoint implements Service {
       await bouncer.hold('all', signal);
       this.#told = 'paused';
     }
-    const mayResume = (): boolean => this.#told !== 'open' && !(pausing.value && this.#usedPrimary);
+    // Before the first route, only the previous process knows whether the readers use the primary.
+    const mayUsePrimary = (): boolean => this.#usedPrimary || !applier.hasApplied;
+    const mayResume = (): boolean => this.#told !== 'open' && !(pausing.value && mayUsePrimary());
     try {
       await applier.apply(signal);
     } catch (error) {

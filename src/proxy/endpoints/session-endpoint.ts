@@ -20,6 +20,8 @@ export interface SessionEndpointOptions {
   readonly pausing: Latest<boolean>;
   /** Resolves when the proxy knows whether a switchover needs a pause that an earlier process has left. */
   readonly ready: (signal: AbortSignal) => Promise<unknown>;
+  /** Whether another process follows this one at once. Paused clients are then left to it. */
+  readonly isRestarting?: (() => boolean) | undefined;
   readonly log: Log;
 }
 
@@ -97,6 +99,7 @@ export class SessionEndpoint implements Service {
       if (inputs.every(({ value }, at) => value === before[at]))
         await anyChanged(inputs, signal, phase === 'open' ? untilBeat(interval) : interval);
     }
+    if (pausing.value && this.#options.isRestarting?.() === true) return;
     const never = new AbortController().signal;
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
   }

@@ -1,7 +1,7 @@
 import type { Address } from '../../domain/address.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { HoldState } from '../../domain/routing/hold.js';
+import type { HoldMemory, HoldState, KeptHold } from '../../domain/routing/hold.js';
 import type { Log } from '../../domain/log.js';
 import type { Revision, Route } from '../../domain/routing/route.js';
 import type { PrimaryProbe, ProbeFinding } from '../../domain/routing/route-probe.js';
@@ -39,6 +39,10 @@ export interface HoldWatchOptions {
   readonly interval: Milliseconds;
   /** The option hold-timeout. If it is 0, clients are never held. */
   readonly timeout: Milliseconds;
+  /** Lets a hold outlast this process. */
+  readonly memory?: HoldMemory | undefined;
+  /** How long an inherited hold waits for the route from etcd, before the old primary may end it. */
+  readonly firstReadTimeout?: Milliseconds;
   readonly log: Log;
 }
 
@@ -108,11 +112,22 @@ export class HoldWatch implements Service {
   readonly #alarm = new Latest<{ readonly why: string; readonly cuts: boolean } | undefined>(undefined);
   /** The quickest successful probe of the followed route. The network's round trip is shorter. */
   #quickest: Milliseconds | undefined;
+  #isProbeTrusted = false;
 
   constructor(options: HoldWatchOptions) {
     this.#options = options;
     this.#log = options.log;
     this.#probeCheck = new ProbeCheck(options.log);
+  }
+
+  /** False until PostgreSQL has answered the probe. Until then, `state` says nothing about the primary. */
+  get isProbeTrusted(): boolean {
+    return this.#isProbeTrusted;
+  }
+
+  /** An inherited hold must be able to end while etcd is down, so it brings its own route. */
+  get #route(): Route | undefined {
+    return this.#options.verified.value?.route ?? this.#lost;
   }
 
   /** Call this when the primary may have a problem. The primary is then probed immediately. */
@@ -164,12 +179,13 @@ export class HoldWatch implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { verified, pauses, pause } = this.#options;
+    const { verified, pauses, pause, memory } = this.#options;
+    if (memory?.inherited !== undefined) await this.#inherit(memory.inherited, signal);
     while (!signal.aborted) {
       this.#trouble.clear();
       const alarm = this.#alarm.value;
       this.#alarm.set(undefined);
-      const route = verified.value?.route;
+      const route = this.#route;
       if (route === undefined || this.#isPausedByOthers()) {
         if (route !== undefined) this.#notePause(this.#followed ?? route);
         await anyChanged([verified, pauses.status, pause], signal);
@@ -182,11 +198,21 @@ export class HoldWatch implements Service {
       await this.#checkPrimary(route, signal);
       // A new route or a pause may have arrived during `#checkPrimary`. Check for both here, because `anyChanged` below
       // notices only future changes.
-      if (verified.value?.route !== route || this.#isPausedByOthers()) continue;
+      if (this.#route !== route || this.#isPausedByOthers()) continue;
       const delay =
         this.state.value.kind === 'held' ? PROBE_INTERVAL_IN_HOLD : untilBeat(this.#options.interval);
       await anyChanged([this.#trouble, verified, pauses.status, pause], signal, delay);
     }
+  }
+
+  /** Continues the hold of the previous process, which ends when it would have ended there. */
+  async #inherit(hold: KeptHold, signal: AbortSignal): Promise<void> {
+    const { verified, firstReadTimeout = 0 } = this.#options;
+    this.#followed = hold.route;
+    await this.#begin(hold, signal);
+    // A primary that answers may have been replaced in the meantime.
+    const patience = Math.min(firstReadTimeout, hold.since + hold.timeout - monotonic());
+    if (verified.value === undefined && patience > 0) await verified.changed(patience, signal);
   }
 
   #notePause({ revision }: Route): void {
@@ -206,9 +232,10 @@ export class HoldWatch implements Service {
       this.#onTimeout(state.since, state.why);
     const finding = await this.#probe(route, isAfterSwitchover ? FIRST_PROBE_DELAY : 0, signal);
     // Ignore the result if the route changed or a switchover began during the probe.
-    if (finding === undefined || this.#options.verified.value?.route.revision !== route.revision) return;
+    if (finding === undefined || this.#route?.revision !== route.revision) return;
     if (this.#isPausedByOthers()) return;
     const isReliable = this.#probeCheck.see(route.address, finding);
+    this.#isProbeTrusted ||= isReliable;
     if (finding.kind !== 'silent') this.#stopClosing();
     if ('why' in finding) {
       if (isReliable) await this.#onFailure(route, finding.why, signal);
@@ -232,7 +259,7 @@ export class HoldWatch implements Service {
   ): Promise<ProbeFinding | undefined> {
     const { verified, pause, probe } = this.#options;
     // The route or the pause may have changed while PgBouncer was being paused or resumed.
-    if (verified.value?.route.revision !== revision || this.#isPausedByOthers()) return undefined;
+    if (this.#route?.revision !== revision || this.#isPausedByOthers()) return undefined;
     const changed = new AbortController();
     const unsubscribe = [verified, pause, this.#alarm].map((latest) => latest.onNext(() => changed.abort()));
     const { value: state } = this.state;
@@ -257,12 +284,19 @@ export class HoldWatch implements Service {
   }
 
   async #onFailure(route: Route, why: string, signal: AbortSignal): Promise<void> {
-    const { pauses, timeout, log } = this.#options;
+    const { timeout } = this.#options;
     if (this.state.value.kind !== 'none' || timeout === 0) return;
     // If this hold follows a failed switchover, the clients are already waiting. In that case, count hold-timeout from
     // the moment when the switchover paused them.
     const since =
       this.#pausedByOthers?.revision === route.revision ? this.#pausedByOthers.since : monotonic();
+    await this.#begin({ route, since, timeout, why }, signal);
+  }
+
+  async #begin(hold: Omit<KeptHold, 'scope'>, signal: AbortSignal): Promise<void> {
+    const { pauses, memory, log } = this.#options;
+    const { route, since, timeout, why } = hold;
+    if (hold !== memory?.inherited) memory?.keep(hold);
     this.#lost = route;
     this.#timeout = timeout;
     if (monotonic() >= since + timeout) {
@@ -273,6 +307,7 @@ export class HoldWatch implements Service {
       await pauses.hold(HOLD, { timeout: 'none', endsAt: since + timeout }, route.address, signal);
     } catch (thrown) {
       this.#lost = undefined;
+      if (!signal.aborted) memory?.keep(undefined);
       const error = describeError(thrown);
       const text = 'the primary accepts no clients, and PgBouncer could not be paused: clients get errors';
       if (!signal.aborted && this.#problems.isNew('hold', error))
@@ -342,6 +377,7 @@ export class HoldWatch implements Service {
   #end(outcome: Exclude<HoldOutcome, 'over'>, address: Address): void {
     const { value: state } = this.state;
     this.#lost = undefined;
+    this.#options.memory?.keep(undefined);
     this.state.set({ kind: 'none' });
     if (state.kind === 'held') this.counts.add(outcome);
     const elapsed = formatDuration(state.kind === 'none' ? 0 : Math.round(monotonic() - state.since));

@@ -39,6 +39,8 @@ export interface PauseManagerOptions {
    * process left behind. Return false if another program may have paused PgBouncer on purpose.
    */
   readonly mayLift?: (signal: AbortSignal) => Promise<boolean>;
+  /** Whether another process follows this one at once. Paused clients are then left to it. */
+  readonly isRestarting?: (() => boolean) | undefined;
   /** The time between two checks of the PgBouncers during a pause; by default 250 ms. */
   readonly lookInterval?: Milliseconds;
   /**
@@ -124,7 +126,8 @@ export class PauseManager implements Service {
   }
 
   /**
-   * At startup, ends any pause that an earlier pgcm process left behind. At shutdown, ends this process's own pauses.
+   * At startup, ends any pause that an earlier pgcm process left behind. At shutdown, ends this process's own pauses,
+   * except in a restart.
    */
   async run(signal: AbortSignal): Promise<void> {
     this.#lifetime = signal;
@@ -137,7 +140,8 @@ export class PauseManager implements Service {
     // Resume now, or the clients would stay paused after this process exits. If a PAUSE is still running, the RESUME
     // waits for it in the queue. From now on, `hold` refuses new pauses.
     await this.#enqueue(async () => {
-      if (this.paused) await this.#resumeAll(new AbortController().signal);
+      if (this.paused && this.#options.isRestarting?.() !== true)
+        await this.#resumeAll(new AbortController().signal);
     });
     this.#executor.close();
     clearTimeout(this.#nextCheck);

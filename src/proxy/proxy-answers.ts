@@ -14,6 +14,8 @@ export interface ProxyAnswersParts {
   };
   /** Returns the reasons why the clients of this host's PgBouncers are currently paused. */
   readonly reasons: () => readonly string[];
+  /** Whether clients can work, as far as that is known without a route. */
+  readonly withoutRoute?: () => HealthAnswer | undefined;
 }
 
 /** How often the proxy must poll its PgBouncers, so that it can answer HTTP health checks from recent data. */
@@ -39,12 +41,17 @@ export class ProxyAnswers {
     return this.leads(MAX_STATE_AGE);
   }
 
-  /** Like `primary()`, but tolerates older poll results, up to OLDEST_CHECK_IF_READY. */
+  /** Like `primary()`, but tolerates older poll results, up to OLDEST_CHECK_IF_READY, and needs a route from etcd. */
   ready(): HealthAnswer {
-    return this.leads(OLDEST_CHECK_IF_READY);
+    return this.#followsEtcd(OLDEST_CHECK_IF_READY);
   }
 
   leads(oldest: Milliseconds): HealthAnswer {
+    const { proxy, withoutRoute } = this.#known;
+    return (proxy.published === undefined ? withoutRoute?.() : undefined) ?? this.#followsEtcd(oldest);
+  }
+
+  #followsEtcd(oldest: Milliseconds): HealthAnswer {
     const { state, published, verified, verifiedAt } = this.#known.proxy;
     if (published === undefined)
       return no('this proxy has not read the address of the primary from etcd yet');

@@ -41,7 +41,7 @@ export function withoutHost(ini: string): readonly string[] {
  * The entries of [databases], in the order of the file. If several entries have the same name, PgBouncer uses the last
  * one.
  */
-function* databaseEntries(ini: string): Generator<readonly [name: string, connection: string]> {
+export function* databaseEntries(ini: string): Generator<readonly [name: string, connection: string]> {
   let section = '';
   for (const item of iniItems(ini)) {
     if (item.kind === 'heading') section = item.name.trim().toLowerCase();
@@ -53,7 +53,7 @@ function* databaseEntries(ini: string): Generator<readonly [name: string, connec
  * Returns the value of `key` in a connection string. If the key is repeated, the last value wins. The value may be in
  * single quotes, where '' means one quote.
  */
-function connectionValue(connection: string, key: string): string | undefined {
+export function connectionValue(connection: string, key: string): string | undefined {
   let found: string | undefined;
   for (const [, name, quoted, plain] of connection.matchAll(
     /([\w-]+)\s*=\s*(?:'((?:[^']|'')*)'|([^\s']\S*))/g,

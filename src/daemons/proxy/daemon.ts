@@ -38,6 +38,7 @@ import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { poolRound } from '../../proxy/pools/pool-round.js';
 import { QueueWatch } from '../../proxy/pools/queue-watch.js';
+import { PathCheck, type PathTools } from '../../proxy/endpoints/path-check.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -63,6 +64,8 @@ export interface ProxyParts {
     | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
+  readonly paths?: PathTools;
+  readonly isEtcdSilent?: () => boolean;
   readonly trials?: ProxyTrials;
   readonly publicAddresses?: (
     bouncers: readonly Bouncer[],
@@ -143,6 +146,7 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
  *     QueueWatch           measures how long clients wait for their pools
+ *     PathCheck            tries the servers of an endpoint for the health checks, if nothing else can tell
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Rehearsal            tries whether this host's clients could use each member
  *     Registrar            publishes the state of this proxy in etcd
@@ -276,9 +280,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
   const keepers = bouncers.flatMap(keeperOf);
   const byEndpoint = [
-    { endpoint: 'pooled', bouncers },
+    { endpoint: 'pooled', file: config.name, bouncers },
     ...[parts.endpoints?.session, parts.endpoints?.readOnly].flatMap((one) =>
-      one ? { endpoint: one.name, bouncers: [one.bouncer] } : [],
+      one ? { endpoint: one.name, file: one.config.name, bouncers: [one.bouncer] } : [],
     ),
   ];
   const waiting = byEndpoint.map(
@@ -327,10 +331,33 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     primary,
     timeout: HEALTH_TIMEOUT,
   });
-  const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
+  const isUnsure = (endpoint: string): boolean => {
+    if (proxy.published === undefined) return true;
+    const isEtcdSilent = parts.isEtcdSilent?.() === true;
+    if (parts.hold.timeout === 0) return isEtcdSilent || isLost(topologies.latest.value);
+    return !hold.isProbeTrusted || (endpoint === 'read-only' && isEtcdSilent);
+  };
+  const paths = new Map(
+    byEndpoint.map((one) => [
+      one.endpoint,
+      parts.paths &&
+        new PathCheck({
+          ...one,
+          ...parts.paths,
+          isNeeded: () => isUnsure(one.endpoint),
+          isPaused: () => pauses.pausing.value,
+        }),
+    ]),
+  );
+  const answers = new ProxyAnswers({
+    proxy,
+    reasons: () => pauses.status.value.reasons,
+    withoutRoute: () => paths.get('pooled')?.answer,
+  });
   const checks = endpointChecks({
     pooled: (oldest) => answers.leads(oldest),
     appliers: others.appliers,
+    path: (endpoint) => paths.get(endpoint)?.answer,
     primary: () => proxy.published?.address,
     replicas: () =>
       proxy.published ? views.of(proxy.published.address).replicas.map(({ address }) => address) : [],
@@ -358,6 +385,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         standbys,
         pooled,
         ...waiting,
+        ...paths.values(),
         ...keepers,
         ...keeperOf(parts.endpoints?.readOnly?.bouncer),
       ]),

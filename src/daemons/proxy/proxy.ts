@@ -41,6 +41,9 @@ import { wireProxy } from './wiring.js';
 import { bouncersOf } from '../bouncers.js';
 import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
 import { holdFile } from '../../proxy/holding/hold-file.js';
+import { configuredServers } from '../../adapters/pgbouncer/configured-servers.js';
+import type { PathTools } from '../../proxy/endpoints/path-check.js';
+import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
@@ -77,6 +80,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     clients: clientList(config, toPostgres),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
+    paths: pathTools(config, bouncerConfig, toPostgres),
     publicAddresses: publicAddressesOf,
     listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
@@ -167,6 +171,29 @@ function routeProbe(
     timeout,
     keeps: config['probe-keep-connection'],
   });
+}
+
+function pathTools(
+  config: ConfigOf<'proxy'>,
+  template: PgBouncerIni,
+  tls: PostgresTls | undefined,
+): PathTools {
+  return {
+    async serversIn(file, signal) {
+      const bytes = await readUserBytes(file, {
+        limit: LARGE_FILE,
+        timeout: config['pgbouncer-timeout'],
+        signal,
+      });
+      return configuredServers(bytes.toString(), template);
+    },
+    probe({ host, port, mayBeForeign }, signal) {
+      // The port of the clients counts, even if probe-port is wrong.
+      const once = { ...config, 'probe-port': port, 'probe-keep-connection': false };
+      const withLogin = mayBeForeign ? undefined : routeProbe(once, tls, SLOWEST_ANSWER);
+      return (withLogin ?? handshakeProbe(once)).find(host as Address, signal);
+    },
+  };
 }
 
 function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): ProxyParts['clients'] {

@@ -14,12 +14,16 @@ import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { entitlementStore, pauseRequests, routeStore, topologyStore } from '../parts.js';
+import { monotonic } from '../../util/time/clock.js';
 
 /** For the probe that decides whether an abandoned pause may end. */
 const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /** A standby whose host has not answered for this long loses its readers, unless silence-timeout is longer. */
 const STANDBY_SILENCE: Milliseconds = 2_000;
+
+/** A working etcd renews the proxy's lease more often. */
+const ETCD_SILENCE: Milliseconds = 10_000;
 
 type PassedOn =
   | 'certificateExpires'
@@ -33,6 +37,7 @@ type PassedOn =
   | 'listen'
   | 'outputs'
   | 'clients'
+  | 'paths'
   | 'holdMemory'
   | 'isRestarting'
   | 'log';
@@ -86,6 +91,7 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
       fallback: config['replica-fallback'],
       allows: allowedBy(config['route-allow']),
     },
+    isEtcdSilent: () => monotonic() - (etcd.heardAt ?? 0) > ETCD_SILENCE,
     probe: routeProbe(PAUSED_PROBE_TIMEOUT),
     probeStandby: (standby, on) =>
       probeHost({ host: standby, ports: [config['probe-port']] }, Math.max(STANDBY_SILENCE, silence()), on),

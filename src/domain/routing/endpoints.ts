@@ -71,3 +71,11 @@ export interface EndpointState {
   /** The limit of clients, if the endpoint has reached it. */
   readonly fullAt?: number | undefined;
 }
+
+/** A PostgreSQL to which a PgBouncer's configuration file sends clients. */
+export interface ConfiguredServer {
+  readonly host: string;
+  readonly port: number;
+  /** Whether this may be the source of an import, which must not get pgcm's password. */
+  readonly mayBeForeign: boolean;
+}

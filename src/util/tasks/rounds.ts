@@ -88,6 +88,8 @@ export const proxyRounds = {
   pools: 1_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,
+  /** Only while etcd or the probe of the primary gives no answer: tries the servers of each endpoint. */
+  paths: 2_000,
   /** Compares the pooled PgBouncers with the route. */
   route: 3_000,
   /** Compares the files of other programs with the route. */

@@ -10,7 +10,7 @@ const READ_ONLY = 'SET default_transaction_read_only = on';
  * PgBouncer has no way to refuse a database with a message, and keeps the databases that it has created from `*`. So
  * while no standby is healthy, it asks the primary for a database with this name, and passes the error on.
  */
-const NO_STANDBY = "'pgcm: no standby is healthy, see pgcm status'";
+export const NO_STANDBY = "'pgcm: no standby is healthy, see pgcm status'";
 
 /** In seconds. PgBouncer 1.18 does not pass that error to a client that is already connected. */
 const WAIT_WITHOUT_STANDBY = 2;

@@ -30,7 +30,7 @@ import { listenStateOf, publicAddressesOf } from '../../adapters/pgbouncer/liste
 import { readLocalVip } from '../../setup/programs/virtual-address.js';
 import { thisMachine } from '../identity/machine.js';
 import { copyRules } from './rules.js';
-import { stagedFiles } from './staging.js';
+import { runtimeFolder, stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { proxyLookout } from './recovery.js';
@@ -62,7 +62,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
-  const runtime = env['RUNTIME_DIRECTORY']?.split(':')[0] ?? dirname(config['proxy-socket']);
+  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
   const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,

@@ -10,13 +10,11 @@ export interface StagedFiles {
   add(path: string, readers: readonly PgBouncer[]): StagedFile | undefined;
 }
 
-/** The copies go into the folder that systemd keeps in memory for this unit. */
-export function stagedFiles(
-  timeout: Milliseconds,
-  log: Log,
-  folders = env['RUNTIME_DIRECTORY'],
-): StagedFiles {
-  const [folder = ''] = folders?.split(':') ?? [];
+/** The folder that systemd keeps in memory for this unit, or ''. */
+export const runtimeFolder = (): string => env['RUNTIME_DIRECTORY']?.split(':')[0] ?? '';
+
+/** @param folder gets the copies */
+export function stagedFiles(timeout: Milliseconds, log: Log, folder = runtimeFolder()): StagedFiles {
   const services: StagedFile[] = [];
   return {
     services,

@@ -1,7 +1,7 @@
 import type { MemberReport } from '../cluster/coordination.js';
 import type { SessionUse } from '../routing/session-use.js';
 import type { Milliseconds } from '../time.js';
-import type { OpenTransaction } from './inspection.js';
+import type { OpenTransaction } from './open-transaction.js';
 
 /**
  * What a member finds out about its configuration, disks, WAL archive and slots. These are plain facts:

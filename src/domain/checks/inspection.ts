@@ -2,6 +2,9 @@ import type { Checkup } from './checkup.js';
 import type { Topology } from '../cluster/topology.js';
 import type { Milliseconds } from '../time.js';
 import type { Finding } from './finding.js';
+import type { OpenTransaction } from './open-transaction.js';
+
+export type { OpenTransaction };
 
 /**
  * What `pgcm supervise` reports about its node, for example before a switchover. An inspection changes nothing on the
@@ -25,21 +28,6 @@ export interface WalSender {
    * PostgreSQL, even in fast mode.
    */
   readonly stale: string | undefined;
-}
-
-/** An open transaction on the primary. PgBouncer's PAUSE waits until this transaction ends. */
-export interface OpenTransaction {
-  readonly pid: number;
-  readonly user: string;
-  readonly database: string;
-  readonly application: string;
-  /** The client's address, or empty for a local connection. */
-  readonly address: string;
-  readonly age: Milliseconds;
-  /** The state from pg_stat_activity, such as `active` or `idle in transaction`. */
-  readonly state: string;
-  /** The beginning of the query. */
-  readonly query: string;
 }
 
 /** What PostgreSQL on a node reports about itself. */

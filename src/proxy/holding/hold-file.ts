@@ -1,4 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
+import { hrtime } from 'node:process';
 import { z } from 'zod';
 import { parseAddress } from '../../domain/address.js';
 import { describeError } from '../../domain/errors.js';
@@ -10,7 +11,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 
 /** When this process began, on the monotonic clock that all processes of the host share. */
-const ORIGIN: Milliseconds = Number(process.hrtime.bigint()) / 1e6 - monotonic();
+const ORIGIN: Milliseconds = Number(hrtime.bigint()) / 1e6 - monotonic();
 
 /**
  * Keeps a hold in a file, which is empty while there is none.

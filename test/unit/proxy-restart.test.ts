@@ -174,6 +174,19 @@ describe('a proxy that restarts', () => {
     assert.equal(passing(), 'read-only');
   });
 
+  it('fails the check of readers who get no connection, although etcd and the primary are well', async () => {
+    await end(true);
+    const standby = { host: NEW, port: 5432, mayBeForeign: false };
+    start({ paths: { serversIn: () => Promise.resolve([standby]), probe: () => Promise.resolve(GONE) } });
+    await pass(4);
+    assert.equal(passing(), ALL);
+    bouncers[2].waiting = [
+      { database: 'app', user: 'app', clientsWaiting: 1, servers: 0, longestWait: 9, poolMode: undefined },
+    ];
+    await pass(4);
+    assert.equal(passing(), 'pooled,session');
+  });
+
   it('sends held clients to a primary that was promoted in the meantime', async () => {
     await losePrimary();
     await end(true);

@@ -331,11 +331,19 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     primary,
     timeout: HEALTH_TIMEOUT,
   });
+  // No probe watches the standbys all the time, so any sign of trouble counts.
+  const mayLackStandbys = (): boolean =>
+    hold.state.value.kind === 'over' ||
+    (rehearsal?.state.value.failures.length ?? 0) > 0 ||
+    waiting.some(
+      ({ endpoint, queues }) => endpoint === 'read-only' && queues.some(({ servers }) => servers === 0),
+    );
   const isUnsure = (endpoint: string): boolean => {
     if (proxy.published === undefined) return true;
     const isEtcdSilent = parts.isEtcdSilent?.() === true;
+    if (endpoint === 'read-only' && (isEtcdSilent || mayLackStandbys())) return true;
     if (parts.hold.timeout === 0) return isEtcdSilent || isLost(topologies.latest.value);
-    return !hold.isProbeTrusted || (endpoint === 'read-only' && isEtcdSilent);
+    return !hold.isProbeTrusted;
   };
   const paths = new Map(
     byEndpoint.map((one) => [
@@ -345,7 +353,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
           ...one,
           ...parts.paths,
           isNeeded: () => isUnsure(one.endpoint),
-          isPaused: () => pauses.pausing.value,
+          isPaused: () =>
+            pauses.pausing.value && (one.endpoint !== 'read-only' || others.readOnly?.mayBePaused === true),
         }),
     ]),
   );

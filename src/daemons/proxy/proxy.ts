@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import type { Address } from '../../domain/address.js';
 import type { ConfigOf } from '../../config/options.js';
@@ -30,7 +29,8 @@ import { listenStateOf, publicAddressesOf } from '../../adapters/pgbouncer/liste
 import { readLocalVip } from '../../setup/programs/virtual-address.js';
 import { thisMachine } from '../identity/machine.js';
 import { copyRules } from './rules.js';
-import { runtimeFolder, stagedFiles } from './staging.js';
+import { isRestarting, runtimeFolder } from './runtime.js';
+import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
 import { proxyLookout } from './recovery.js';
@@ -85,8 +85,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
     holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
-    // systemd/pgcm-proxy.service creates this.
-    isRestarting: () => existsSync(join(runtime, 'restarting')),
+    isRestarting,
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {

@@ -56,6 +56,10 @@ export class ReadOnlyEndpoint implements Service {
     this.#options = options;
   }
 
+  get mayBePaused(): boolean {
+    return this.#told !== 'open';
+  }
+
   /**
    * Pauses the readers of the primary for a switchover.
    * @throws PgcmError `timed-out` if one of their transactions stays open

@@ -88,7 +88,7 @@ export const proxyRounds = {
   pools: 1_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,
-  /** Only while etcd or the probe of the primary gives no answer: tries the servers of each endpoint. */
+  /** Only while etcd and the probe of the primary leave a health check in doubt: tries the servers of each endpoint. */
   paths: 2_000,
   /** Compares the pooled PgBouncers with the route. */
   route: 3_000,

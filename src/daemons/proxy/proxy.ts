@@ -1,3 +1,4 @@
+import { basename, dirname, join } from 'node:path';
 import type { Address } from '../../domain/address.js';
 import type { ConfigOf } from '../../config/options.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
@@ -28,6 +29,7 @@ import { listenStateOf, publicAddressesOf } from '../../adapters/pgbouncer/liste
 import { readLocalVip } from '../../setup/programs/virtual-address.js';
 import { thisMachine } from '../identity/machine.js';
 import { copyRules } from './rules.js';
+import { isRestarting, runtimeFolder } from './runtime.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
@@ -38,6 +40,10 @@ import { extraSilence } from '../../domain/cluster/host-probe.js';
 import { wireProxy } from './wiring.js';
 import { bouncersOf } from '../bouncers.js';
 import { RoundLogin } from '../../adapters/postgres/client/round-login.js';
+import { holdFile } from '../../proxy/holding/hold-file.js';
+import { configuredServers } from '../../adapters/pgbouncer/configured-servers.js';
+import type { PathTools } from '../../proxy/endpoints/path-check.js';
+import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
@@ -56,6 +62,8 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const endpoints = endpointsOf(config, bouncerConfig, abilities, log, staged);
   const writing = [...bouncers, ...(endpoints.session ? [endpoints.session.bouncer] : [])];
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
+  const runtime = runtimeFolder() || dirname(config['proxy-socket']);
+  const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,
     vitals,
@@ -72,9 +80,12 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     clients: clientList(config, toPostgres),
     routeProbe: (timeout) => routeProbe(config, toPostgres, timeout),
     primaryProbe: probe ?? handshakeProbe(config),
+    paths: pathTools(config, bouncerConfig, toPostgres),
     publicAddresses: publicAddressesOf,
     listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
+    holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
+    isRestarting,
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {
@@ -159,6 +170,29 @@ function routeProbe(
     timeout,
     keeps: config['probe-keep-connection'],
   });
+}
+
+function pathTools(
+  config: ConfigOf<'proxy'>,
+  template: PgBouncerIni,
+  tls: PostgresTls | undefined,
+): PathTools {
+  return {
+    async serversIn(file, signal) {
+      const bytes = await readUserBytes(file, {
+        limit: LARGE_FILE,
+        timeout: config['pgbouncer-timeout'],
+        signal,
+      });
+      return configuredServers(bytes.toString(), template);
+    },
+    probe({ host, port, mayBeForeign }, signal) {
+      // The port of the clients counts, even if probe-port is wrong.
+      const once = { ...config, 'probe-port': port, 'probe-keep-connection': false };
+      const withLogin = mayBeForeign ? undefined : routeProbe(once, tls, SLOWEST_ANSWER);
+      return (withLogin ?? handshakeProbe(once)).find(host as Address, signal);
+    },
+  };
 }
 
 function clientList(config: ConfigOf<'proxy'>, tls: PostgresTls | undefined): ProxyParts['clients'] {

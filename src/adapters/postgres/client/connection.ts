@@ -125,7 +125,12 @@ export class Connection {
    * Limits the time of the questions that `use` asks on this connection. After a timeout, `use` may still be running.
    * @param isExcused see `runWithDeadline`
    */
-  within<T>(limit: Milliseconds, signal: AbortSignal, use: (signal: AbortSignal) => Promise<T>, isExcused?: () => boolean): Promise<T> {
+  within<T>(
+    limit: Milliseconds,
+    signal: AbortSignal,
+    use: (signal: AbortSignal) => Promise<T>,
+    isExcused?: () => boolean,
+  ): Promise<T> {
     const goesOn = (): boolean => monotonic() - this.#workedAt < limit / 2 || isExcused?.() === true;
     return runWithDeadline(placeOf(this.#options), setBy(limit, 'postgres-timeout'), signal, use, goesOn);
   }

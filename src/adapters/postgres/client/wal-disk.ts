@@ -48,8 +48,9 @@ export class WalDisk {
       excuse,
       async (on, longest) => {
         // If update_process_title is off, only this error tells a lock from a hang.
-      const lockLimit = `SET LOCAL lock_timeout = ${Math.ceil(timerSpan(limit) / 2)};`;
-      const ask = (sql: string): Promise<readonly Row[]> => this.#connection.query(lockLimit + sql, on, longest);
+        const lockLimit = `SET LOCAL lock_timeout = ${Math.ceil(timerSpan(limit) / 2)};`;
+        const ask = (sql: string): Promise<readonly Row[]> =>
+          this.#connection.query(lockLimit + sql, on, longest);
         const before = this.#flushed;
         this.#flushed = undefined;
         const [state] = await ask(STATE);

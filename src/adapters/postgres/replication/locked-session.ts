@@ -236,9 +236,15 @@ export class LockedSession implements ReplicationSession {
    */
   async #ask<T>(signal: AbortSignal, work: (connection: Connection) => Promise<T>): Promise<T> {
     // Commits may be waiting at a barrier, and an overloaded server might not let the next session in to remove it.
-    const isOverloaded = (): boolean => excuseAt(this.#options, this.#connection.backend ?? 'login') === 'overload';
+    const isOverloaded = (): boolean =>
+      excuseAt(this.#options, this.#connection.backend ?? 'login') === 'overload';
     try {
-      return await this.#connection.within(this.#options.timeout, signal, () => work(this.#connection), isOverloaded);
+      return await this.#connection.within(
+        this.#options.timeout,
+        signal,
+        () => work(this.#connection),
+        isOverloaded,
+      );
     } catch (error) {
       this.#isShutdown ||= isShutdown(error);
       this.close();

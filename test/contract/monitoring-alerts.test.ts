@@ -96,6 +96,7 @@ const cases: readonly (readonly [alert: string | undefined, Series])[] = [
   ['PgcmSortOrderDiffers', { 'pg01 pgcm_sort_order_problems': 1 }],
   [undefined, { 'pg01 pgcm_connections_used': 80, 'pg01 pgcm_connections_limit': 97 }],
   ['PgcmConnectionsScarce', { 'pg01 pgcm_connections_used': 90, 'pg01 pgcm_connections_limit': 97 }],
+  ['PgcmClientsWait', { 'pg01 pgcm_pool_longest_wait_seconds': 12 }],
   ['PgcmFinding', seriesOf(judge([finding('maintenance', '', '')]))],
   ['PgcmFinding', seriesOf(judge([finding('no-quorum', '', '')]))],
   [undefined, seriesOf(judge([finding('member-down', 'pg02', '')], () => true))],

@@ -37,6 +37,8 @@ import type { ProxyRehearsal, ProxyTrials } from '../../domain/checks/rehearsal.
 import { ProxyRehearser } from '../../proxy/rehearsal/rehearsal.js';
 import type { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { poolRound } from '../../proxy/pools/pool-round.js';
+import { QueueWatch } from '../../proxy/pools/queue-watch.js';
+import { PathCheck, type PathTools } from '../../proxy/endpoints/path-check.js';
 
 export interface ProxyParts {
   readonly identity: Pick<ProxyState, 'id' | 'host' | 'instance' | 'version'>;
@@ -62,6 +64,8 @@ export interface ProxyParts {
     | undefined;
   readonly probe: RouteProbe | undefined;
   readonly probeStandby?: StandbyWatchOptions['probe'];
+  readonly paths?: PathTools;
+  readonly isEtcdSilent?: () => boolean;
   readonly trials?: ProxyTrials;
   readonly publicAddresses?: (
     bouncers: readonly Bouncer[],
@@ -69,6 +73,9 @@ export interface ProxyParts {
   ) => Promise<readonly string[]>;
   readonly listen?: (() => Promise<ProxyState['listen']>) | undefined;
   readonly hold: HoldParts;
+  readonly holdMemory?: HoldWatchOptions['memory'];
+  /** Whether another process follows this one at once. Paused clients are then left to it. */
+  readonly isRestarting?: (() => boolean) | undefined;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
   readonly timeout: Milliseconds;
@@ -105,6 +112,7 @@ export interface ProxyDaemon {
   readonly answers: ProxyAnswers;
   readonly checks: EndpointChecks;
   readonly outputs: readonly Latest<OutputState>[];
+  readonly waiting: readonly QueueWatch[];
   readonly rehearsal: Latest<ProxyRehearsal> | undefined;
   readonly topology: TopologyFeed['latest'];
 }
@@ -137,14 +145,18 @@ const HEALTH_TIMEOUT: Milliseconds = 1_500;
  *     StandbyWatch         frees the readers of a standby whose host is silent
  *     PooledWatch          lists the pooled connections to PostgreSQL, and replaces those that pg_dump has changed
  *     PoolKeeper           keeps all pools of a PgBouncer together at their limit
+ *     QueueWatch           measures how long clients wait for their pools
+ *     PathCheck            tries the servers of an endpoint for the health checks, if nothing else can tell
  *     Outage               lifts PgBouncer's limits for a wait during a major upgrade
  *     Rehearsal            tries whether this host's clients could use each member
  *     Registrar            publishes the state of this proxy in etcd
  */
 export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
-  const { bouncers, config, log, timeout, detours, retryInterval } = parts;
+  const { bouncers, config, log, timeout, detours, retryInterval, holdMemory, isRestarting } = parts;
   const routes = detours?.around(parts.routes) ?? parts.routes;
-  const follows = (): BouncerConfig['follows'] => config.follows;
+  // Before the first route, `config` can only guess, and would also pause the readers of standbys.
+  const follows = (): BouncerConfig['follows'] =>
+    (proxy.verified.value === undefined ? holdMemory?.inherited?.scope : undefined) ?? config.follows;
   const ready = (signal: AbortSignal): Promise<unknown> =>
     Promise.race([requests.ready, sleep(parts.firstReadTimeout, signal)]);
   const pauses: PauseManager = new PauseManager({
@@ -152,6 +164,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     timeout,
     log,
     scope: follows,
+    isRestarting,
     alongside: (limit, signal): Promise<void> | undefined => others.readOnly?.pause(limit, signal),
     mayLift: async (signal) => {
       await ready(signal);
@@ -165,7 +178,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     await outage.afterReload(bouncer, on);
     await pauses.afterReload(bouncer, on);
   };
-  const proxy = new RouteApplier({
+  const proxy: RouteApplier = new RouteApplier({
     routes,
     bouncers,
     config,
@@ -186,6 +199,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pausing: pauses.pausing,
     outage: outage.isOn,
     ready,
+    isRestarting,
     log,
   });
   const all = [...bouncers, ...others.bouncers];
@@ -228,6 +242,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     verified,
     pauses,
     pause: requests.pause,
+    memory: holdMemory,
+    firstReadTimeout: parts.firstReadTimeout,
     isLost: () => isLost(topologies.latest.value),
     log,
   });
@@ -245,7 +261,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     pausing: pauses.pausing,
     timeout: holdTimeout,
     bouncers: all,
-    primary,
+    primary: () => primary() ?? holdMemory?.inherited?.route.address,
     log,
   });
   const trouble = new TroubleWatch({
@@ -263,6 +279,16 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
       ? []
       : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
   const keepers = bouncers.flatMap(keeperOf);
+  const byEndpoint = [
+    { endpoint: 'pooled', file: config.name, bouncers },
+    ...[parts.endpoints?.session, parts.endpoints?.readOnly].flatMap((one) =>
+      one ? { endpoint: one.name, file: one.config.name, bouncers: [one.bouncer] } : [],
+    ),
+  ];
+  const waiting = byEndpoint.map(
+    (one) =>
+      new QueueWatch({ ...one, isPaused: () => pauses.pausing.value || hold.state.value.kind !== 'none' }),
+  );
   const rehearsal =
     parts.trials &&
     new ProxyRehearser({
@@ -291,6 +317,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     listen: parts.listen,
     backends: { pooled: pooled?.backends, sessions: others.session?.sessions },
     mostPooled: keepers.map(({ most }) => most),
+    slowQueues: waiting.map(({ lasting }) => lasting),
     awaitsRoles: clients?.awaitsRoles,
     shutOut: clients?.shutOut,
     pooledTools: pooled?.tools,
@@ -304,10 +331,42 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     primary,
     timeout: HEALTH_TIMEOUT,
   });
-  const answers = new ProxyAnswers({ proxy, reasons: () => pauses.status.value.reasons });
+  // No probe watches the standbys all the time, so any sign of trouble counts.
+  const mayLackStandbys = (): boolean =>
+    hold.state.value.kind === 'over' ||
+    (rehearsal?.state.value.failures.length ?? 0) > 0 ||
+    waiting.some(
+      ({ endpoint, queues }) => endpoint === 'read-only' && queues.some(({ servers }) => servers === 0),
+    );
+  const isUnsure = (endpoint: string): boolean => {
+    if (proxy.published === undefined) return true;
+    const isEtcdSilent = parts.isEtcdSilent?.() === true;
+    if (endpoint === 'read-only' && (isEtcdSilent || mayLackStandbys())) return true;
+    if (parts.hold.timeout === 0) return isEtcdSilent || isLost(topologies.latest.value);
+    return !hold.isProbeTrusted;
+  };
+  const paths = new Map(
+    byEndpoint.map((one) => [
+      one.endpoint,
+      parts.paths &&
+        new PathCheck({
+          ...one,
+          ...parts.paths,
+          isNeeded: () => isUnsure(one.endpoint),
+          isPaused: () =>
+            pauses.pausing.value && (one.endpoint !== 'read-only' || others.readOnly?.mayBePaused === true),
+        }),
+    ]),
+  );
+  const answers = new ProxyAnswers({
+    proxy,
+    reasons: () => pauses.status.value.reasons,
+    withoutRoute: () => paths.get('pooled')?.answer,
+  });
   const checks = endpointChecks({
     pooled: (oldest) => answers.leads(oldest),
     appliers: others.appliers,
+    path: (endpoint) => paths.get(endpoint)?.answer,
     primary: () => proxy.published?.address,
     replicas: () =>
       proxy.published ? views.of(proxy.published.address).replicas.map(({ address }) => address) : [],
@@ -334,6 +393,8 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         holding.length > 0 ? trouble : undefined,
         standbys,
         pooled,
+        ...waiting,
+        ...paths.values(),
         ...keepers,
         ...keeperOf(parts.endpoints?.readOnly?.bouncer),
       ]),
@@ -344,6 +405,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     control,
     answers,
     checks,
+    waiting,
     proxy,
     pauses,
     hold,

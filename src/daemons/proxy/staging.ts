@@ -1,8 +1,8 @@
-import { env } from 'node:process';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { PgBouncer } from '../../adapters/pgbouncer/console.js';
 import { StagedFile } from '../../adapters/pgbouncer/loading/staged-file.js';
+import { runtimeFolder } from './runtime.js';
 
 export interface StagedFiles {
   readonly services: readonly StagedFile[];
@@ -10,13 +10,8 @@ export interface StagedFiles {
   add(path: string, readers: readonly PgBouncer[]): StagedFile | undefined;
 }
 
-/** The copies go into the folder that systemd keeps in memory for this unit. */
-export function stagedFiles(
-  timeout: Milliseconds,
-  log: Log,
-  folders = env['RUNTIME_DIRECTORY'],
-): StagedFiles {
-  const [folder = ''] = folders?.split(':') ?? [];
+/** @param folder gets the copies */
+export function stagedFiles(timeout: Milliseconds, log: Log, folder = runtimeFolder()): StagedFiles {
   const services: StagedFile[] = [];
   return {
     services,

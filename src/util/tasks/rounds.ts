@@ -84,10 +84,12 @@ export const superviseRounds = {
 
 /** `pgcm proxy`. It also probes the primary (probe-interval), and rehearses (`proxyPace`). */
 export const proxyRounds = {
-  /** One snapshot shows clients without a server, readers of standbys, and pools at their limit. Looks for pg_dump. */
+  /** One snapshot shows waiting clients, readers of standbys, and pools at their limit. Looks for pg_dump. */
   pools: 1_000,
   /** Compares the session and read-only endpoints with the route. */
   endpoints: 1_000,
+  /** Only while etcd and the probe of the primary leave a health check in doubt: tries the servers of each endpoint. */
+  paths: 2_000,
   /** Compares the pooled PgBouncers with the route. */
   route: 3_000,
   /** Compares the files of other programs with the route. */

@@ -153,8 +153,7 @@ class Trial {
       if (isBlocked) return true;
       return expected.some((cause) => problems.some((one) => cause.test(one)));
     };
-    if (!(await comesTrue(isTrue, NOTICED_WITHIN)))
-      this.#fault('status', problems.join('\n'));
+    if (!(await comesTrue(isTrue, NOTICED_WITHIN))) this.#fault('status', problems.join('\n'));
     else if (isBlocked) this.test.diagnostic(problems.join('\n'));
   }
 

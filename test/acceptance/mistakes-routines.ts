@@ -125,7 +125,7 @@ const logins = [
     'a connection limit for the database postgres',
     ['ALTER DATABASE postgres CONNECTION LIMIT 0'],
     ['ALTER DATABASE postgres CONNECTION LIMIT -1'],
-{ problems: /clients-shut-out|all is well/ },
+    { problems: /clients-shut-out|all is well/ },
   ),
   change(
     'REVOKE CONNECT',
@@ -150,7 +150,7 @@ const logins = [
   routine(
     'a new role logs in at once',
     `${sql("SET password_encryption = 'scram-sha-256'", "CREATE ROLE $NAME LOGIN PASSWORD '$PGPASSWORD'")}; psql "$APP user=$NAME" -c ''`,
-{ differs: 'a new role' },
+    { differs: 'a new role' },
   ),
 ];
 
@@ -180,10 +180,11 @@ const databases = [
   routine(
     'TEMPLATE, RENAME and dropdb after the last client',
     `${USED}; createdb -T $NAME $NAME"b"; ${sql('ALTER DATABASE $NAME RENAME TO ${NAME}c')}; dropdb $NAME"c"`,
-{ differs: 'after the last pooled client has left' },
+    { differs: 'after the last pooled client has left' },
   ),
   routine('dropdb --force after the last client', `${USED}; dropdb --force $NAME; hold`),
-  routine('the database postgres as a template', 'createdb --maintenance-db template1 -T postgres $NAME', { differs: 'the same for the database `postgres`',
+  routine('the database postgres as a template', 'createdb --maintenance-db template1 -T postgres $NAME', {
+    differs: 'the same for the database `postgres`',
     isAlone: true,
   }),
   routine(
@@ -342,16 +343,16 @@ const programs = [
 ];
 
 export const routines: readonly Routine[] = [
-    configuration,
-    logins,
-    signals,
-    databases,
-    maintenance,
-    backups,
-    replication,
-    programs,
-    standbys,
-    stops,
-  ].flat();
+  configuration,
+  logins,
+  signals,
+  databases,
+  maintenance,
+  backups,
+  replication,
+  programs,
+  standbys,
+  stops,
+].flat();
 
 export const holds = ({ run }: Routine): boolean => /\bhold\b/.test(run);

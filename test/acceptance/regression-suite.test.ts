@@ -42,7 +42,9 @@ describe("PostgreSQL's regression suite on the primary, with backups and a poole
 
   it('has the results of a plain server with the same settings', async (test) => {
     const { outputs, unexpected } = await runSuite(primary);
-    test.diagnostic(`${outputs.size} tests. Unexpected on the plain server: ${reference.unexpected || 'nothing'}`);
+    test.diagnostic(
+      `${outputs.size} tests. Unexpected on the plain server: ${reference.unexpected || 'nothing'}`,
+    );
     assert.ok(reference.outputs.size > 200);
     const different = [...reference.outputs].flatMap(([name, sum]) =>
       outputs.get(name) === sum ? [] : name,

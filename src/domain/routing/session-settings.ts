@@ -55,7 +55,9 @@ export const MEMBER_SESSION_OPTIONS = `${SESSION_OPTIONS} -c client_connection_c
  * process id that it announces at login. So this changes no backend that other clients share.
  */
 export function finishingStatements(announcedPid: number): string {
-  const calls = Object.entries(FINISHING).map(([name, value]) => `pg_catalog.set_config('${name}', '${value}', false)`);
+  const calls = Object.entries(FINISHING).map(
+    ([name, value]) => `pg_catalog.set_config('${name}', '${value}', false)`,
+  );
   return `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0;
     SELECT ${calls.join(', ')} WHERE pg_catalog.pg_backend_pid() OPERATOR(pg_catalog.=) ${announcedPid}; COMMIT`;
 }

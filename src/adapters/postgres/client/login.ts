@@ -116,8 +116,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
     }
     isLoggedIn = true;
     if (mayBePooled) await client.query(finishingStatements(pid));
-    else if (version >= TRANSACTION_TIMEOUT_MIN_VERSION)
-      await client.query(NO_TRANSACTION_TIMEOUT);
+    else if (version >= TRANSACTION_TIMEOUT_MIN_VERSION) await client.query(NO_TRANSACTION_TIMEOUT);
   };
   const close = (): void => {
     if (closing.signal.aborted) return;

@@ -275,7 +275,7 @@ const backups = [
   routine(
     'a base backup starts as a server of its own',
     `pg_basebackup --checkpoint fast -D copy; export PGDATA=$PWD/copy PGPORT=5440; trap 'pg_ctl stop -m immediate' EXIT
-     pg_ctl start --log log -o '-c archive_mode=off -c shared_buffers=16MB'; timeout 3 psql -Xc 'CREATE TABLE own ()'`,
+     pg_ctl start --log log -o '-p 5440 -c archive_mode=off -c shared_buffers=16MB'; timeout 3 psql -Xc 'CREATE TABLE own ()'`,
     { differs: 'starting a base backup', isAlone: true },
   ),
   routine(

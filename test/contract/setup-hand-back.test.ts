@@ -8,6 +8,7 @@ import { restoreFiles, tidyDatabase } from '../../src/setup/hand-back/database.j
 import { places } from '../../src/setup/places.js';
 import { createRoles } from '../../src/setup/programs/postgres.js';
 import { findExisting } from '../../src/setup/takeover/inspect.js';
+import { REVOKE_FROM_PUBLIC } from '../support/hardening.js';
 import { start, system, takeOver, TestSystem, tls } from './existing-site.js';
 
 it('the last host gets the bytes of its files back, and keeps the settings that the site has changed since', async (t) => {
@@ -50,7 +51,9 @@ it("the last host drops what is pgcm's, resumes the archive, lets commits throug
     grant execute on function pg_read_binary_file(text) to replicator; create table public.ours (); alter table public.ours owner to pgcm;
     select pg_create_physical_replication_slot(name) from unnest('{pg02,barman}'::text[]) as name;
     alter system set archive_command = 'cp %p /archive'`);
+  await site.run(REVOKE_FROM_PUBLIC);
   await createRoles(system, secrets);
+  assert.equal(await site.run(`select has_table_privilege('pgcm_proxy', 'pg_roles', 'select')`), 't');
   const admin = await site.connect();
   const pauses = await Pauses.read(site.data);
   pauses.pause('archive_command');

@@ -101,10 +101,19 @@ export async function dropOwnRoles({ system, secrets, note }: Tidying): Promise<
   }
 }
 
-const revokeFrom = (
-  role: string,
-): string => `REVOKE ALL ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),
-  pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) FROM ${role}`;
+/** SQL that takes back pgcm's grants on PostgreSQL's own objects, which would prevent DROP ROLE. */
+const revokeFrom = (role: string): string => `
+  REVOKE CONNECT ON DATABASE postgres FROM ${role};
+  REVOKE USAGE ON SCHEMA pg_catalog FROM ${role};
+  DO $$ DECLARE granted text; BEGIN
+    FOR granted IN
+      SELECT CASE type WHEN 'function' THEN 'FUNCTION ' ELSE 'TABLE ' END || identity
+      FROM (SELECT classid, objid FROM pg_shdepend JOIN pg_database d ON d.oid = dbid
+            WHERE datname = current_database() AND refobjid = '${role}'::regrole AND deptype = 'a' OFFSET 0) AS own,
+           pg_identify_object(classid, objid, 0)
+      WHERE schema = 'pg_catalog' AND type IN ('function', 'table', 'view')
+    LOOP EXECUTE 'REVOKE ALL ON ' || granted || ' FROM ${role}'; END LOOP;
+  END $$`;
 
 /** pgcm may have been stopped while it had paused the commands of the archive. */
 export async function resumeArchiving(

@@ -1,4 +1,5 @@
 import { execPath } from 'node:process';
+import { missingGrantsQuery } from '../../adapters/postgres/settings/privileges.js';
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
@@ -145,7 +146,12 @@ export async function createRoles(system: System, secrets: ClusterSecrets): Prom
       END IF;
     END $once$;
     REVOKE ALL ON FUNCTION pgcm.clients() FROM PUBLIC;
+    -- One transaction, because pgcm supervise makes the same grants as soon as the role has the schema.
+    BEGIN;
+    GRANT CONNECT ON DATABASE postgres TO pgcm_proxy;
     GRANT USAGE ON SCHEMA pgcm TO pgcm_proxy;
+    ${missingGrantsQuery(standbyUserOf(secrets))} \\gexec
+    COMMIT;
     GRANT EXECUTE ON FUNCTION pgcm.clients() TO pgcm_proxy;
     ${grantReservedSlots(['pgcm', 'pgcm_proxy', standbyUserOf(secrets)])}`);
   if (takeover !== undefined) await run(CREATE_RULES_FUNCTION);

@@ -17,6 +17,7 @@ import type { ServerOptions } from '../options.js';
 import { placeSettings } from './own-configuration.js';
 import { reasonIn, runOnData } from '../process/programs.js';
 import { replaceData } from './replace-data.js';
+import { grantMissing } from '../settings/privileges.js';
 import { makeStandby, quoteText } from '../settings/settings.js';
 import { rememberNew, unfinishedWork } from './state-files.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
@@ -173,6 +174,7 @@ export async function prepareRunning(options: ServerOptions, signal: AbortSignal
     for (const statement of roles(options, Number(row?.['version']))) {
       if (!isThere(statement)) await connection.query(statement);
     }
+    await grantMissing(connection, standbyUser);
   });
 }
 
@@ -215,6 +217,7 @@ function roles({ standbyUser, standbyPassword }: ServerOptions, version: number)
        pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO ${standby}`,
     'CREATE ROLE "pgcm" LOGIN',
     `GRANT ${groups.join(', ')} TO pgcm`,
+    `GRANT CONNECT ON DATABASE postgres TO ${standby}, pgcm`,
     'CREATE SCHEMA IF NOT EXISTS pgcm',
     `CREATE OR REPLACE FUNCTION pgcm.timeline_history() RETURNS text
        LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -2,6 +2,7 @@ import type { Extent, Failure, MemberRehearsal } from '../../../domain/checks/re
 import { itemsOf } from '../checkup/next-start.js';
 import { textOf, withConnection, type Session } from '../client/connection.js';
 import type { ServerOptions } from '../options.js';
+import { missingGrants } from '../settings/privileges.js';
 import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.js';
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
@@ -66,11 +67,21 @@ export class LocalTrials {
     return {
       untried: isStandby ? Math.max(untried, extent === 'all' ? left : 0) : 0,
       failures: [
-        ...(isStandby ? await tryPromotion(this.#options, session, standbys, signal) : []),
+        ...(isStandby
+          ? await tryPromotion(this.#options, session, standbys, signal)
+          : await this.#tryPrivileges(session)),
         ...(await this.#tryRoles(session, path)),
         ...failures,
       ],
     };
+  }
+
+  /** pgcm grants these by itself, but not in maintenance mode. All members share them. */
+  async #tryPrivileges(session: Session): Promise<readonly Failure[]> {
+    const { standbyUser, local } = this.#options;
+    const grants = await missingGrants(session, standbyUser);
+    const why = `pgcm's own roles lack privileges: ${grants.join('; ')}`;
+    return grants.length === 0 ? [] : [{ part: 'database', member: '', about: local.database, why }];
   }
 
   /** A role can load libraries at its login, which then fails without them. */

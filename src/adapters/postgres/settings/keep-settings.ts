@@ -8,6 +8,7 @@ import { textOf, type Session, type Row } from '../client/connection.js';
 import { replaceDurably } from '../files.js';
 import { brokenLines, unblockReloads } from './ignored-reloads.js';
 import type { ServerOptions } from '../options.js';
+import { grantMissing } from './privileges.js';
 import {
   DATABASE_FOR_SLOTS,
   ENFORCED_SETTINGS,
@@ -37,7 +38,8 @@ const HANGING_COMMITS = `
 
 /**
  * Compares the settings that pgcm needs with postgresql.auto.conf and with the values that PostgreSQL uses, and puts
- * back those that differ. The file counts too, because any later reload would apply it.
+ * back those that differ. The file counts too, because any later reload would apply it. On the primary, does the
+ * same for the privileges of pgcm's roles.
  * @param isGuarded whether pgcm has started this PostgreSQL
  */
 export async function keepSettings(
@@ -74,9 +76,14 @@ export async function keepSettings(
   if (needsReload && (await brokenLines(connection)).length > 0) await unblockReloads(connection, log);
   if (names.length > 0) await setWhileRunning(connection, wrong);
   if (isGuarded && (await restoreSignalFile(dataDirectory))) names.push('the file standby.signal');
-  if (names.length === 0) return;
-  const text = `pgcm has put back what it needs in the configuration of ${member}: ${names.join(', ')}`;
-  log.warn(events.postgresWarning, {}, text);
+  const warn = (text: string): void => log.warn(events.postgresWarning, {}, text);
+  if (names.length > 0)
+    warn(`pgcm has put back what it needs in the configuration of ${member}: ${names.join(', ')}`);
+  // Without etcd, this primary may have been replaced, and must not write.
+  if (duty.role !== 'primary' || !duty.hearsEtcd) return;
+  const grants = await grantMissing(connection, options.standbyUser);
+  if (grants.length > 0)
+    warn(`pgcm has given its roles the privileges that they lacked: ${grants.join('; ')}`);
 }
 
 /** Lowers wal_sender_timeout and wal_receiver_timeout if they are too high. */

@@ -1,5 +1,7 @@
 import { hostname } from 'node:os';
+import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
+import { places } from './places.js';
 import type { System } from './system.js';
 
 /**
@@ -14,4 +16,21 @@ export async function requirePackage(system: Pick<System, 'succeeds'>, command: 
     `pgcm ${command} needs the system users and systemd units of pgcm's Debian package, which ${hostname()} lacks. ` +
       'Build the package in a checkout with `npm run package`, and install it with apt',
   );
+}
+
+const OWN_FOLDERS = [places.config, places.cert, places.secrets].map((file) => dirname(file));
+
+/**
+ * Lets the services into pgcm's folders, which an administrator or an earlier release may have made with a strict umask.
+ * A folder that was given to another user or group stays as it is. pgcm's secrets in them have modes of their own.
+ */
+export async function openOwnFolders(
+  system: Pick<System, 'exists' | 'run'>,
+  folders = OWN_FOLDERS,
+): Promise<void> {
+  const isClosed = ['-maxdepth', '0', '-type', 'd', '-uid', '0', '-gid', '0', '!', '-perm', '-o=x'];
+  for (const folder of folders) {
+    if (await system.exists(folder))
+      await system.run('find', [folder, ...isClosed, '-exec', 'chmod', 'go+rx', '{}', '+']);
+  }
 }

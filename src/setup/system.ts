@@ -1,4 +1,4 @@
-import { constants, lstat, mkdir, open, readFile, writeFile } from 'node:fs/promises';
+import { constants, lstat, open, readFile, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
@@ -6,6 +6,7 @@ import type { Milliseconds } from '../domain/time.js';
 import { exec, WHILE_ADVANCING, type ExecOptions } from '../util/exec.js';
 import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/files/folders.js';
 import { ifExists } from '../util/files/if-exists.js';
+import { makeOpenFolders } from '../util/files/new-folders.js';
 
 /** Who may read a file. */
 export interface Access {
@@ -35,7 +36,7 @@ const TIMEOUT: Milliseconds = 60_000;
 /** Longer than systemd's own limits. A restart of PgBouncer waits for transactions. */
 export const UNIT_RESTART = { timeout: 240_000 } as const;
 
-/** Runs programs and writes files on this host, as root. */
+/** Runs programs and writes files on this host, as root. No mode of a file or folder depends on the umask. */
 export class System {
   readonly #signal: AbortSignal;
 
@@ -107,7 +108,7 @@ export class System {
       return false;
     }
     const temporary = `${path}.pgcm-new`;
-    await mkdir(dirname(path), { recursive: true });
+    await makeOpenFolders(dirname(path));
     await removeFile(temporary);
     await writeFile(temporary, content, { mode: 0o600, flag: 'wx', flush: true });
     await this.#setAccess(temporary, access);

@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
-import { chown, mkdir, mkdtemp, readdir, stat } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { chown, mkdir, readdir, stat } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import process from 'node:process';
 import {
   examineCopy,
@@ -17,6 +16,7 @@ import { oneLine } from '../../domain/one-line.js';
 import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
 import { exec, execOk } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
+import { makeOpenFolders, makeScratchFolder } from '../../util/files/new-folders.js';
 import { shellWord } from '../../util/text/shell-word.js';
 import type { CommandContext } from '../context.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
@@ -38,7 +38,7 @@ export async function restoreInto(
   const { config, signal, stdout, stderr } = context;
   const { folder, options, asOwner } = await enter(context, !config['dry-run']);
   await requireUsable(folder, options.member);
-  const secrets = await mkdtemp(join(tmpdir(), 'pgcm-'));
+  const secrets = await makeScratchFolder('pgcm-');
   try {
     const tool = new PgBackRest(options, secrets);
     await tool.configure(repository, { keep: '1' });
@@ -145,6 +145,7 @@ async function prepareFolder(folder: string, uid: number, gid: number, signal: A
   const canEnter = ['-u', OWNER, '--', 'test', '-d', above, '-a', '-x', above];
   if ((await exec('runuser', canEnter, { signal, timeout: 10_000 })).status !== 0) return;
   if (!(await stat(existing)).isDirectory()) return;
+  await makeOpenFolders(dirname(folder));
   await mkdir(folder, { recursive: true });
   if ((await readdir(folder)).every((name) => name === 'lost+found')) await chown(folder, uid, gid);
 }

@@ -1,5 +1,8 @@
 import { hasCode } from '../../domain/errors.js';
 import { silentLog } from '../../domain/log.js';
+import { commonNameOf } from '../../setup/certificates/certificates.js';
+import { isAppIdentity, isNamed, nameIn } from '../../setup/join/app-names.js';
+import { certificatesOfPem } from '../../util/crypto/chains.js';
 import { readSecrets } from '../../setup/certificates/cluster-secrets.js';
 import { externalEtcdSettings } from '../../setup/programs/external-etcd.js';
 import { handBackSteps, isLastHost, type HandBack } from '../../setup/hand-back/steps.js';
@@ -16,11 +19,11 @@ import { awaitJobs, jobWaiter, leaveInTurn } from '../../setup/await-jobs.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
-  const name = memberName(config);
+  const system = new System(signal);
+  const name = await joinedName(system, memberName(config));
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
-  const system = new System(signal);
   const isWitness = await system.exists(places.witness);
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
   const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
@@ -59,6 +62,13 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
   return 0;
 };
+
+/** An application host has no member-name, and its host name may have changed since it joined. */
+async function joinedName(system: System, present: string): Promise<string> {
+  const [cert] = certificatesOfPem(await system.read(places.cert));
+  const identity = cert === undefined ? '' : commonNameOf(cert.toString());
+  return isAppIdentity(identity) && !isNamed(identity, present) ? nameIn(identity) : present;
+}
 
 async function handBack(
   given: Omit<HandBack, 'note'>,

@@ -5,6 +5,7 @@ import { extraEndpoints } from '../../setup/programs/endpoints.js';
 import { turnOff } from '../../setup/leave/leave-host.js';
 import type { LeaveOptions } from '../../setup/leave/leave-options.js';
 import { forget, isNameInUse } from '../../setup/leave/leave.js';
+import { firstHostName } from '../../setup/host-name.js';
 import { places } from '../../setup/places.js';
 import type { System } from '../../setup/system.js';
 import { giveUpVip } from '../../setup/programs/virtual-address.js';
@@ -37,7 +38,8 @@ export async function standDownIfLost(given: Given, notices: Notices): Promise<b
   if (!(await isNameInUse(own))) await forget(own);
   const registry = new EtcdProxyRegistry(etcd, reading, given.log);
   const running = (await registry.list(signal)).proxies.map(({ id }) => id);
+  const names = [hostname(), await firstHostName(lost.name)];
   for (const { id, host } of await registry.seen(signal))
-    if (host === hostname() && !running.includes(id)) await registry.forget(id, signal);
+    if (names.includes(host) && !running.includes(id)) await registry.forget(id, signal);
   return true;
 }

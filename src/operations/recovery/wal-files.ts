@@ -1,5 +1,4 @@
-import { mkdtemp, symlink } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import type { Lineage } from '../../domain/replication/recovery.js';
@@ -12,6 +11,7 @@ import { programOf } from '../../adapters/postgres/process/programs.js';
 import { readLocalHistory, walFileName } from '../../adapters/postgres/wal/timeline-history.js';
 import { exec, WHILE_ADVANCING } from '../../util/exec.js';
 import { removeTree } from '../../util/files/folders.js';
+import { makeScratchFolder } from '../../util/files/new-folders.js';
 
 export interface WalRecord {
   readonly manager: string;
@@ -97,7 +97,7 @@ export class WalFiles {
     signal: AbortSignal,
   ): Promise<void> {
     // pg_waldump follows no change of the timeline, so it gets links whose names all have the same one.
-    const folder = await mkdtemp(join(tmpdir(), 'pgcm-wal-'));
+    const folder = await makeScratchFolder('pgcm-wal-');
     try {
       for (let segment = first; segment <= last; segment += this.size) {
         const file = await this.fileOf(segment);

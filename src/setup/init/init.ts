@@ -18,6 +18,7 @@ import {
 import { keepCopies, openExisting } from './existing.js';
 import { installedEtcd, installedPostgres, type Host } from '../host.js';
 import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
+import { openOwnFolders } from '../installation.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
 import { inheritAccess } from './restored.js';
@@ -67,6 +68,7 @@ export async function initSteps(
       run: async () => {
         const authority = (await readAuthority(system)) ?? (await newAuthority(signal));
         await signOwnCertificate(system, authority, host, signal);
+        await openOwnFolders(system);
       },
     },
     {

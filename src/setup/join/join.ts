@@ -10,6 +10,7 @@ import { joinEtcd, survivalNote } from '../programs/etcd-members.js';
 import { installedEtcd, installedPostgres } from '../host.js';
 import { ownKey, signOwnCertificate } from '../certificates/identity.js';
 import type { InitOptions } from '../init/init-options.js';
+import { openOwnFolders } from '../installation.js';
 import { ask, findAuthority } from './join-client.js';
 import { copyConfiguration, requireFilesElsewhere } from './join-copy.js';
 import { appAnswer, databaseAnswer, type DatabaseAnswer } from './join-protocol.js';
@@ -43,6 +44,7 @@ export async function askToJoin<T extends Pick<DatabaseAnswer, 'endpoints' | 'na
   answer: z.ZodType<T>,
 ): Promise<T> {
   const ca = await findAuthority(via, token, signal);
+  await openOwnFolders(system);
   const publicKey = publicKeyOf(await ownKey(system));
   const { id, secret } = token;
   const body = { ...request, id, secret, name: host.name, publicKey };

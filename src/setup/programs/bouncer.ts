@@ -16,6 +16,7 @@ import { configuredEndpoints, pooledEndpoint, type LocalEndpoint } from './endpo
 import { reading, withEtcd } from './etcd.js';
 import { signLocalCertificate } from '../certificates/identity.js';
 import type { InitOptions } from '../init/init-options.js';
+import { firstHostName } from '../host-name.js';
 import { places, ports } from '../places.js';
 import { readAs } from './postgres-files.js';
 import { insist } from '../steps.js';
@@ -169,8 +170,9 @@ function untilWritten(system: System, { ini }: LocalEndpoint, signal: AbortSigna
  */
 export async function waitForProxy(etcdEndpoints: readonly string[], given: InitOptions): Promise<void> {
   const { log, signal } = given;
+  const names = [hostname(), await firstHostName(given.host.name)];
   const isReadyHere = ({ host, route, error, bouncers, awaitsRoles }: ProxyState): boolean =>
-    host === hostname() &&
+    names.includes(host) &&
     route !== undefined &&
     error === '' &&
     awaitsRoles !== true &&

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 export type StateEntry =
   | 'format' // the format version of all other entries
   | 'host' // the id of this host, which survives restarts
+  | 'host-name.json' // the host name with which the proxy of a member has first registered
   | 'home.json' // the addresses of the machine on which this member has last run
   | 'highest' // the newest entitlement record that this member has seen
   | 'last-known' // what etcd last said about the primary and about maintenance mode

@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
+import { checkServer } from '../../src/adapters/postgres/checkup/server-checkup.js';
+import { inspectPostgres } from '../../src/adapters/postgres/client/inspect.js';
 import { askClients } from '../../src/adapters/postgres/client/clients.js';
 import { withConnection, type Connection } from '../../src/adapters/postgres/client/connection.js';
 import { PostgresRouteProbe } from '../../src/adapters/postgres/client/route-probe.js';
@@ -91,6 +93,16 @@ describe("the privileges of pgcm's roles on a hardened server", () => {
       assert.equal((await closedLogins(proxy, [{ user: 'pgcm', database: 'template1' }])).length, 1);
       await assert.rejects(proxy.query('TABLE pg_stat_activity'), /permission denied/);
     }, login);
+  });
+
+  it('the role pgcm can monitor the server', async () => {
+    const login = { ...primary.options.local, user: 'pgcm' };
+    const inspect = (): Promise<unknown> => connected((one) => inspectPostgres(one, 'pg01', never), login);
+    await primary.ask('REVOKE ALL ON ALL TABLES IN SCHEMA pg_catalog FROM PUBLIC');
+    await assert.rejects(inspect(), /permission denied/);
+    await keep();
+    await inspect();
+    await checkServer(login, false, never);
   });
 
   it('the rehearsal names what is missing, and the grant needs no standby or writable default', async () => {

@@ -51,11 +51,33 @@ export async function keepCopies(system: System, { files, place }: Existing): Pr
   }
 }
 
+/** pg_createcluster applies the umask to conf.d, which the join service must list. The files in it keep their modes. */
+async function shareIncludeFolder(system: System, { place }: Existing): Promise<void> {
+  const cluster = debianClusterOf(place);
+  if (cluster === undefined) return;
+  const isOwn = [
+    '-maxdepth',
+    '1',
+    '-name',
+    'conf.d',
+    '-type',
+    'd',
+    '-user',
+    'postgres',
+    '-group',
+    'postgres',
+  ];
+  // find needs a working directory that it can return to.
+  const find = ['--chdir=/', 'find', cluster.folder, ...isOwn, '-exec', 'chmod', 'g+rx', '{}', '+'];
+  await system.run('env', find, { as: 'postgres' });
+}
+
 /** Configures this PostgreSQL to accept pgcm's own roles from the other hosts, and to use TLS. */
 export async function openExisting(system: System, existing: Existing, signal: AbortSignal): Promise<void> {
   const { files, place, takeover } = existing;
   const edit = (path: string, change: (text: string, newline: string) => string): Promise<void> =>
     editAsPostgres(system, path, change, () => keepCopy(system, path, 'postgres'));
+  await shareIncludeFolder(system, existing);
   await edit(files.config, withInclude);
   await edit(files.hba, (text, newline) => withOwnRules(text, newline, ownRules(takeover)));
   await sql(system, place, 'SELECT pg_reload_conf()');

@@ -104,7 +104,14 @@ function debianChanges(existing: Existing): readonly Change[] {
   ];
   return cluster === undefined
     ? [tools]
-    : [[cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'], tools];
+    : [
+        [cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'],
+        [
+          `${cluster.folder}/conf.d`,
+          'let the group postgres read this folder, so that new hosts get its files',
+        ],
+        tools,
+      ];
 }
 
 async function bouncerChanges(system: System): Promise<readonly string[]> {

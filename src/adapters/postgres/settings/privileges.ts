@@ -37,7 +37,7 @@ const PROXY: CatalogNeeds = {
   functions: [...COMMON_FUNCTIONS, 'pg_current_xact_id', 'has_database_privilege(oid, oid, text)'],
 };
 
-/** For the role `pgcm`, as the option postgres-user. */
+/** For the role `pgcm`, as the option postgres-user. Of its many functions, only those that sites tend to revoke. */
 const MONITOR: CatalogNeeds = {
   tables: [
     ...['pg_class', 'pg_database', 'pg_db_role_setting', 'pg_locks', 'pg_namespace', 'pg_prepared_xacts'],
@@ -49,7 +49,7 @@ const MONITOR: CatalogNeeds = {
     ...WAL_FUNCTIONS,
     ...['pg_current_xact_id', 'pg_last_wal_receive_lsn', 'pg_is_wal_replay_paused', 'pg_terminate_backend'],
     ...['pg_lock_status', 'pg_prepared_xact', 'pg_show_all_settings', 'pg_stat_get_activity'],
-    ...['pg_stat_get_archiver', 'pg_stat_get_wal_receiver', 'pg_stat_get_wal_senders'],
+    ...['pg_stat_get_archiver', 'pg_stat_get_wal_receiver', 'pg_stat_get_wal_senders', 'pg_blocking_pids'],
   ],
 };
 

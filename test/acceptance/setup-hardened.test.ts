@@ -127,7 +127,11 @@ describe('hosts with umask 077, noexec temporary folders, and no privileges for 
     );
     const time = await sql(hosts, 'app1', 'select now()');
     await sql(hosts, 'app1', 'insert into orders values (2)');
-    await run('pg02', `TMPDIR=$(mktemp -d) pgcm restore --to '${time}' --into /var/tmp/new/drill`);
+    // Without a scope, the server would end with the command.
+    await run(
+      'pg02',
+      `TMPDIR=$(mktemp -d) systemd-run --scope pgcm restore --to '${time}' --into /var/tmp/new/drill`,
+    );
     assert.equal(await psql('pg02', 'table orders', '-h /var/tmp/new/drill -p 5432 app'), '1');
     assert.equal(await run('pg02', 'stat -c %a /var/tmp/new/drill'), '700');
     await run('pg02', `pgcm restore --to '${time}' --yes`);

@@ -85,7 +85,7 @@ export function describeFailures(failures: readonly Witnessed[]): readonly Descr
 const EXPIRY = "whether the role has expired (VALID UNTIL). This member's PostgreSQL log has the reason";
 
 function wordsFor(
-  { part, about, why }: Failure,
+  { part, member, about, why }: Failure,
   by: string,
   databases: string,
 ): Omit<Finding, 'weight' | 'subject'> {
@@ -104,7 +104,9 @@ function wordsFor(
             ? "check the firewalls between the hosts, and this member's listen_addresses, ssl and certificate"
             : why.includes('password authentication failed')
               ? `check the password on the host of the proxy, and ${EXPIRY}`
-              : "check this member's pg_hba.conf and log, and the password and CA on the host of the proxy",
+              : why.includes('permission denied for database')
+                ? `run on the primary: GRANT CONNECT ON DATABASE, for that database and ${about === 'probe-user' ? 'the role in probe-user' : 'role'}`
+                : "check this member's pg_hba.conf and log, and the password and CA on the host of the proxy",
       };
     case 'route':
       return {
@@ -123,6 +125,10 @@ function wordsFor(
           'allow that login again; if it is closed on purpose, end its sessions on the primary with pg_terminate_backend',
       };
     case 'database':
+      if (member === '') {
+        const wayOut = `run these statements on the primary, in the database ${about}. Outside of maintenance mode, pgcm does that by itself`;
+        return { kind: 'database-shut', text: why, wayOut };
+      }
       return {
         kind: 'database-shut',
         text: `a login to ${databases === '' ? 'this member' : `the database ${databases}`} fails: ${why}`,

@@ -44,6 +44,7 @@ import { holdFile } from '../../proxy/holding/hold-file.js';
 import { configuredServers } from '../../adapters/pgbouncer/configured-servers.js';
 import type { PathTools } from '../../proxy/endpoints/path-check.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
+import { keepHostName } from '../../setup/host-name.js';
 
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
@@ -86,6 +87,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     cut: cutter(config, log),
     holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
     isRestarting,
+    host: await keepHostName(config['member-name']),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
   const socket = apiServer(daemon.control, {

@@ -50,6 +50,8 @@ interface ProxyAdapters extends Pick<ProxyParts, PassedOn> {
   readonly routeProbe: (timeout: Milliseconds) => ProxyParts['probe'];
   readonly primaryProbe: ProxyParts['hold']['probe'];
   readonly cut: ProxyParts['hold']['cut'];
+  /** The name by which the cluster knows this host. */
+  readonly host?: string;
 }
 
 interface Wired {
@@ -62,8 +64,7 @@ interface Wired {
 
 /** Creates `pgcm proxy`, except for its control socket and its HTTP server. */
 export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): Wired {
-  const { etcd, vitals, version, routeProbe, primaryProbe, cut, log, ...rest } = adapters;
-  const host = hostname();
+  const { etcd, vitals, version, routeProbe, primaryProbe, cut, log, host = hostname(), ...rest } = adapters;
   const id = config['proxy-id'] || host;
   const silence = (): Milliseconds => daemon.topology.value?.silenceTimeout ?? 0;
   const patient = new PatientProbe({

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
@@ -182,6 +182,19 @@ describe('new connections to the local PostgreSQL', () => {
       for (const connection of taken) connection.destroy();
     }
   });
+
+  for (const method of ['reject', 'scram-sha-256', 'password']) {
+    it(`the method ${method} in pg_hba.conf is a refusal`, async () => {
+      const file = join(member.options.dataDirectory, 'pg_hba.conf');
+      const rules = readFileSync(file, 'utf8');
+      const reload = (text: string, cause: string): Promise<void> => {
+        writeFileSync(file, text);
+        sendSignal(processesAt(member.options.local)[0]?.pid ?? assert.fail(), 'SIGHUP');
+        return eventually(async () => causeOf(await probes.login(LONG, never)) === cause);
+      };
+      await reload(`local all all ${method}\n`, 'refused').finally(() => reload(rules, 'accepted'));
+    });
+  }
 
   it('a stopped server does not hang', async () => {
     await member.end();

@@ -33,10 +33,15 @@ export function serverContract(add: AddServer): void {
   it('starts as a standby, is promoted to the given timeline, and then commits only without the barrier', async () => {
     first = await add('pg01');
     assert.equal((await first.server.look(never)).kind, 'stopped');
-    assert.equal((await first.local.read(never)).kind, 'silent');
+    const role = await first.local.read(never);
+    assert.equal(role.kind === 'failed' && role.cause, 'closed');
     await start(first, undefined);
     assert.deepEqual(await first.server.look(never), { kind: 'running', isGuarded: true });
+    assert.equal((await first.server.process(never)).role, 'standby');
     await first.server.promote(5, never);
+    await eventually(async () => (await first.server.process(never)).role === 'primary');
+    assert.equal((await first.server.process(never)).phase, 'ready');
+    assert.equal(await first.server.writtenTimeline(never), 5);
     await withSession(first, async (session, row) => {
       assert.deepEqual([session.identity.inRecovery, session.identity.timeline], [false, 5]);
       await commitWaits(session, row);

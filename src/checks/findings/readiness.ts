@@ -69,7 +69,7 @@ export function stoppedCopyFindings(facts: Facts): readonly Finding[] {
 export function howToAllowWrites({ coordination }: Facts): string {
   const name = 'default_transaction_read_only';
   return valueOf(coordination)?.spec?.settings[name] === undefined
-    ? `run there: ALTER SYSTEM SET ${name} = off, and then: SELECT pg_reload_conf()`
+    ? `run there: ALTER SYSTEM SET ${name} = off, and then: SELECT pg_reload_conf(). If ALTER ROLE ALL has set it, run on the primary: BEGIN READ WRITE; ALTER ROLE ALL RESET ${name}; COMMIT`
     : `run: pgcm config unset ${name}`;
 }
 

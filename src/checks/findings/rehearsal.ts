@@ -132,8 +132,9 @@ function wordsFor(
       return {
         kind: 'database-shut',
         text: `a login to ${databases === '' ? 'this member' : `the database ${databases}`} fails: ${why}`,
-        wayOut:
-          'install or mount what is missing on this member; if its data is damaged, see: pgcm rebuild --help',
+        wayOut: /not currently accepting connections|pg_hba\.conf|not permitted to log in|SASL/.test(why)
+          ? 'undo the change to pg_hba.conf, the role or the database that this error names'
+          : 'install or mount what is missing on this member; if its data is damaged, see: pgcm rebuild --help',
       };
     case 'library':
       return {

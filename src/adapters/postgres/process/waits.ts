@@ -69,7 +69,12 @@ export function failureOf(error: unknown, place: Place, backend?: number): Acces
   if (hasCode(error, 'timed-out')) return { cause: causeOfWait(processesAt(place), backend ?? 'login') };
   const origin = error instanceof PgcmError ? (error.cause ?? error) : error;
   const state = sqlState(origin);
-  return { cause: state === undefined ? 'closed' : causeOfState(state), detail: describeError(origin) };
+  const detail = describeError(origin);
+  if (state !== undefined) return { cause: causeOfState(state), detail };
+  // Without a password, the `pg` library gives up before PostgreSQL can refuse.
+  return detail.startsWith('SASL: ')
+    ? { cause: 'refused', detail: `pg_hba.conf asks for a password (${detail})` }
+    : { cause: 'closed', detail };
 }
 
 export class ExplainedWait extends PgcmError {

@@ -86,6 +86,7 @@ function databaseChanges({ takeover: { standbyUser, createsApp, sharesRole } }: 
       : 'create the role pgcm, which has no password, and may monitor the server',
     'create the role pgcm_proxy, which gives the password hashes of ordinary roles to the PgBouncer of each host',
     "create the schema pgcm in the database postgres, for pgcm's functions",
+    'let these roles connect to the database postgres, and grant them what they need of pg_catalog there if PUBLIC lacks it',
     ...(createsApp ? ['create the role app, and the empty database app'] : []),
   ];
 }
@@ -103,7 +104,14 @@ function debianChanges(existing: Existing): readonly Change[] {
   ];
   return cluster === undefined
     ? [tools]
-    : [[cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'], tools];
+    : [
+        [cluster.startFile, 'set "disabled", so that only pgcm starts PostgreSQL'],
+        [
+          `${cluster.folder}/conf.d`,
+          'let the group postgres read this folder, so that new hosts get its files',
+        ],
+        tools,
+      ];
 }
 
 async function bouncerChanges(system: System): Promise<readonly string[]> {

@@ -181,6 +181,22 @@ describe('a native cluster in which nobody can log in to a member', () => {
     await isRestarted(old, postmaster);
   });
 
+  it('after a fast shutdown by hand, the successor has the last WAL, so nothing is rewound', async () => {
+    const [old, next] = await roles();
+    const { postmaster } = old;
+    const since = old.log.length;
+    const checkpointer = Number(
+      await old.ask(`SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'`),
+    );
+    sendSignal(checkpointer, 'SIGSTOP');
+    sendSignal(postmaster, 'SIGINT');
+    await setTimeout(1_500);
+    sendSignal(checkpointer, 'SIGCONT');
+    assert.equal(await cluster.primary(old), next);
+    await isRestarted(old, postmaster);
+    assert.doesNotMatch(JSON.stringify(old.log.slice(since)), /native\.repaired/);
+  });
+
   it('a primary with a frozen postmaster is replaced, and comes back as a standby', async () => {
     const [old, next] = await roles();
     const { postmaster } = old;

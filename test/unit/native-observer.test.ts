@@ -376,6 +376,16 @@ describe('how a member judges the cluster state and chooses its next action', ()
       assert.equal(await host.decides(), 'lost');
     });
 
+    it('a primary that shuts down is lost when it has sent its last WAL, or after 5 s', async () => {
+      host.reports({ primaryOf: 0, state: 'stopping' });
+      assert.equal(await host.decides(), 'standby');
+      host.role = { ...standby, receives: false };
+      assert.equal(await host.decides(), 'lost');
+      host.role = standby;
+      blockFor(5_000);
+      assert.equal(await host.decides(), 'lost');
+    });
+
     it('the primary does not count as lost just because its status report is stale or says "unknown"', async () => {
       host.reports({ primaryOf: 0, record: 2 });
       assert.equal(await host.decides(), 'standby');

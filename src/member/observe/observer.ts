@@ -65,6 +65,12 @@ export interface ObserverOptions extends AccessWatchOptions {
 /** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
 const PROMOTION_STAGGER: Milliseconds = 300;
 
+/**
+ * How long a standby lets a primary finish a shutdown that somebody else has begun. It then gets the last WAL, so no
+ * asynchronous commit is lost, and no member needs a rewind. Clients wait meanwhile.
+ */
+const SHUTDOWN_GRACE: Milliseconds = 5_000;
+
 const PORT_TIMEOUT: Milliseconds = 500;
 
 /**
@@ -87,6 +93,8 @@ export class Observer {
   /** The last time at which this standby was streaming. */
   #streamedAt: Milliseconds = monotonic();
   #lostSince: Milliseconds | undefined;
+  /** Since when the primary has reported a shutdown. */
+  #shutdownSince: Milliseconds | undefined;
   /** The system identifier of the local data, if that differs from the record's. */
   #foreign: string | undefined;
   /**
@@ -378,6 +386,7 @@ export class Observer {
     host.watch(listed && { host: listed.address, port: Number(apiPort) });
     if (host.state === 'silent' && !opinion.isAnswered) return 'lost';
     const report = shared.report(record.primary);
+    if (this.#awaitsLastWal(report?.state)) return 'unknown';
     if (report?.primaryOf === record.timeline) {
       // If the port of the failover API refuses connections, `pgcm supervise` has exited on the primary's host. In that
       // case, nothing updates the primary's status report in etcd. So check directly whether PostgreSQL still listens.
@@ -398,6 +407,12 @@ export class Observer {
     const isFrozen =
       report === undefined && unserved >= this.#options.hang && this.#options.hasStalled?.() !== true;
     return isFrozen ? 'lost' : 'unknown';
+  }
+
+  #awaitsLastWal(primaryState: string | undefined): boolean {
+    this.#shutdownSince = primaryState === 'stopping' ? (this.#shutdownSince ?? monotonic()) : undefined;
+    const isRecent = this.#shutdownSince !== undefined && monotonic() - this.#shutdownSince < SHUTDOWN_GRACE;
+    return isRecent && this.access?.process.streams === true;
   }
 
   /**

@@ -10,7 +10,7 @@ import { ClientList } from '../../src/proxy/pools/client-list.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { FakeBouncer } from '../fakes/bouncer.js';
 import { FakeLog } from '../fakes/log.js';
-import { eventually } from '../support/eventually.js';
+import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 useVirtualTime();
@@ -37,6 +37,24 @@ describe('the userlist.txt of PgBouncer', () => {
     stop.abort();
     await running;
     assert.equal(readFileSync(file, 'utf8'), '"pgbouncer" "pa""ss"\n"app" "SCRAM-SHA-256$4096:x"\n');
+  });
+
+  it('shows that logins are slow until the primary answers, even with an error', async () => {
+    const stop = new AbortController();
+    let code: 'timed-out' | 'unavailable' = 'timed-out';
+    const list = new ClientList({
+      ...{ file: join(folder, 'slow.txt'), bouncers: [], log: new FakeLog() },
+      admin: { name: 'pgbouncer', secret: 'x' },
+      primary: () => parseAddress('10.0.0.1'),
+      ask: () => Promise.reject(new PgcmError(code, 'no login')),
+      afterReload: () => Promise.resolve(),
+    });
+    const running = list.run(stop.signal);
+    await eventually(() => list.areLoginsSlow);
+    await stays(() => list.areLoginsSlow, 12_000);
+    code = 'unavailable';
+    await eventually(() => !list.areLoginsSlow).finally(() => stop.abort());
+    await running;
   });
 
   it('is written as soon as there is a route, and is awaited until PgBouncer has read it', async () => {

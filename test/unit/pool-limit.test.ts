@@ -68,6 +68,7 @@ describe('the keeper of the limit', () => {
     pools: readonly PoolUse[];
     losesAnswers: boolean;
     isPaused: boolean;
+    areLoginsSlow?: boolean;
   }
 
   async function keeping(work: (state: State) => Promise<unknown>): Promise<State> {
@@ -91,6 +92,7 @@ describe('the keeper of the limit', () => {
       },
       reader: { read: () => Promise.resolve(state) },
       isPaused: () => state.isPaused,
+      areLoginsSlow: () => state.areLoginsSlow === true,
     });
     const stop = new AbortController();
     const running = poolRound([keeper], 100).run(stop.signal);
@@ -100,6 +102,15 @@ describe('the keeper of the limit', () => {
   }
   const hasSize = (state: State, size: number): Promise<unknown> =>
     eventually(() => state.settings.default_pool_size === size);
+
+  it('lets no connection expire while logins wait', async () => {
+    await keeping(async (state) => {
+      Object.assign(state, { pools: [], areLoginsSlow: true });
+      await eventually(() => state.settings.server_lifetime === 86_400, { limit: 3_000 });
+      state.areLoginsSlow = false;
+      await eventually(() => state.settings.server_lifetime === 60, { limit: 3_000 });
+    });
+  });
 
   it('restores the settings when it stops', async () => {
     assert.deepEqual((await keeping((state) => hasSize(state, 13))).settings, usual);

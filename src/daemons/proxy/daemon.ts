@@ -277,7 +277,14 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
   const keeperOf = (bouncer: Bouncer | undefined): readonly PoolKeeper[] =>
     bouncer?.poolReader === undefined
       ? []
-      : [new PoolKeeper({ bouncer, reader: bouncer.poolReader, isPaused: () => pauses.pausing.value })];
+      : [
+          new PoolKeeper({
+            bouncer,
+            reader: bouncer.poolReader,
+            isPaused: () => pauses.pausing.value,
+            areLoginsSlow: () => clients?.areLoginsSlow === true,
+          }),
+        ];
   const keepers = bouncers.flatMap(keeperOf);
   const byEndpoint = [
     { endpoint: 'pooled', file: config.name, bouncers },

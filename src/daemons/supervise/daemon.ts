@@ -140,7 +140,8 @@ export function superviseDaemon(outside: SuperviseAdapters): SuperviseDaemon {
 function observed({ postgres, deciders: { member } }: SuperviseAdapters): Postgres {
   if (member === undefined) return postgres;
   const { server, probes } = member.options;
-  return observedPostgres(postgres, { server, probes, local: member.observing.local });
+  const { local, observer } = member.observing;
+  return observedPostgres(postgres, { server, probes, local, observer });
 }
 
 type MoveParts = Pick<SuperviseParts, 'promotion' | 'onDemotion' | 'handover' | 'prepare' | 'upgradeFile'>;

@@ -40,7 +40,8 @@ export const accessCauses = {
   lock: {
     verdict: 'serves',
     text: 'new logins wait for a lock on a system catalog',
-    wayOut: "wait until that work on the primary has ended, or end it with kill PID on the primary's host",
+    wayOut:
+      "wait until that work has ended, or end it with kill PID on the primary's host. If no PID is named, look there for VACUUM, REINDEX or LOCK in: ps -fu postgres",
   },
   full: {
     verdict: 'serves',

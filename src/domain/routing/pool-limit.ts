@@ -71,3 +71,12 @@ export function tuningFor(usual: PoolSettings, pools: readonly PoolUse[]): Parti
     ...(isOver && { server_idle_timeout: SHORT.idle, min_pool_size: 0 }),
   };
 }
+
+/** In seconds. */
+const LONG_LIFETIME = 86_400;
+
+/** While logins wait, for example for a lock, PgBouncer must not close working connections because of their age. */
+export function withoutRenewal({ server_lifetime: usual }: PoolSettings): Partial<PoolSettings> {
+  // With 0, the administrator wants no connection to be used twice.
+  return usual === 0 ? {} : { server_lifetime: Math.max(usual, LONG_LIFETIME) };
+}

@@ -1,6 +1,11 @@
 import type { PostgresInspection } from '../../domain/checks/inspection.js';
-import { describeAccess, verdictOf, type AccessFailure } from '../../domain/checks/server-access.js';
-import type { Postgres } from '../../domain/postgres.js';
+import {
+  describeAccess,
+  verdictOf,
+  type AccessFailure,
+  type ServerAccess,
+} from '../../domain/checks/server-access.js';
+import type { Postgres, PostgresState } from '../../domain/postgres.js';
 import type { LocalRoles, LoginProbes } from '../../domain/replication/local-role.js';
 import type { Server } from '../../domain/server.js';
 
@@ -8,13 +13,17 @@ export interface AccessEvidence {
   readonly server: Pick<Server, 'process' | 'writtenTimeline'>;
   readonly probes: Pick<LoginProbes, 'explain'>;
   readonly local: Pick<LocalRoles, 'catalogLocker'>;
+  readonly observer: { readonly access: ServerAccess | undefined };
 }
 
 /**
  * A server that shuts pgcm out may still serve its clients. The result then answers the questions about its role from
  * its files and processes, so that status and the health checks do not take it for stopped.
  */
-export function observedPostgres(postgres: Postgres, { server, probes, local }: AccessEvidence): Postgres {
+export function observedPostgres(
+  postgres: Postgres,
+  { server, probes, local, observer }: AccessEvidence,
+): Postgres {
   /** @throws `error` unless the server is known to serve */
   const observe = async (
     error: unknown,
@@ -42,7 +51,13 @@ export function observedPostgres(postgres: Postgres, { server, probes, local }: 
     return detail === undefined ? failure : { cause: 'lock', detail };
   };
   return {
-    state: (signal) => postgres.state(signal).catch((error: unknown) => observe(error, signal)),
+    state(signal) {
+      const ask = (): Promise<PostgresState> =>
+        postgres.state(signal).catch((error: unknown) => observe(error, signal));
+      // After a login's timeout, the answer would be too old for a health check.
+      const known = observer.access?.session;
+      return known === undefined ? ask() : observe(undefined, signal, known).catch(ask);
+    },
     probe: (signal) =>
       postgres.probe(signal).catch(async (error: unknown) => {
         const { inRecovery, timeline } = await observe(error, signal);

@@ -14,6 +14,8 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { endRefusedWaits } from '../holding/refused-logins.js';
 import { proxyRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
+import { monotonic } from '../../util/time/clock.js';
+import { hasCode } from '../../domain/errors.js';
 
 export interface ClientListOptions {
   /** auth_file of PgBouncer. */
@@ -49,6 +51,8 @@ const FAILURES_BEFORE_WARNING = 4;
 
 const MOST_SHUT_OUT = 10;
 
+const SLOW_LOGIN: Milliseconds = 1_000;
+
 /**
  * Copies the roles and their password hashes from PostgreSQL to PgBouncer. pgcm does not use auth_query: PgBouncer
  * would query PostgreSQL at each login, so nobody could log in during a switchover.
@@ -68,9 +72,16 @@ export class ClientList implements Service {
   /** The roles that have lost a password since this process started. */
   readonly #changed = new Set<string>();
   #secrets: ReadonlyMap<string, string> = new Map();
+  /** Since when the primary owes an answer. A timeout does not end that. */
+  #waitingSince: Milliseconds | undefined;
 
   constructor(options: ClientListOptions) {
     this.#options = options;
+  }
+
+  /** Each round logs in anew, so it shows whether PgBouncer could replace a connection now. */
+  get areLoginsSlow(): boolean {
+    return this.#waitingSince !== undefined && monotonic() - this.#waitingSince >= SLOW_LOGIN;
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -111,7 +122,12 @@ export class ClientList implements Service {
 
   async #admitted(primary: Address, signal: AbortSignal): Promise<readonly ClientRole[]> {
     const { admin, ask, consoleUsers } = this.#options;
-    const found = await ask(primary, signal);
+    this.#waitingSince ??= monotonic();
+    const found = await ask(primary, signal).catch((error: unknown) => {
+      if (!hasCode(error, 'timed-out')) this.#waitingSince = undefined;
+      throw error;
+    });
+    this.#waitingSince = undefined;
     const reserved = [admin.name, ...((await consoleUsers?.(signal)) ?? [])];
     const [roles, shutOut] = [[] as ClientRole[], [] as ShutOut[]];
     for (const one of found) {

@@ -3,6 +3,7 @@ import {
   mostConnections,
   totalLimit,
   tunedSettings,
+  withoutRenewal,
   tuningFor,
   type PoolReader,
   type PoolSettings,
@@ -18,6 +19,7 @@ export interface PoolKeeperOptions {
   readonly bouncer: Pick<Bouncer, 'name' | 'set' | 'pools'>;
   readonly reader: PoolReader;
   readonly isPaused: () => boolean;
+  readonly areLoginsSlow?: () => boolean;
 }
 
 /** Below the limit, only every tenth look reads the settings. A lowered setting stays for as many looks, to bridge a lull. */
@@ -25,8 +27,8 @@ const LOOKS = 10;
 
 const RESTORE_TIMEOUT: Milliseconds = 1_000;
 
-/** A setting that this process has lowered. */
-interface Lowered {
+/** A setting that this process has changed. */
+interface Changed {
   readonly usual: number;
   /** A SET that has failed may still have arrived, so two values are possible. */
   readonly values: readonly number[];
@@ -41,7 +43,7 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
   /** How many connections to PostgreSQL the pools can take. Undefined until PgBouncer has answered. */
   readonly most = new Latest<number | undefined>(undefined);
   readonly #options: PoolKeeperOptions;
-  readonly #lowered = new Map<TunedSetting, Lowered>();
+  readonly #changed = new Map<TunedSetting, Changed>();
   #recent: readonly Partial<PoolSettings>[] = [];
   #limit = Infinity;
   #looks = 0;
@@ -52,8 +54,8 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
   }
 
   async look(signal: AbortSignal, poolsOf: PoolSnapshot): Promise<void> {
-    const { bouncer, isPaused } = this.#options;
-    const isDue = this.#looks % LOOKS === 0 || this.#lowered.size > 0;
+    const { bouncer, isPaused, areLoginsSlow } = this.#options;
+    const isDue = this.#looks % LOOKS === 0 || this.#changed.size > 0 || areLoginsSlow?.() === true;
     this.#looks += 1;
     if (isPaused()) return;
     if (isDue || (this.#limit < Infinity && mostServers(await poolsOf(bouncer)) >= this.#limit))
@@ -63,34 +65,34 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
 
   async end(): Promise<void> {
     const last = withTimeout(new AbortController().signal, RESTORE_TIMEOUT);
-    for (const [name, { usual }] of this.#lowered)
+    for (const [name, { usual }] of this.#changed)
       await this.#options.bouncer.set(name, String(usual), last).catch(() => undefined);
   }
 
   async #tune(signal: AbortSignal): Promise<void> {
-    const { reader, bouncer } = this.#options;
+    const { reader, bouncer, areLoginsSlow } = this.#options;
     const { settings, pools } = await reader.read(signal);
     const usual = this.#usualSettings(settings);
     this.#limit = totalLimit(usual);
     this.most.set(mostConnections(usual, pools));
-    const tuning = tuningFor(usual, pools);
+    const tuning = { ...tuningFor(usual, pools), ...(areLoginsSlow?.() === true && withoutRenewal(usual)) };
     this.#recent = [...this.#recent, tuning].slice(-LOOKS);
     for (const name of tunedSettings) {
       // A short lifetime costs logins, so it ends at once.
       const lower = (name === 'server_lifetime' ? [tuning] : this.#recent).flatMap((one) => one[name] ?? []);
       const value = lower.length === 0 ? usual[name] : Math.min(...lower);
       if (value !== settings[name]) {
-        this.#lowered.set(name, { usual: usual[name], values: [settings[name], value] });
+        this.#changed.set(name, { usual: usual[name], values: [settings[name], value] });
         await bouncer.set(name, String(value), signal);
       }
-      if (value === usual[name]) this.#lowered.delete(name);
-      else this.#lowered.set(name, { usual: usual[name], values: [value] });
+      if (value === usual[name]) this.#changed.delete(name);
+      else this.#changed.set(name, { usual: usual[name], values: [value] });
     }
   }
 
   /** A value that this process has not set comes from a RELOAD, or from an administrator. */
   #usualSettings(settings: PoolSettings): PoolSettings {
-    const own = [...this.#lowered].filter(([name, { values }]) => values.includes(settings[name]));
+    const own = [...this.#changed].filter(([name, { values }]) => values.includes(settings[name]));
     return { ...settings, ...Object.fromEntries(own.map(([name, { usual }]) => [name, usual])) };
   }
 }

@@ -244,6 +244,8 @@ describe('a native cluster in which nobody can log in to a member', () => {
         await fill(member, clients);
         member.start();
       }
+      for (const member of members)
+        await eventually(async () => (await cluster.report(member)) !== undefined);
       await setTimeout(4 * HANG_TIMEOUT);
       assert.deepEqual(await state(), healthy);
       await eventually(async () => (await cluster.report(members[1]))?.doing === 'this member is a standby');

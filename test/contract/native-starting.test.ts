@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
@@ -37,6 +39,9 @@ describe('members that accept no connections, because a transaction with many sa
   for (const hasRestarted of [false, true])
     it(`a standby that has WAL from beyond the fork is repaired ${hasRestarted ? 'with consent' : 'unasked'}`, async () => {
       const { primary, standby, third } = await begin(3);
+      await until(cluster, 'the standby has proved that its WAL is complete', () =>
+        Promise.resolve(existsSync(join(standby.state, 'proven-run'))),
+      );
       // With pgcm stopped, nobody replaces the lost standby. So only the third member gets the next row.
       await Promise.all(cluster.members.map((member) => member.stop('SIGKILL')));
       if (hasRestarted) await standby.crash();

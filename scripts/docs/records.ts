@@ -408,6 +408,8 @@ A release that only adds fields or files keeps the format. It raises the format 
 
 - **Unknown fields are kept.** When pgcm rewrites a record, it keeps the fields that it does not know, also nested ones.
   Keys with a lease are the exception: they describe a running process, which writes all their fields itself.
+- **An operation with an unknown kind, phase or flag is not run.** A host that takes it ends it, and names what it does
+  not know. Hosts of 0.3.0 and earlier ignore an unknown flag.
 - **Data of a newer format is never overwritten or deleted,** not even by \`pgcm adopt\` or \`pgcm cleanup\`. The log and
   \`pgcm status\` name the key, and the host on which you must upgrade pgcm. PostgreSQL keeps running. A host that cannot
   read the record of who may be promoted promotes no member, and does not change the synchronous standbys.

@@ -9,6 +9,8 @@ export interface FirstAnswers {
   readonly writes: string;
   readonly data: string;
   readonly failover: string;
+  /** Whether it is certain that a failover would not work. */
+  readonly isFailoverBlocked: boolean;
 }
 
 export function firstAnswers(status: ClusterStatus): FirstAnswers {
@@ -48,10 +50,12 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
       : `commits are on ${primary} and on a synchronous standby`;
   }
 
+  const losesMajority = primary !== undefined && status.losesMajority === true;
+  const blocker = harming('failover') || (losesMajority ? 'etcd would lose its majority' : '');
+
   function failover(): string {
-    if (harming('failover')) return `would not work (${harming('failover')})`;
+    if (blocker !== '') return `would not work (${blocker})`;
     if (primary === undefined) return harming('writes') ? 'has not happened' : 'not known';
-    if (status.losesMajority === true) return 'would not work (etcd would lose its majority)';
     const isAway = (one: JudgedFinding): boolean =>
       isDueToPlannedWork(one) && members.some(({ name }) => name === one.subject && name !== primary);
     const down = serious.flatMap((one) => (one.kind === 'member-down' || isAway(one) ? hostsOf(one) : []));
@@ -64,5 +68,5 @@ export function firstAnswers(status: ClusterStatus): FirstAnswers {
     return hasSuccessor && serious.every(isHarmless) ? 'should work' : 'may not work';
   }
 
-  return { writes: writes(), data: data(), failover: failover() };
+  return { writes: writes(), data: data(), failover: failover(), isFailoverBlocked: blocker !== '' };
 }

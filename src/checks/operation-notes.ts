@@ -19,15 +19,8 @@ export function operationNotes({
   const work = [
     ...unfinished(operations)
       .filter((one) => stuckOn(one) === undefined)
-      .map((operation) => {
-        const [{ id, by, phase, at, waitsFor }, summary] = [operation, titleOf(operation)];
-        if (phase === '' && waitsFor !== '')
-          return `"${summary}" waits for another job. To cancel it, run: pgcm cancel ${id}`;
-        return phase === '' && at !== undefined
-          ? `"${summary}" is scheduled for ${at}, by ${by}. To cancel it, run: pgcm cancel ${id}`
-          : `"${summary}" is running, for ${by}. To watch it, run: pgcm operations ${id}`;
-      }),
-    ...(spec?.upgraded === undefined ? [] : [upgradeNote(spec.upgraded)]),
+      .map(operationNote),
+    ...(spec?.upgraded === undefined ? [] : [finding('operation', '', upgradeNote(spec.upgraded))]),
   ];
   const settings = [
     ...(spec?.members ?? [])
@@ -48,12 +41,21 @@ export function operationNotes({
   ];
   const isPending = old.length > 0 && reports.every(({ obeys }) => obeys !== undefined);
   return [
-    ...work.map((text) => finding('operation', '', text)),
+    ...work,
     ...unfinished(operations).flatMap((one) => stuckFinding(one, reports) ?? []),
     ...importFindings(imported),
     ...settings.map((text) => finding('member-setting', '', text)),
     ...(isPending ? [finding('old-code', '', update)] : []),
   ];
+}
+
+function operationNote(operation: Operation): Finding {
+  const { id, by, phase, at, waitsFor } = operation;
+  const note = (state: string): Finding => finding('operation', '', `"${titleOf(operation)}" ${state}`);
+  const cancel = `To cancel it, run: pgcm cancel ${id}`;
+  if (phase === '' && waitsFor !== '') return note(`waits for another job. ${cancel}`);
+  if (phase === '' && at !== undefined) return note(`is scheduled for ${at}, by ${by}. ${cancel}`);
+  return { ...note(`is running, for ${by}. To watch it, run: pgcm operations ${id}`), isRunning: true };
 }
 
 function stuckFinding(operation: Operation, reports: Coordination['reports']): Finding | undefined {

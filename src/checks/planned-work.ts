@@ -2,14 +2,14 @@ import { hostsOf } from '../domain/checks/causes.js';
 import { rowOf } from '../domain/checks/finding-kinds.js';
 import type { Finding } from '../domain/checks/finding.js';
 import type { Coordination } from '../domain/cluster/coordination.js';
-import { running, stuckOn } from '../domain/operations/operation.js';
+import { running, stuckOn, type Order } from '../domain/operations/operation.js';
 
 /** Tells the findings that planned work explains. They stay in the status, but alert nobody. */
 export function plannedIn(known: Partial<Coordination>): (found: Finding) => boolean {
   const { members = [], reports = [], spec, turn } = known;
   const operation = running(known.operations);
   const orders = operation === undefined || stuckOn(operation) !== undefined ? [] : operation.orders;
-  const ordered = (...kinds: readonly string[]): readonly string[] =>
+  const ordered = (...kinds: readonly Order['kind'][]): readonly string[] =>
     orders.flatMap(({ kind, member }) => (kinds.includes(kind) ? member : []));
   const away = [
     ...(spec?.members ?? []).flatMap(({ name, maintenance }) => (maintenance ? name : [])),

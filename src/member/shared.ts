@@ -15,7 +15,7 @@ import {
   type SeenRecord,
 } from '../domain/replication/entitlement.js';
 import type { LastKnown } from '../domain/replication/last-known.js';
-import { running } from '../domain/operations/operation.js';
+import { running, sparedBy } from '../domain/operations/operation.js';
 import type { Upstream } from '../domain/server.js';
 import { memberIn, rankOf, type MemberSpec, type SyncPolicy } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
@@ -132,7 +132,7 @@ export class SharedState {
         isStartingAnew(running(operations)) ||
         (spec?.syncMode === undefined ? undefined : spec.syncMode === 'strict'),
       wanted: spec?.syncStandbys,
-      rank: (name) => rankOf(spec, name, this.#options.member, running(operations)?.spared ?? ''),
+      rank: (name) => rankOf(spec, name, this.#options.member, sparedBy(running(operations))),
     };
   }
 

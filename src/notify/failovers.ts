@@ -2,10 +2,10 @@ import type { PublishedTopology } from '../domain/cluster/published-topology.js'
 import type { JournalEntry } from '../domain/operations/operation.js';
 import type { SeenFailover } from './notifier.js';
 
-/** In a native cluster. The newest entry comes first, and its text begins with the new primary. */
+/** The last failover of a native cluster. The journal has its newest entry first. */
 export function lastFailover(journal: readonly JournalEntry[]): SeenFailover | undefined {
   const entry = journal.find(({ kind }) => kind === 'failover');
-  return entry && { id: entry.id, text: entry.text, primary: entry.text.split(' ', 1).join('') };
+  return entry && { id: entry.id, text: entry.text, primary: entry.primaries?.to ?? '' };
 }
 
 /** Other cluster managers write no journal. So each new primary counts, unless a switchover of pgcm runs. */

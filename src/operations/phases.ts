@@ -1,6 +1,19 @@
-import { endingOf } from '../domain/operations/operation.js';
 import type { Milliseconds } from '../domain/time.js';
-import { end, has, step, streams, successors, wait, waitAtMost, type Next, type World } from './planning.js';
+import {
+  end,
+  step,
+  streams,
+  successors,
+  wait,
+  waitAtMost,
+  type Next,
+  type World,
+  type WorldOf,
+  type MovingOperation,
+  type SwitchoverRun,
+} from './planning.js';
+import { endingOf, MOVED_BACK } from '../domain/operations/progress.js';
+import type { SwitchoverResult } from '../domain/operations/operation.js';
 
 /** The parts that several operations have in common. Each returns undefined when its work is done. */
 
@@ -8,7 +21,7 @@ import { end, has, step, streams, successors, wait, waitAtMost, type Next, type 
 const SYNC_LIMIT: Milliseconds = 30_000;
 
 /** Waits until commits no longer depend on the spared standby, unless no other one can replace it. */
-export function untilSpared(world: World): Next | undefined {
+export function untilSpared(world: WorldOf<'maintain' | 'rebuild' | 'restart'>): Next | undefined {
   const { operation, entitled, waited } = world;
   const { spared } = operation;
   const canBeReplaced = successors(world, spared).some((name) => !entitled.includes(name));
@@ -21,34 +34,45 @@ export function untilSpared(world: World): Next | undefined {
  * the move.
  * @param wanted the new primary, or '' for any
  */
-export function untilMoved(world: World, wanted = ''): Next | undefined {
+export function untilMoved(world: World<MovingOperation>, wanted = ''): Next | undefined {
   const { operation, primary, entitled } = world;
   const { phase, from, failure } = operation;
   if (primary !== from) {
     // The planner that began the switchover may have died, or lost its lease.
-    if (operation.to !== '' && failure === '')
-      return { kind: 'switchover', to: operation.to, hasMoved: true };
+    if (operation.to !== '' && failure === '') return { kind: 'switchover', operation, hasMoved: true };
     return stopIfFailedAfterMove(world);
   }
   if (failure !== '') return afterFailure(world);
   const to = wanted || successors(world).find((name) => entitled.includes(name));
   if (to === undefined) return waitAtMost(world, SYNC_LIMIT, 'a standby may be promoted', world.members);
   // The target is stored first. So if two members both run this switchover, the second finds nothing to do.
-  if (to === operation.to) return { kind: 'switchover', to, hasMoved: false };
-  return step(phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, {
+  if (to === operation.to) return { kind: 'switchover', operation, hasMoved: false };
+  return step(world, phase, `moving the primary from ${from} to ${to}. ${SWITCHOVER_EFFECT}`, {
     to,
     ending: undefined,
   });
 }
 
-function stopIfFailedAfterMove({ operation, primary }: World): Next | undefined {
+/** The operation after a run of `pgcm failover`. */
+export function withResult(run: SwitchoverRun, { ending, failure }: SwitchoverResult): MovingOperation {
+  switch (run.kind) {
+    case 'switchover':
+      return { ...run.operation, ending, failure: failure || MOVED_BACK };
+    case 'trial':
+      return { ...run.operation, failure, isTried: true };
+    case 'rehearsal':
+      return { ...run.operation, failure, rehearsed: run.of };
+  }
+}
+
+function stopIfFailedAfterMove({ operation, primary }: World<MovingOperation>): Next | undefined {
   const { failure, summary } = operation;
   if (endingOf(operation) !== 'failed-after-move') return undefined;
   return end('stopped', `${primary} is the primary now, but ${failure}. "${summary}" has gone no further`);
 }
 
 /** The text for the step after `untilMoved`. It is empty unless something else has moved the primary. */
-export function moveNote({ operation, primary }: World): string {
+export function moveNote({ operation, primary }: World<MovingOperation>): string {
   const { failure } = operation;
   return failure === '' || endingOf(operation) === 'done'
     ? ''
@@ -59,8 +83,8 @@ export function moveNote({ operation, primary }: World): string {
  * Refuses an operation whose switchover would be refused.
  * @param except the members whose problems the operation may cure before its switchover. '' is the whole cluster.
  */
-export function untilTried(world: World, except: readonly string[]): Next | undefined {
-  if (!has(world, 'tried')) return { kind: 'trial', except };
+export function untilTried(world: World<MovingOperation>, except: readonly string[]): Next | undefined {
+  if (!world.operation.isTried) return { kind: 'trial', operation: world.operation, except };
   const { failure } = world.operation;
   if (failure === '') return undefined;
   const advice = 'To accept such a problem, move the primary yourself: pgcm failover --force';
@@ -73,7 +97,8 @@ const MOST_REFUSALS = 3;
 const REFUSED = 'the switchover was refused, and pgcm tries again';
 
 /** Only a switchover that has not got as far as pausing clients is repeated. */
-function afterFailure({ operation, waited }: World): Next {
+function afterFailure(world: World<MovingOperation>): Next {
+  const { operation, waited } = world;
   const { phase, from, failure, refusals = 0 } = operation;
   if (endingOf(operation) !== 'refused' || refusals + 1 >= MOST_REFUSALS) {
     // The --force of an operation never overrides the checks of its switchover.
@@ -81,7 +106,11 @@ function afterFailure({ operation, waited }: World): Next {
     return end('stopped', `the primary is still ${from}: ${why}`);
   }
   if (waited < REFUSAL_PAUSE) return wait('pgcm can try the switchover again');
-  return step(phase, `${REFUSED}: ${failure}`, { failure: '', ending: undefined, refusals: refusals + 1 });
+  return step(world, phase, `${REFUSED}: ${failure}`, {
+    failure: '',
+    ending: undefined,
+    refusals: refusals + 1,
+  });
 }
 
 export const SWITCHOVER_EFFECT =
@@ -103,7 +132,7 @@ export function stopEffect(world: World, member: string): string {
 /** Refuses to take the last standby away for long if commits would wait, unless the command has --force. */
 export function refuseLastStandby(world: World, member: string): Next | undefined {
   const blocks = world.isStrict && world.entitled.includes(member) && successors(world, member).length === 0;
-  if (!blocks || world.operation.flags.includes('force')) return undefined;
+  if (!blocks || world.operation.isForced) return undefined;
   const advice = 'Add a standby, or run `pgcm config set sync-mode=async` first, or accept this with --force';
   return end('refused', `all commits would wait for ${member}, because sync-mode is strict. ${advice}`);
 }

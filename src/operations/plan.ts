@@ -10,12 +10,25 @@ import { restart } from './kinds/restart.js';
 import { restore } from './kinds/restore.js';
 import { switchover } from './kinds/switchover.js';
 import { upgrade } from './kinds/upgrade.js';
-import { answerOf, end, has, named, orders, present, reportOf, step, waitAtMost, wait } from './planning.js';
+import {
+  answerOf,
+  end,
+  named,
+  orders,
+  present,
+  reportOf,
+  step,
+  waitAtMost,
+  wait,
+  type WorldOf,
+} from './planning.js';
 import { awaited, QUICK, type Next, type Planner, type World } from './planning.js';
 import { describeJob, isBrief, type ClusterJob } from '../domain/operations/jobs.js';
+import type { OperationKind } from '../domain/operations/requests.js';
+import type { OperationPhase } from '../domain/operations/progress.js';
+import type { KnownOperation } from '../domain/operations/operation.js';
 
-/** To add an operation, write one file in kinds/, and add it here. */
-const planners: Readonly<Record<string, Planner | undefined>> = {
+const planners: { readonly [K in OperationKind]: Planner<K> } = {
   'backup-setup': backupSetup,
   configure,
   import: importing,
@@ -36,12 +49,16 @@ const ANSWER_LIMIT: Milliseconds = 60_000;
 
 const PRIMARY_LIMIT: Milliseconds = 120_000;
 
+/** The other kinds wait for a failover. But new settings, or older data, may be all that a primary needs to start. */
+const NEED_NO_PRIMARY: readonly OperationKind[] = ['configure', 'import', 'restore', 'upgrade'];
+
 /** Chooses the next step of an operation. It depends only on `world`, so any member can continue at any time. */
 export function plan(world: World): Next {
   const next = unlessRemoved(world, choose(world));
-  const { kind, proposal } = world.operation;
+  const { operation } = world;
   // "Refused" promises that nothing is changed. But this restart follows a change that is stored.
-  const followsChange = kind === 'restart' && proposal !== undefined && !has(world, 'dry-run');
+  const followsChange =
+    operation.kind === 'restart' && operation.proposal !== undefined && !operation.isDryRun;
   return followsChange && next.kind === 'end' && next.result === 'refused'
     ? end(
         'stopped',
@@ -75,13 +92,13 @@ function choose(world: World): Next {
   if (rival !== undefined)
     return end(
       'cancelled',
-      `this ${has(world, 'dry-run') ? 'dry run' : 'stuck operation'} has made way for "${rival.summary}", which ${rival.by} has requested`,
+      `this ${world.operation.isDryRun ? 'dry run' : 'stuck operation'} has made way for "${rival.summary}", which ${rival.by} has requested`,
     );
   const hasBegun = operation.phase !== '';
   const cleansUp = operation.kind === 'import' && hasBegun;
   // Clients that wait for an upgrade must first get a primary again.
   if (operation.isCancelled && !cleansUp && !holdsClients(operation) && operation.phase !== 'undone') {
-    if (has(world, 'dry-run')) return end('cancelled', 'a dry run changes nothing');
+    if (world.operation.isDryRun) return end('cancelled', 'a dry run changes nothing');
     if (operation.kind === 'restore' && operation.phase === 'prepare')
       return end('cancelled', 'the cluster keeps its present data');
     return end('cancelled', hasBegun ? 'the steps so far stay in effect' : 'the operation had not begun');
@@ -92,37 +109,43 @@ function choose(world: World): Next {
       'maintenance mode is on. To end it, run: pgcm maintenance off',
     );
   }
-  if (!hasBegun) return start(world);
-  const phase = planners[operation.kind]?.[operation.phase];
-  if (phase === undefined)
-    return end('stopped', 'a newer pgcm has begun this operation. Upgrade all members');
+  if (operation.kind === 'unknown') {
+    const why = `the pgcm that runs operations does not know ${operation.unknownPart}. Upgrade all members`;
+    return hasBegun
+      ? end('stopped', `a newer pgcm has begun this operation, and ${why}`)
+      : end('refused', why);
+  }
+  if (operation.phase === '') return start({ ...world, operation });
+  const phase = phaseFunction(operation.kind, operation.phase);
   const silent = operation.orders
     .filter(({ kind, member }) => QUICK.includes(kind) && !answerOf(world, member))
     .map(({ member }) => member);
   if (silent.length > 0)
     return waitAtMost(world, ANSWER_LIMIT, `there is an answer from ${named(silent)}`, silent);
-  // A failover has priority. But new settings, or older data, may be all that a primary needs to start.
-  if (primary === '' && !['configure', 'import', 'restore', 'upgrade'].includes(operation.kind))
-    return withoutPrimary(world, phase);
-  return phase(world);
+  const runPhase = (): Next => phase({ ...world, operation });
+  return primary === '' && !NEED_NO_PRIMARY.includes(operation.kind)
+    ? withoutPrimary(world, runPhase)
+    : runPhase();
+}
+
+function phaseFunction<K extends OperationKind>(
+  kind: K,
+  phase: OperationPhase<K>,
+): (world: WorldOf<K>) => Next {
+  const planner: Planner<K> = planners[kind];
+  return planner[phase];
 }
 
 /** While there is no primary, an operation may end, but takes no other step. */
-function withoutPrimary(world: World, phase: Planner[string]): Next {
-  const next = world.operation.phase === 'begin' ? undefined : phase(world);
+function withoutPrimary(world: World, runPhase: () => Next): Next {
+  const next = world.operation.phase === 'begin' ? undefined : runPhase();
   return next?.kind === 'end' && next.result === 'undone'
     ? next
     : waitAtMost(world, PRIMARY_LIMIT, 'the cluster has a primary');
 }
 
-function start(world: World): Next {
+function start(world: World<KnownOperation>): Next {
   const { operation, members, late } = world;
-  if (planners[operation.kind] === undefined) {
-    return end(
-      'refused',
-      `the pgcm that runs operations does not know "${operation.kind}". Upgrade all members`,
-    );
-  }
   if (late > LATEST_START) {
     return end('refused', 'it could not begin within 30 minutes of its time. Request it again');
   }
@@ -131,12 +154,12 @@ function start(world: World): Next {
     return end('refused', `the cluster has no member ${named(unknown)}. Its members are ${named(members)}`);
   }
   const reserve = world.spec.upgraded?.reserve ?? '';
-  if (['restart', 'rebuild'].includes(operation.kind) && operation.members.includes(reserve))
+  if ((operation.kind === 'restart' || operation.kind === 'rebuild') && operation.members.includes(reserve))
     return end(
       'refused',
       `${reserve} is stopped, and keeps the old version. To end that, run: pgcm upgrade --finish`,
     );
   const old = members.filter((name) => reportOf(world, name)?.obeys === undefined && reportOf(world, name));
   if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
-  return step('begin', '', { orders: orders(world, 'look', present(world)) });
+  return step(world, 'begin', '', { orders: orders(world, 'look', present(world)) });
 }

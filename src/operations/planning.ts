@@ -6,17 +6,20 @@ import type {
   Operation,
   Order,
   OrderKind,
-  Progress,
-  Result,
+  OperationOf,
+  KnownOperation,
+  CommonState,
 } from '../domain/operations/operation.js';
 import { isPromotable, memberIn, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
-import type { PauseState } from '../domain/operations/upgrade.js';
+import type { PauseState, OperationPause } from '../domain/operations/upgrade.js';
 import type { HostReport } from '../domain/operations/upkeep.js';
+import type { Result, OperationPhase } from '../domain/operations/progress.js';
+import type { OperationKind, CommonRequest } from '../domain/operations/requests.js';
 
 /** Everything that a planner knows. */
-export interface World {
-  readonly operation: Operation;
+export interface World<O = Operation> {
+  readonly operation: O;
   readonly spec: Spec;
   readonly members: readonly string[];
   readonly reports: readonly MemberReport[];
@@ -33,9 +36,9 @@ export interface World {
   readonly isStrict: boolean;
   /** Whether the whole cluster is in maintenance mode. */
   readonly maintenance: boolean;
-  /** The operation for which a dry run, or one that is stuck, must end. */
+  /** A waiting operation for which this one must end, because this one is a dry run or is stuck. */
   readonly rival?: Operation | undefined;
-  /** Only for a change of settings: the stuck operation that it passes. */
+  /** Only for a change of settings: the stuck operation beside which it runs. */
   readonly passed?: Operation | undefined;
   /** The time since the last step of the operation. */
   readonly waited: Milliseconds;
@@ -58,7 +61,17 @@ export type Next = Move & {
   readonly record?: Entitlement;
 };
 
-type Change = Partial<Progress & Pick<Operation, 'upgrade' | 'flags'>>;
+/** The operations that can move the primary. */
+export type MovingOperation = OperationOf<'maintain' | 'restart' | 'switchover'>;
+
+/** A run of `pgcm failover`. `withResult` puts its result into the operation. */
+export type SwitchoverRun =
+  /** If the primary has moved already, nothing is begun, and only the result is fetched. */
+  | { readonly kind: 'switchover'; readonly operation: MovingOperation; readonly hasMoved: boolean }
+  /** Runs only the checks of a switchover. */
+  | { readonly kind: 'trial'; readonly operation: MovingOperation; readonly except: readonly string[] }
+  /** Rehearses the promotion of a standby. */
+  | { readonly kind: 'rehearsal'; readonly operation: OperationOf<'restart'>; readonly of: string };
 
 type Move =
   | { readonly kind: 'wait'; readonly what: string; readonly members?: readonly string[] }
@@ -66,24 +79,28 @@ type Move =
       readonly kind: 'step';
       /** Empty if the step is of no interest to the administrator. */
       readonly text: string;
-      /** With `kind`, another planner continues the operation. */
-      readonly change: Change & Partial<Pick<Operation, 'kind' | 'members'>>;
+      /** The operation after this step. If it has another kind, the planner of that kind continues. */
+      readonly operation: KnownOperation;
       readonly spec?: Spec;
     }
-  | { readonly kind: 'pause'; readonly isTrial: boolean }
-  /** Sets `failure`. If the primary has moved already, nothing is begun, and only the result is fetched. */
-  | { readonly kind: 'switchover'; readonly to: string; readonly hasMoved: boolean }
-  /** Runs only the checks of a switchover. Sets `failure`, and the flag `tried`. */
-  | { readonly kind: 'trial'; readonly except: readonly string[] }
-  /** Rehearses the promotion of a standby. Sets `failure`, and the standby's `rehearsedFlag`. */
-  | { readonly kind: 'rehearsal'; readonly of: string }
+  | { readonly kind: 'pause'; readonly pause: OperationPause; readonly isTrial: boolean }
+  | SwitchoverRun
   | { readonly kind: 'end'; readonly result: Result; readonly message: string; readonly spec?: Spec };
+
+export type WorldOf<K extends OperationKind> = World<OperationOf<K>>;
 
 /**
  * One function for each phase. A phase begins when all orders of the kinds look, check and reload are answered. The first
  * phase, `begin`, has such an answer from each member that is present.
  */
-export type Planner = Readonly<Record<string, (world: World) => Next>> & { begin(world: World): Next };
+export type Planner<K extends OperationKind> = Readonly<
+  Record<OperationPhase<K>, (world: WorldOf<K>) => Next>
+>;
+
+/** What a step can change: the orders, and the values that belong to the kind. */
+export type StepChange<O extends KnownOperation> = Partial<
+  Omit<O, keyof CommonRequest | keyof CommonState | 'kind' | 'phase'> & Pick<CommonState, 'orders'>
+>;
 
 /** @param members those that the phase waits for, unless they are the `awaited` ones */
 export const wait = (what: string, members?: readonly string[]): Next => ({
@@ -95,14 +112,22 @@ export const wait = (what: string, members?: readonly string[]): Next => ({
 export const end = (result: Result, message: string, spec?: Spec): Next =>
   spec === undefined ? { kind: 'end', result, message } : { kind: 'end', result, message, spec };
 
+export type PlannedStep<O extends KnownOperation> = Next & { readonly kind: 'step'; readonly operation: O };
+
 /** Goes to a phase. Earlier orders end. */
-export function step(phase: string, text: string, change: Change = {}, spec?: Spec): Next {
-  const next = { kind: 'step', text, change: { phase, orders: [], ...change } } as const;
+export function step<O extends KnownOperation>(
+  { operation }: World<O>,
+  phase: NoInfer<O['phase']>,
+  text: string,
+  change?: NoInfer<StepChange<O>>,
+  spec?: Spec,
+): PlannedStep<O> {
+  const next = { kind: 'step', text, operation: { ...operation, phase, orders: [], ...change } } as const;
   return spec === undefined ? next : { ...next, spec };
 }
 
 /** The orders that a member answers at once. */
-export const QUICK: readonly string[] = [
+export const QUICK: readonly Order['kind'][] = [
   'look',
   'check',
   'reload',
@@ -111,7 +136,7 @@ export const QUICK: readonly string[] = [
   'end-probe',
 ];
 
-/** These grow with the data, but report no progress. Their member answers if they fail. */
+/** These tasks take longer with more data, but report no progress. So they have no time limit while their member is up. */
 const SILENT_TASKS: readonly Order['kind'][] = ['survey', 'stage', 'vouch', 'forget', 'discard'];
 
 /**
@@ -144,8 +169,6 @@ export function waitAtMost(
 export function orders({ operation }: World, kind: OrderKind, members: readonly string[]): readonly Order[] {
   return members.map((member) => ({ id: `${operation.id}.${operation.steps.length}`, member, kind }));
 }
-
-export const has = ({ operation }: World, flag: string): boolean => operation.flags.includes(flag);
 
 export const reportOf = ({ reports }: World, member: string): MemberReport | undefined =>
   reports.find(({ name }) => name === member);
@@ -202,7 +225,7 @@ export const present = (world: World): readonly string[] =>
 /** Refuses to work on these members while one of them is away, unless the command has --force. */
 export function refuseAbsent(world: World, members: readonly string[]): Next | undefined {
   const absent = members.filter((name) => reportOf(world, name) === undefined);
-  if (absent.length === 0 || has(world, 'force')) return undefined;
+  if (absent.length === 0 || world.operation.isForced) return undefined;
   const advice = 'Start it there, or leave the member out with --force';
   return end('refused', `pgcm supervise on ${named(absent)} is down, or cannot reach etcd. ${advice}`);
 }

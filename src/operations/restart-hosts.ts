@@ -1,6 +1,6 @@
 import type { Milliseconds } from '../domain/time.js';
 import { restartEffect, type HostReport } from '../domain/operations/upkeep.js';
-import { end, has, named, orders, present, step, wait, type Next, type World } from './planning.js';
+import { end, named, orders, present, step, wait, type Next, type WorldOf } from './planning.js';
 
 /** The last part of `pgcm restart --pending`: etcd, PgBouncer and pgcm itself, one host at a time. */
 
@@ -8,26 +8,28 @@ import { end, has, named, orders, present, step, wait, type Next, type World } f
 const ANSWER_LIMIT: Milliseconds = 5 * 60_000;
 
 /** The hosts that still run old code, in the order of their names. */
-export function hostsToRestart(world: World): readonly HostReport[] {
+export function hostsToRestart(world: WorldOf<'restart'>): readonly HostReport[] {
   const { operation, members, hosts = [] } = world;
   const isMeant = (name: string): boolean =>
     (operation.members.length === 0 || operation.members.includes(name)) &&
     (!members.includes(name) || present(world).includes(name));
-  return has(world, 'hosts') ? hosts.filter(({ name, old }) => old.length > 0 && isMeant(name)) : [];
+  return world.operation.includesServices
+    ? hosts.filter(({ name, old }) => old.length > 0 && isMeant(name))
+    : [];
 }
 
 export const describeRestart = ({ name, old }: HostReport): string =>
   `${named(old)} on ${name}. ${restartEffect(old)}`;
 
 /** Begins this part, unless no host needs it. */
-export function beginHosts(world: World): Next | undefined {
+export function beginHosts(world: WorldOf<'restart'>): Next | undefined {
   return hostsToRestart(world).length === 0
     ? undefined
-    : step('hosts', '', { from: '', to: '', failure: '' });
+    : step(world, 'hosts', '', { from: '', to: '', failure: '' });
 }
 
 /** `from` is the last host that has got an order. A host that fails does not hold up the others. */
-export function restartHosts(world: World, success: string): Next {
+export function restartHosts(world: WorldOf<'restart'>, success: string): Next {
   const { operation, hosts = [], waited } = world;
   const {
     from,
@@ -37,7 +39,7 @@ export function restartHosts(world: World, success: string): Next {
   if (order !== undefined) {
     const { answer, shutDown } = hosts.find(({ name }) => name === from) ?? {};
     if (shutDown !== undefined)
-      return step('hosts', `${from} was shut down, and will start with the new code`);
+      return step(world, 'hosts', `${from} was shut down, and will start with the new code`);
     // The host need not be a member, so it may never have a member's report.
     if (answer?.order !== order.id && waited < ANSWER_LIMIT)
       return wait(`${from} has restarted its services`, []);
@@ -45,11 +47,11 @@ export function restartHosts(world: World, success: string): Next {
       answer?.order === order.id
         ? answer.problem
         : `${from} has not answered. Run there: journalctl --unit pgcm-upkeep`;
-    return step('hosts', problem, { failure: [failure, problem].filter(Boolean).join('. ') });
+    return step(world, 'hosts', problem, { failure: [failure, problem].filter(Boolean).join('. ') });
   }
   const next = hostsToRestart(world).find(({ name }) => name > from);
   if (next === undefined) return failure === '' ? end('done', success) : end('stopped', failure);
-  return step('hosts', `restarting ${describeRestart(next)}`, {
+  return step(world, 'hosts', `restarting ${describeRestart(next)}`, {
     from: next.name,
     orders: orders(world, 'restart-services', [next.name]),
   });

@@ -6,14 +6,7 @@ import { describeError } from '../domain/errors.js';
 import { events } from '../domain/events.js';
 import type { Log } from '../domain/log.js';
 import { oneLine } from '../domain/one-line.js';
-import {
-  begun,
-  flagsAfter,
-  isDryRun,
-  MOVED_BACK,
-  unfinished,
-  attemptOf,
-} from '../domain/operations/operation.js';
+import { begun, unfinished, attemptOf, kindName } from '../domain/operations/operation.js';
 import type {
   Journal,
   Leadership,
@@ -38,6 +31,8 @@ import { StandstillWatch } from './standstill.js';
 import type { HostReports } from '../domain/operations/upkeep.js';
 import { Advances } from '../util/time/advances.js';
 import { BusyError, jobInWay, jobsIn, operationJob } from '../domain/operations/jobs.js';
+import { withResult } from './phases.js';
+import type { SwitchoverOverrides } from '../domain/operations/requests.js';
 
 export interface RunnerOptions {
   readonly member: string;
@@ -52,7 +47,7 @@ export interface RunnerOptions {
   readonly journal: Pick<Journal, 'add' | 'addVersion'>;
   readonly hosts?: HostReports;
   /** Runs a switchover to its end. */
-  readonly switchover: (job: SwitchoverJob, flags: readonly string[]) => Promise<SwitchoverResult>;
+  readonly switchover: (job: SwitchoverJob, options: SwitchoverOverrides) => Promise<SwitchoverResult>;
   readonly pauser: () => Promise<Pauser>;
   /** Whether the option sync-mode of this host is strict. */
   readonly strict: boolean;
@@ -134,7 +129,10 @@ export class OperationRunner implements Service {
     const operation = dueIn(known);
     if (operation === undefined) return false;
     const expected = shared.record?.revision ?? 0n;
-    const hosts = operation.flags.includes('hosts') ? await this.#options.hosts?.list(signal) : undefined;
+    const hosts =
+      operation.kind === 'restart' && operation.includesServices
+        ? await this.#options.hosts?.list(signal)
+        : undefined;
     const passed = begun(known.operations).find(({ id }) => id !== operation.id);
     const world = { ...this.#world(operation, known), hosts, passed, rival: rivalOf(operation, known) };
     const take = async (next: Next, stuck?: Standstill): Promise<void> => {
@@ -176,8 +174,8 @@ export class OperationRunner implements Service {
       ({ name, primaryOf }) => name === record?.primary && primaryOf === record.timeline,
     );
     return {
-      pause: this.#pauser?.stateOf(operation, false) ?? { kind: 'none' },
-      trial: this.#pauser?.stateOf(operation, true) ?? { kind: 'none' },
+      pause: this.#pauser?.stateOf(operation.id, false) ?? { kind: 'none' },
+      trial: this.#pauser?.stateOf(operation.id, true) ?? { kind: 'none' },
       operation,
       spec,
       record,
@@ -201,26 +199,27 @@ export class OperationRunner implements Service {
   async #carryOut(operation: Operation, next: Next, signal: AbortSignal): Promise<Operation> {
     const { log, switchover } = this.#options;
     const fields = { id: operation.id, operation: operation.summary };
+    const { steps, stuck } = operation;
     switch (next.kind) {
       case 'wait':
         return next.what === operation.waitsFor ? operation : { ...operation, waitsFor: next.what };
       case 'step':
-        return { ...operation, ...next.change, steps: [...operation.steps, next.text], waitsFor: '' };
+        return { ...next.operation, stuck, steps: [...steps, next.text], waitsFor: '' };
       case 'pause':
         this.#pauser ??= await this.#options.pauser();
-        this.#pauser.start(operation, next.isTrial, () => this.#wake.now());
+        this.#pauser.start(next.pause, next.isTrial, () => this.#wake.now());
         return operation;
       case 'switchover': {
         // A switchover must not stop halfway, so it goes on if this process ends.
         const attempt = attemptOf(operation);
-        const job = { kind: next.hasMoved ? 'result' : 'move', to: next.to, attempt } as const;
-        const { failure, ending } = await unlessAborted(switchover(job, operation.flags), signal);
-        return { ...operation, ending, failure: failure || MOVED_BACK, steps: [...operation.steps, ''] };
+        const job = { kind: next.hasMoved ? 'result' : 'move', to: next.operation.to, attempt } as const;
+        const result = await unlessAborted(switchover(job, next.operation.switchoverOptions), signal);
+        return { ...withResult(next, result), stuck, steps: [...steps, ''] };
       }
       case 'trial':
       case 'rehearsal': {
-        const { failure } = await unlessAborted(switchover(next, operation.flags), signal);
-        return { ...operation, failure, flags: flagsAfter(next, operation.flags) };
+        const result = await unlessAborted(switchover(next, next.operation.switchoverOptions), signal);
+        return { ...withResult(next, result), stuck };
       }
       case 'end': {
         const { result, message } = next;
@@ -233,17 +232,25 @@ export class OperationRunner implements Service {
   /** The history comes first, so that a crash leaves no gap in it. Without it, the operation still goes on. */
   async #record(operation: Operation, spec: Spec | undefined, signal: AbortSignal): Promise<void> {
     const { journal } = this.#options;
-    const { id, kind, by, summary, requestedAt, outcome, flags } = operation;
+    const { id, by, summary, requestedAt, outcome, isDryRun } = operation;
     try {
       if (spec !== undefined) {
         const why = outcome?.result === 'undone' ? `undoing: ${summary}` : summary;
         await journal.addVersion({ at: new Date().toISOString(), by, summary: why, spec }, signal);
       }
-      if (outcome === undefined || flags.includes('dry-run')) return;
+      if (outcome === undefined || isDryRun) return;
       const at = operation.at ?? requestedAt;
       const elapsed = Math.max(0, Date.now() - Date.parse(at));
       await journal.add(
-        { id, kind, by, text: summary, outcome, elapsed, at: elapsed > 0 ? at : requestedAt },
+        {
+          id,
+          kind: kindName(operation),
+          by,
+          text: summary,
+          outcome,
+          elapsed,
+          at: elapsed > 0 ? at : requestedAt,
+        },
         signal,
       );
     } catch (error) {
@@ -275,15 +282,16 @@ function dueIn(known: Coordination | undefined): Operation | undefined {
 const mayBegin = (operation: Operation, known: Coordination | undefined): boolean =>
   operation.phase === '' && jobInWay(operationJob(operation), jobsIn(known ?? {})) === undefined;
 
-/** These occupy all members, or check the settings, so no setting can pass them. But they are easy to repeat. */
+/**
+ * No change of settings can run beside these orders, because they occupy all members or check the settings. They are
+ * easy to repeat, so an operation that is stuck in one of them ends instead.
+ */
 const REPEATABLE: readonly OrderKind[] = ['survey', 'rehearse', 'stage', 'vouch', 'forget', 'discard'];
 
 /** See `World.rival`. */
 function rivalOf(operation: Operation, known: Coordination | undefined): Operation | undefined {
-  const real = unfinished(known?.operations).filter(
-    (one) => one.phase === '' && !isDryRun(one) && isDue(one),
-  );
-  if (isDryRun(operation)) return real[0];
+  const real = unfinished(known?.operations).filter((one) => one.phase === '' && !one.isDryRun && isDue(one));
+  if (operation.isDryRun) return real[0];
   const makesWay = operation.orders.some(({ kind }) => REPEATABLE.some((one) => one === kind));
   return makesWay ? real.find((one) => mayBegin(one, known)) : undefined;
 }

@@ -37,7 +37,9 @@ export class StandstillWatch {
     if (absent.some((name) => still >= LIMITS.absent || stuckOn(operation)?.includes(name)))
       return { step: steps.length, members: absent };
     const isQuiet =
-      kind === 'import' ? importTrouble === '' : ['restore', 'upgrade'].includes(kind) && orders.length > 0;
+      kind === 'import'
+        ? importTrouble === ''
+        : (kind === 'restore' || kind === 'upgrade') && orders.length > 0;
     return still < LIMITS[isQuiet ? 'quiet' : 'usual'] ? undefined : { step: steps.length, members: awaited };
   }
 }

@@ -37,6 +37,8 @@ export interface Upgraded {
 export interface FurtherTests {
   /** While all hosts have the released package. */
   readonly before?: (upgraded: Upgraded) => void;
+  /** While one database host still has the released package, and clients write. */
+  readonly mixed?: (upgraded: Upgraded, oldHost: () => ReadmeHost) => void;
   /** When all hosts have the new package, and clients still write. */
   readonly underLoad: (upgraded: Upgraded) => void;
   /** These may destroy the cluster. */
@@ -134,6 +136,8 @@ export function rollingUpgrade({ commit, keepsDebiansPgbouncer }: Release, furth
     await upgrade('app1');
     await switchOverUnderLoad(oldHost());
   });
+
+  further.mixed?.({ cluster, switchOverUnderLoad }, oldHost);
 
   it('a switchover works after the upgrade of the last host', async () => {
     const last = oldHost();

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { databaseHosts, patiently, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
 import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
+import { events } from '../../src/domain/events.js';
+import { eventually } from '../support/eventually.js';
 
 export const needsMachineAlone = 'clients write on all four hosts, while the packages are installed';
 
@@ -17,7 +20,12 @@ let saved: { kit: string; time: string; rows: string; backups: string };
 const listBackups = 'ls -d /mnt/shared/backups/backup/*/20*';
 
 describe('a rolling upgrade from the last release', () =>
-  rollingUpgrade(release, { before: backupTests, underLoad: updateTests, last: restoreTests }));
+  rollingUpgrade(release, {
+    before: backupTests,
+    mixed: operationTests,
+    underLoad: updateTests,
+    last: restoreTests,
+  }));
 
 function backupTests({ cluster }: Upgraded): void {
   it('the release makes an encrypted backup and a recovery kit', async () => {
@@ -32,6 +40,42 @@ function backupTests({ cluster }: Upgraded): void {
       rows: await sql(cluster(), 'app1', checksum),
       backups: await run(listBackups),
     };
+  });
+}
+
+function operationTests({ cluster }: Upgraded, oldHost: () => ReadmeHost): void {
+  it('the new build finishes a rolling restart that the release has begun', async (t) => {
+    const old = oldHost();
+    const upgraded = databaseHosts.filter((host) => host !== old);
+    const postmasters = () =>
+      Promise.all(
+        databaseHosts.map((host) =>
+          cluster().check(host, 'head -n 1 /var/lib/postgresql/*/pgcm/postmaster.pid'),
+        ),
+      );
+    await untilWell(cluster(), old);
+    const before = await postmasters();
+    const due = Math.ceil(Date.now() / 1_000) + 10;
+    const { id } = JSON.parse(await cluster().check(old, `pgcm restart --json --at @${due}`)) as {
+      id: string;
+    };
+    const hasLogged = async (host: ReadmeHost, event: string) =>
+      (await cluster().run(host, `journalctl -q -u pgcm-supervise | grep ${id} | grep -F ${event}`))
+        .stdout !== '';
+
+    // Any member may take an operation. These two sleep through the moment at which it is due.
+    await setTimeout(due * 1_000 - 1_000 - Date.now());
+    const signal = 'systemctl kill --kill-who=main pgcm-supervise --signal';
+    await Promise.all(
+      upgraded.map((host) => cluster().check(host, `${signal} STOP; sleep 2; ${signal} CONT`)),
+    );
+    await eventually(() => hasLogged(old, events.operationStep), { limit: 60_000, every: 200 });
+    await cluster().check(old, 'systemctl restart pgcm-supervise');
+
+    t.diagnostic(await cluster().check(old, `pgcm operations ${id}`, patient));
+    const ends = await Promise.all(upgraded.map((host) => hasLogged(host, events.operationEnd)));
+    assert.ok(ends.includes(true), 'no host with the new build has ended the operation');
+    for (const [at, pid] of (await postmasters()).entries()) assert.notEqual(pid, before[at]);
   });
 }
 

@@ -4,7 +4,6 @@ import type { ServerOptions } from '../../src/adapters/postgres/options.js';
 import type { ProxyState } from '../../src/domain/cluster/switchover.js';
 import type { ImportState } from '../../src/domain/operations/import.js';
 import type { ImportStore } from '../../src/domain/operations/import-store.js';
-import type { Operation } from '../../src/domain/operations/operation.js';
 import type { Pauser } from '../../src/domain/operations/upgrade.js';
 import { databaseIn } from '../../src/operations/import/databases.js';
 import { LocalImport } from '../../src/operations/import/local.js';
@@ -12,6 +11,7 @@ import { ImportServer } from '../../src/operations/import/servers.js';
 import { BINARIES } from './binaries.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';
 import { becomeServerUser } from './server-process.js';
+import { operationOf } from '../support/operations.js';
 
 becomeServerUser();
 
@@ -34,13 +34,7 @@ describe('the data of an import, between two servers without daemons', () => {
   }
 
   async function run(...flags: string[]): Promise<string> {
-    let operation = {
-      id: 'o',
-      target: 'a',
-      flags: [...flags, 'max-pause:60000'],
-      steps: [],
-      isCancelled: false,
-    } as unknown as Operation;
+    let operation = operationOf('import', { target: 'a', flags: [...flags, 'max-pause:60000'] });
     const from = {
       host: '127.0.0.1',
       port: source.port,

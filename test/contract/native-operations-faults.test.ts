@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
-import { newOperation, type Operation, type Request } from '../../src/domain/operations/operation.js';
+import type { Operation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
@@ -14,6 +14,11 @@ import type { NativeCluster } from './native-cluster.js';
 import { operatedCluster, type OperatedCluster } from './native-operated.js';
 import { Writer } from './native-writer.js';
 import { becomeServerUser } from './server-process.js';
+import {
+  type StoredOperation,
+  encodeOperation,
+} from '../../src/adapters/etcd/stores/operations/operation-format.js';
+import { operationOf } from '../support/operations.js';
 
 becomeServerUser();
 
@@ -34,10 +39,10 @@ describe('an operation whose planner or member is killed', () => {
     await operated.remove();
   });
 
-  type Strike = (operation: Operation, known: Coordination) => Promise<void>;
+  type Strike = (operation: StoredOperation, known: Coordination) => Promise<void>;
 
   /** Runs an operation, and strikes when it first reaches the phase. */
-  async function run(request: Partial<Request>, phase: string, strike: Strike): Promise<Operation> {
+  async function run(request: Partial<StoredOperation>, phase: string, strike: Strike): Promise<Operation> {
     await cluster.isComplete();
     const etcd = connect(cluster.etcd);
     const store = new EtcdCoordinationStore(etcd, { pollInterval: 60_000, getTimeout: 5_000 }, new FakeLog());
@@ -46,14 +51,11 @@ describe('an operation whose planner or member is killed', () => {
     let [last, striking] = [] as [Operation?, Promise<void>?];
     const following = store.follow((known) => {
       last = known.operations?.find((one) => one.id === id) ?? last;
-      if (last?.phase === phase) striking ??= strike(last, known);
+      if (last?.phase === phase) striking ??= strike(encodeOperation(last), known);
     }, ended.signal);
     limit += 1;
-    const operation = newOperation({
-      ...{ id, kind: 'configure', summary: 'test', by: 'test', requestedAt: new Date().toISOString() },
-      ...{ at: undefined, members: [], flags: ['restart'] },
-      ...{ proposal: { ...spec, settings: { max_connections: String(limit) } }, ...request },
-    });
+    const proposal = { ...spec, settings: { max_connections: String(limit) } };
+    const operation = operationOf('configure', { id, flags: ['restart'], proposal, ...request });
     await new EtcdOperationStore(etcd, '/master').request(operation, forever);
     await eventually(() => last?.outcome !== undefined, { limit: 180_000, every: 50 })
       .catch(() => assert.fail(`${JSON.stringify(last)}\n${cluster.story()}`))
@@ -90,7 +92,11 @@ describe('an operation whose planner or member is killed', () => {
 
     it(`a rebuild ends although the ${what} dies during the copy`, async () => {
       const [member] = cluster.others(await cluster.primary());
-      const { outcome } = await run({ kind: 'rebuild', members: [member?.name ?? ''] }, 'copy', strike);
+      const { outcome } = await run(
+        { kind: 'rebuild', flags: [], members: [member?.name ?? ''] },
+        'copy',
+        strike,
+      );
       assert.equal(outcome?.result, 'done', outcome?.message);
     });
   }

@@ -97,7 +97,7 @@ describe('a restore of the whole cluster', () => {
       let crash: Promise<void> | undefined;
       const following = store.follow(({ operations }) => {
         const operation = running(operations);
-        if (operation?.phase !== phase) return;
+        if (operation?.kind !== 'restore' || operation.phase !== phase) return;
         const member = site.cluster.member(operation.to);
         crash ??= member.crash().then(() => member.start());
       }, ended.signal);

@@ -21,8 +21,6 @@ import { findRoute } from '../../src/operations/restore/route.js';
 import { killRestored } from '../../src/operations/restore/separate-server.js';
 import { RepositoryProbe } from '../../src/operations/backup/probe.js';
 import { backupSetup } from '../../src/operations/kinds/backup-setup.js';
-import type { World } from '../../src/operations/planning.js';
-import type { Operation } from '../../src/domain/operations/operation.js';
 import { verify } from '../../src/operations/backup/verify.js';
 import type { EntitlementReading } from '../../src/domain/replication/entitlement.js';
 import type { Target } from '../../src/domain/backup/restore-target.js';
@@ -37,6 +35,9 @@ import { programOf } from '../../src/adapters/postgres/process/programs.js';
 import { parseTarget } from '../../src/cli/backup/target.js';
 import { dropKept } from '../../src/adapters/postgres/data/kept-data.js';
 import { mayDropKept } from '../../src/domain/permits/kept-data.js';
+import type { OperationOf } from '../../src/domain/operations/operation.js';
+import type { WorldOf } from '../../src/operations/planning.js';
+import { operationOf } from '../support/operations.js';
 
 const root = new RootShell();
 becomeServerUser();
@@ -201,17 +202,17 @@ describe('a restore beside a live server', () => {
     });
     const setup = {
       id: 'a',
-      flags: ['force'],
+      isForced: true,
       todo: [],
       orders: [{ id: '1', member: 'pg01' }],
       proposal: { backup: { repository: 'r', keep: '9' } },
-    } as unknown as Operation;
+    } as unknown as OperationOf<'backup-setup'>;
     const said = async () => {
       const answer = { order: '1', problem: '', warnings: await probe.carryOut('write-probe', setup, never) };
-      return backupSetup['write']?.({
+      return backupSetup.write({
         operation: setup,
         reports: [{ name: 'pg01', answer }],
-      } as unknown as World).lines;
+      } as unknown as WorldOf<'backup-setup'>).lines;
     };
     assert.deepEqual(await said(), []);
     intercept(test, 'bwrap', '*) exit 127 ;;');
@@ -268,7 +269,7 @@ describe('a restore beside a live server', () => {
     await swap('b', 'kept-a');
     await dropKept(
       live.options,
-      mayDropKept('restore', { kind: 'restore', flags: ['discard'] }) ?? assert.fail(),
+      mayDropKept('restore', operationOf('restore', { flags: ['discard'] })) ?? assert.fail(),
     );
     assert.deepEqual(
       [await live.ask('SELECT count(*)::int FROM fast'), readdirSync(at('fast')).length],

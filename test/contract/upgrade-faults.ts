@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { newOperation, type Operation } from '../../src/domain/operations/operation.js';
+import { type Operation, type OperationOf, requireKind } from '../../src/domain/operations/operation.js';
 import { EtcdCoordinationStore } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { EtcdOperationStore } from '../../src/adapters/etcd/stores/operations/operation-store.js';
 import { sendSignal } from '../../src/adapters/postgres/process/processes.js';
@@ -14,12 +14,13 @@ import { closeClients, connect, forever } from './etcd-support.js';
 import type { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { besideData, CONTENT, NEW, OLD, UpgradedCluster, VERSION } from './upgraded-cluster.js';
+import { operationOf } from '../support/operations.js';
 
 const PHASES = 'survey rehearse stage pause convert start warm resume analyse rejoin forget'.split(' ');
 
 const LIMIT = 120_000;
 
-type Roles = Pick<Operation, 'from' | 'spared'>;
+type Roles = Pick<OperationOf<'upgrade'>, 'from' | 'spared'>;
 
 /** Resolves when the victim is back. */
 type Strike = (cluster: NativeCluster, roles: Roles) => Promise<void>;
@@ -43,7 +44,7 @@ export function processesOf({ folder }: NativeMember, pattern = /^/): number[] {
 async function run(
   cluster: NativeCluster,
   flags: string[],
-  onChange: (operation: Operation) => void,
+  onChange: (operation: OperationOf<'upgrade'>) => void,
 ): Promise<Operation> {
   const etcd = connect(cluster.etcd);
   const store = new EtcdCoordinationStore(etcd, { pollInterval: 60_000, getTimeout: 5_000 }, new FakeLog());
@@ -51,11 +52,11 @@ async function run(
   let last: Operation | undefined;
   const following = store.follow(({ operations }) => {
     last = operations?.find((one) => one.id === id) ?? last;
-    if (last !== undefined && last.outcome === undefined) onChange(last);
+    if (last !== undefined && last.outcome === undefined) onChange(requireKind(last, 'upgrade'));
   }, ended.signal);
-  const operation = newOperation({
-    ...{ id, kind: 'upgrade', summary: 'test', by: 'test', requestedAt: new Date().toISOString() },
-    ...{ at: undefined, members: [], flags, proposal: undefined },
+  const operation = operationOf('upgrade', {
+    id,
+    flags,
     upgrade: { version: Number(NEW), limit: LIMIT, predicted: 0 },
   });
   await new EtcdOperationStore(etcd, '/master').request(operation, forever);

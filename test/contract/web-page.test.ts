@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import axe from 'axe-core';
 import type { Browser, BrowserContextOptions } from 'playwright-core';
-import { newOperation } from '../../src/domain/operations/operation.js';
 import { withMember, EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { reportOf } from '../fakes/history.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
 import { eventually } from '../support/eventually.js';
 import { servePage, type PageServer } from '../support/page-server.js';
 import { NARROW, startBrowser, Tab, WIDE } from './browser.js';
+import { operationOf } from '../support/operations.js';
 
 export const needsPackages = 'test/contract/monitoring.txt';
 
@@ -87,9 +87,11 @@ describe('the web page in Chromium, with a made-up cluster', () => {
     const hostile = (where: string): string =>
       `<img src=x onerror=alert(1)>"'></p><script>alert(2)</script>&amp;${where}${'W'.repeat(80)}`;
     const given = new WatchedCluster([hostile('member'), 'pg02'], [hostile('proxy')]);
-    const operation = newOperation({
-      ...{ id: hostile('id'), kind: 'restart', summary: hostile('summary'), by: hostile('by') },
-      ...{ requestedAt: 'never', at: undefined, members: [], flags: [], proposal: undefined },
+    const operation = operationOf('restart', {
+      id: hostile('id'),
+      summary: hostile('summary'),
+      by: hostile('by'),
+      requestedAt: 'never',
     });
     given.coordination.set({
       ...given.coordination.value,

@@ -1,14 +1,10 @@
 import assert from 'node:assert/strict';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import {
-  flagsAfter,
-  MOVED_BACK,
   NO_REPORT,
-  newOperation,
   type Answer,
   type Operation,
   type Outcome,
-  type Request,
   type SwitchoverResult,
 } from '../../src/domain/operations/operation.js';
 import {
@@ -19,8 +15,15 @@ import {
   type Spec,
 } from '../../src/domain/operations/spec.js';
 import { plan } from '../../src/operations/plan.js';
-import type { World } from '../../src/operations/planning.js';
+import type { World, SwitchoverRun } from '../../src/operations/planning.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
+import {
+  type StoredOperation,
+  encodeOperation,
+  decodeOperation,
+} from '../../src/adapters/etcd/stores/operations/operation-format.js';
+import { storedOperation } from '../support/operations.js';
+import { withResult } from '../../src/operations/phases.js';
 
 interface Member {
   readonly name: string;
@@ -56,7 +59,8 @@ export class SimulatedCluster {
   readonly #members: Member[];
   #primary = 'a';
   #sync: string;
-  #operation!: Operation;
+  /** As it is stored, so that a planner cannot rely on anything that the store would lose. */
+  #operation!: StoredOperation;
 
   constructor(names = ['a', 'b', 'c']) {
     this.#members = names.map((name) => ({ name, off: 0, stopped: 0, limit: 100, used: new Set() }));
@@ -75,27 +79,17 @@ export class SimulatedCluster {
     return [...this.#member(name).used];
   }
 
-  run(request: Partial<Request>, fault?: { readonly turn: number; readonly host: string }): Outcome {
-    const blank = { id: 'x', kind: '', summary: '', by: '', requestedAt: '', members: [], flags: [] };
-    this.#operation = newOperation({ ...blank, at: undefined, proposal: undefined, ...request });
+  run(request: Partial<StoredOperation>, fault?: { readonly turn: number; readonly host: string }): Outcome {
+    this.#operation = storedOperation('', { id: 'x', summary: '', ...request });
     for (let waited = 0; this.turns < 2_000; this.turns += 1) {
       if (this.turns === fault?.turn) Object.assign(this.#member(fault.host), { off: 5, stopped: 1 });
       const next = plan(this.#world(waited));
       waited = next.kind === 'wait' ? waited + 1_000 : 0;
       if ('spec' in next) this.spec = next.spec;
       if (next.kind === 'end') return next;
-      const { steps } = this.#operation;
       if (next.kind === 'step')
-        this.#operation = { ...this.#operation, ...next.change, steps: [...steps, next.text] };
-      if (next.kind === 'switchover' && next.hasMoved) this.#operation = { ...this.#operation, ...NO_REPORT };
-      else if (next.kind === 'switchover') this.#switchOver(next.to);
-      if (next.kind === 'trial' || next.kind === 'rehearsal') {
-        const failure =
-          next.kind === 'trial'
-            ? (this.refusals.find(({ subject }) => !next.except.includes(subject))?.text ?? '')
-            : this.spoilt;
-        this.#operation = { ...this.#operation, failure, flags: flagsAfter(next, this.#operation.flags) };
-      }
+        this.#operation = encodeOperation({ ...next.operation, steps: [...next.operation.steps, next.text] });
+      else if ('operation' in next) this.#operation = encodeOperation(withResult(next, this.#resultOf(next)));
       for (const member of this.#members) this.#act(member);
       this.hosts = this.hosts.map((host) => this.#restartServices(host));
       this.#chooseRoles();
@@ -173,13 +167,22 @@ export class SimulatedCluster {
     };
   }
 
-  #switchOver(to: string): void {
-    const { ending = 'done', failure = MOVED_BACK } = this.failures.shift() ?? {};
-    this.#operation = { ...this.#operation, ending, failure };
-    if (ending === 'refused' || ending === 'failed') return;
+  #resultOf(run: SwitchoverRun): SwitchoverResult {
+    if (run.kind === 'switchover') return run.hasMoved ? NO_REPORT : this.#switchOver(run.operation.to);
+    const failure =
+      run.kind === 'trial'
+        ? (this.refusals.find(({ subject }) => !run.except.includes(subject))?.text ?? '')
+        : this.spoilt;
+    return { ending: failure === '' ? 'done' : 'refused', failure };
+  }
+
+  #switchOver(to: string): SwitchoverResult {
+    const result = this.failures.shift() ?? { ending: 'done', failure: '' };
+    if (result.ending === 'refused' || result.ending === 'failed') return result;
     this.actions.push(`switchover ${to}`);
     this.#member(this.#primary).stopped = 2;
     this.#promote(to);
+    return result;
   }
 
   #promote(to: string): void {
@@ -213,7 +216,7 @@ export class SimulatedCluster {
     return {
       ...{ record: undefined, pause: { kind: 'none' }, trial: { kind: 'none' } },
       ...{
-        operation: this.#operation,
+        operation: decodeOperation(this.#operation),
         spec: this.spec,
         reports,
         waited,

@@ -5,9 +5,7 @@ import { apiEndpoints, coordinationStore, entitlementStore, etcdOptions } from '
 import type { Config } from '../../src/config/options.js';
 import type { Log } from '../../src/domain/log.js';
 import {
-  newOperation,
   NO_REPORT,
-  type Request,
   type SwitchoverJob,
   idInAttempt,
   type SwitchoverResult,
@@ -30,6 +28,8 @@ import { FakeServer, type Installation } from './fakes/postgres-server.js';
 import { absent } from './left-out.js';
 import { logOf } from './world/unit.js';
 import type { Process } from './world/world.js';
+import type { StoredOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
+import { operationOf } from '../support/operations.js';
 
 /** What a command has when it starts. */
 export interface Started {
@@ -101,7 +101,9 @@ async function contextOf(command: Started, to: string, id: string): Promise<Swit
   return wireSwitchover({ ...config, to }, { etcd, apis, log, ofCaller: [] }, { id, pid: 1 });
 }
 
-export type Wish = Pick<Request, 'kind' | 'summary' | 'flags'> & { readonly change?: (spec: Spec) => Spec };
+export type Wish = Pick<StoredOperation, 'kind' | 'summary' | 'flags'> & {
+  readonly change?: (spec: Spec) => Spec;
+};
 
 /** Stores the request, and ends. The members carry the operation out. @returns its id */
 export async function request(
@@ -109,9 +111,11 @@ export async function request(
   { change, ...wish }: Wish,
 ): Promise<string> {
   const { spec = EMPTY_SPEC } = await coordinationStore(etcd, config, log).read(signal);
-  const operation = newOperation({
-    ...{ ...wish, members: [], proposal: change?.(spec), at: undefined },
-    ...{ id: randomBytes(4).toString('hex'), by: 'root', requestedAt: new Date().toISOString() },
+  const operation = operationOf(wish.kind, {
+    ...wish,
+    proposal: change?.(spec),
+    id: randomBytes(4).toString('hex'),
+    by: 'root',
   });
   await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).request(operation, signal);
   return operation.id;

@@ -11,20 +11,12 @@ import { hasCode } from '../../src/domain/errors.js';
 import { silentLog } from '../../src/domain/log.js';
 import type { MoveIn } from '../../src/domain/move/move-in.js';
 import { BusyError, CA_JOB, jobInWay, jobsIn, moveJob } from '../../src/domain/operations/jobs.js';
-import { newOperation, type Operation } from '../../src/domain/operations/operation.js';
 import type { CaChange } from '../../src/domain/operations/upkeep.js';
 import { takeTurn } from '../../src/operations/upkeep/turns.js';
+import { operationOf } from './operations.js';
 
 const signal = new AbortController().signal;
 export const masterKey = '/master';
-
-export const operationOf = (kind: string, more: Partial<Operation> = {}): Operation => ({
-  ...newOperation({
-    ...{ id: kind, kind, summary: kind, by: 'root@a', requestedAt: new Date().toISOString() },
-    ...{ at: undefined, members: [], flags: [], proposal: undefined },
-  }),
-  ...more,
-});
 
 export const caChange: CaChange = {
   id: 'c',

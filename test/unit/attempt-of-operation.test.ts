@@ -1,12 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import {
-  AFTER_MOVE,
-  idInAttempt,
-  endingOf,
-  MOVED_BACK,
-  NOT_BEGUN,
-} from '../../src/domain/operations/operation.js';
+import { idInAttempt } from '../../src/domain/operations/operation.js';
 import type { FoundLock } from '../../src/domain/stores.js';
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import {
@@ -17,6 +11,8 @@ import {
 import { sleep } from '../../src/util/time/deadline.js';
 import { reportOf } from '../fakes/history.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { AFTER_MOVE, endingOf } from '../../src/domain/operations/progress.js';
+import { operationOf } from '../support/operations.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -72,7 +68,9 @@ describe('the switchover of an operation whose planner has changed', () => {
   });
 
   it('keeps its ending if the planner of an earlier release has stored it', () => {
-    const endings = [MOVED_BACK, `${AFTER_MOVE}why`].map((failure) => endingOf({ ...NOT_BEGUN, failure }));
+    const endings = ['it has moved back', 'the switchover has failed after the move had begun: why'].map(
+      (failure) => endingOf(operationOf('restart', { failure })),
+    );
     assert.deepEqual(endings, ['done', 'failed-after-move']);
   });
 

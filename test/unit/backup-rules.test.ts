@@ -21,9 +21,9 @@ import {
 } from '../../src/domain/backup/backup-schedule.js';
 import { backupStanding } from '../../src/domain/backup/backup-standing.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
-import type { Operation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { mayExpire, type ExpiryPermit } from '../../src/domain/permits/expiry.js';
+import { operationOf } from '../support/operations.js';
 
 const on = (day: number): string => new Date(day * DAY).toISOString();
 const policy: BackupPolicy = {
@@ -86,7 +86,7 @@ describe('the retention', () => {
     const restored = { id: 'a', at: on(0), keeper: 'pg01', before: 1 };
     assert.equal(expiryHold({ spec }), undefined);
     const during = (...flags: string[]) =>
-      expiryHold({ spec, operations: [{ kind: 'restore', flags } as unknown as Operation] });
+      expiryHold({ spec, operations: [operationOf('restore', { flags })] });
     assert.match(during() ?? '', /restore runs/);
     assert.equal(during('dry-run'), undefined);
     assert.match(expiryHold({ spec: { ...spec, restored } }) ?? '', /pgcm restore --discard/);

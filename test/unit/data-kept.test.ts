@@ -2,12 +2,12 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
 import type { PgBackRest } from '../../src/adapters/pgbackrest/pgbackrest.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
-import type { Operation } from '../../src/domain/operations/operation.js';
 import { Tasks, type TaskParts } from '../../src/operations/backup/tasks.js';
 import { MemberData } from '../../src/operations/restore/member-data.js';
 import { LocalUpgrade, type UpgradeParts } from '../../src/operations/upgrade/local.js';
 import { MemberDisk } from '../fakes/member-disk.js';
 import { requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
+import { operationOf } from '../support/operations.js';
 
 export const needsRealTime = 'scripts stand in for the programs of PostgreSQL';
 
@@ -69,19 +69,17 @@ it('a swap keeps the present data, and changes nothing unless the data fits and 
 
 it('kept data goes only with consent, and only that of the command', async () => {
   const folders = ['data.pgcm-kept-a', 'data.pgcm-v14-6'];
-  const operation = (kind: string, flag: string): Operation =>
-    ({ kind, flags: [flag] }) as unknown as Operation;
   const discard = (flag: string): Promise<unknown> =>
     new Tasks(disk.options, data(), {} as TaskParts).carryOut(
       'discard',
-      operation('restore', flag),
+      operationOf('restore', { flags: [flag] }),
       () => undefined,
       never,
     );
   const forget = (flag: string): Promise<unknown> =>
     new LocalUpgrade(disk.options, {} as UpgradeParts).carryOut(
       'forget',
-      operation('upgrade', flag),
+      operationOf('upgrade', { flags: [flag] }),
       {} as Coordination,
       never,
     );

@@ -3,6 +3,8 @@ import { it } from 'node:test';
 import { mayDropEarly, mayCreateData } from '../../src/domain/permits/old-data.js';
 import { mayDropKept, mayDiscardLost, mustKeep } from '../../src/domain/permits/kept-data.js';
 import { mayReplace } from '../support/permits.js';
+import { operationOf, storedOperation } from '../support/operations.js';
+import { decodeOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
 
 it('old data goes early only if it is spoilt, in a backup, or given up with a readable primary', () => {
   const marks = [undefined, 'create', 'rewind', 'copy', 'refused rewind', 'of a later release'];
@@ -36,10 +38,10 @@ it('the primary from before a restore keeps its data, unless that is known to be
 });
 
 it('kept data goes only by the command that gives it up', () => {
-  assert.equal(mayDropKept('upgrade', { kind: 'upgrade', flags: ['finish'] })?.scope, 'upgrade');
-  assert.equal(mayDropKept('restore', { kind: 'upgrade', flags: ['discard'] }), undefined);
-  for (const flags of [[], ['finish'], ['discard', 'dry-run']])
-    assert.equal(mayDropKept('restore', { kind: 'restore', flags }), undefined);
+  assert.equal(mayDropKept('upgrade', operationOf('upgrade', { flags: ['finish'] }))?.scope, 'upgrade');
+  assert.equal(mayDropKept('restore', operationOf('upgrade', { flags: ['finish'] })), undefined);
+  for (const flags of [[], ['finish'], ['discard', 'dry-run'], ['discard', 'dryrun']])
+    assert.equal(mayDropKept('restore', decodeOperation(storedOperation('restore', { flags }))), undefined);
 });
 
 it('a lost host needs consent, unless it surely has no commit of its own', () => {

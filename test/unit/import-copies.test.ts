@@ -6,6 +6,7 @@ import { databaseIn } from '../../src/operations/import/databases.js';
 import { finish } from '../../src/operations/import/finish.js';
 import { ImportServer, OWN } from '../../src/operations/import/servers.js';
 import type { ImportTask } from '../../src/operations/import/task.js';
+import { operationOf } from '../support/operations.js';
 
 /** Each database has the name of its state. */
 const NAMES = ['missing', 'copy', 'opened', 'empty', 'used'] as const;
@@ -32,7 +33,12 @@ class Server extends ImportServer {
 async function end(side: ImportSide, flags: readonly string[], silent = '') {
   const [source, cluster] = [Object.assign(new Server('source'), { silent }), new Server('cluster')];
   const task = {
-    ...{ source, cluster, operation: { flags }, options: { dataDirectory: '/nonexistent' } },
+    ...{
+      source,
+      cluster,
+      operation: operationOf('import', { flags }),
+      options: { dataDirectory: '/nonexistent' },
+    },
     ...{ say: () => undefined, store: { change: () => undefined }, signal: new AbortController().signal },
   } as unknown as ImportTask;
   const databases: ImportState['databases'] = NAMES.map((name) => ({ name, admitted: [] }));

@@ -9,11 +9,12 @@ import { detourOf, type ImportState } from '../../src/domain/operations/import.j
 import { parsePasswords, parseSource } from '../../src/operations/import/access.js';
 import { slotTrouble } from '../../src/operations/import/watch.js';
 import { importing } from '../../src/operations/kinds/import.js';
-import type { World } from '../../src/operations/planning.js';
 import { DetourFeed, type DetourSources } from '../../src/proxy/routing/detour-feed.js';
 import { sleep } from '../../src/util/time/deadline.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { operationOf } from '../support/operations.js';
+import type { WorldOf } from '../../src/operations/planning.js';
 
 const STATE: ImportState = {
   ...{ id: '0123abcd', access: 'import-1', stage: 'ready', side: 'source', listed: ['app'] },
@@ -125,8 +126,13 @@ describe('a proxy that follows an import', () => {
 
 it('an import does not begin while the build of a member is unknown, but it can end', () => {
   const next = (...flags: readonly string[]): string => {
-    const world = { primary: 'a', members: ['a', 'b'], reports: [{ name: 'a' }], operation: { flags } };
-    const found = importing.begin(world as unknown as World);
+    const world = {
+      primary: 'a',
+      members: ['a', 'b'],
+      reports: [{ name: 'a' }],
+      operation: operationOf('import', { flags }),
+    };
+    const found = importing.begin(world as unknown as WorldOf<'import'>);
     return found.kind === 'end' ? found.message : found.kind;
   };
   for (const action of ['check', 'copy']) assert.match(next(action), /on b is down.*--force/);

@@ -34,10 +34,12 @@ import { memoryEtcd } from '../fakes/memory-etcd.js';
 import { leftovers, never as signal, nothing, run } from '../fakes/switchover-run.js';
 import { FakeCluster } from '../fakes/switchover.js';
 import { EtcdKeys } from '../simulation/fakes/etcd-keys.js';
-import { begins, caChange, masterKey, moveIn, operationOf, takerPairs } from '../support/job-takers.js';
+import { begins, caChange, masterKey, moveIn, takerPairs } from '../support/job-takers.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { awaitJobs, leaveInTurn } from '../../src/setup/await-jobs.js';
 import { memberReport } from '../fakes/checkup.js';
+import { operationOf, storedOperation } from '../support/operations.js';
+import { decodeOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -77,7 +79,7 @@ describe('which job waits for which', () => {
 
   it('no job waits for the job that runs it', () => {
     for (const kind of ['restart', 'maintain', 'switchover', 'upgrade']) {
-      const known = during(kind);
+      const known = kind === 'maintain' ? during(kind, 'begin', 'on') : during(kind);
       const own = kind === 'upgrade' ? 'any' : idInAttempt(attemptOf(known.operations[0]), 'x');
       assert.equal(jobInWay(switchoverJob(own, known, kind === 'upgrade'), jobsIn(known)), undefined);
       assert.equal(
@@ -94,7 +96,7 @@ describe('which job waits for which', () => {
       during('upgrade', 'begin', 'dry-run'),
       during('restart', ''),
       during('upgrade', 'analyse'),
-      during('new'),
+      { operations: [decodeOperation(storedOperation('new', { phase: 'begin' }))] },
     ];
     assert.deepEqual(
       all.flatMap((known) => jobInWay({ kind: 'turn' }, jobsIn(known))?.id ?? []),

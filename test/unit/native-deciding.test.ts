@@ -646,7 +646,9 @@ describe('a member that takes over', () => {
     news.written.add(({ revision }) => written.push(revision));
     await run(lost);
     assert.deepEqual([shared.trusted?.primary, written, count('promoted 5')], ['pg02', [102n, 103n], 1]);
-    assert.deepEqual(notes, [['failover', 'pg02 has replaced pg01: its host is silent', 411]]);
+    assert.deepEqual(notes, [
+      ['failover', 'pg02 has replaced pg01: its host is silent', 411, { from: 'pg01', to: 'pg02' }],
+    ]);
     assert.equal(log.of(events.nativePromoted)[0]?.['timeline'], 5);
     await run(lost);
     assert.equal(notes[1]?.[0], 'promotion');

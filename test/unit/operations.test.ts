@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { showOutcome } from '../../src/cli/operations/watch.js';
-import { AFTER_MOVE, type Operation } from '../../src/domain/operations/operation.js';
+import type { Operation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import { SimulatedCluster } from '../fakes/operated-cluster.js';
+import { AFTER_MOVE } from '../../src/domain/operations/progress.js';
+import { operationOf } from '../support/operations.js';
 
 const proposal = (settings: Record<string, string>) => ({ ...EMPTY_SPEC, settings });
 
@@ -47,12 +49,16 @@ describe('the planner of operations', () => {
     };
     for (const request of [
       { kind: 'rebuild', members: ['b'] },
-      { kind: 'maintain', members: ['b'] },
-      { kind: 'maintain', members: ['a'] },
+      { kind: 'maintain', members: ['b'], flags: ['on'] },
+      { kind: 'maintain', members: ['a'], flags: ['on'] },
       { kind: 'configure', proposal: withMember(alone().spec, 'b', { priority: 0 }) },
     ]) {
       assert.match(alone().run(request).message, /all commits would wait/, request.kind);
-      assert.equal(alone().run({ ...request, flags: ['force'] }).result, 'done', request.kind);
+      assert.equal(
+        alone().run({ ...request, flags: [...(request.flags ?? []), 'force'] }).result,
+        'done',
+        request.kind,
+      );
     }
     assert.match(new SimulatedCluster(['a']).run({ kind: 'restart' }).message, /no standby can take over/);
     assert.equal(new SimulatedCluster(['a']).run({ kind: 'restart', flags: ['force'] }).result, 'done');
@@ -80,17 +86,16 @@ describe('the planner of operations', () => {
     { kind: 'reload' },
     { kind: 'switchover' },
     { kind: 'rebuild', members: ['b'] },
-    { kind: 'maintain', members: ['a'] },
-    { kind: 'maintain', members: ['b'] },
+    { kind: 'maintain', members: ['a'], flags: ['on'] },
+    { kind: 'maintain', members: ['b'], flags: ['on'] },
     { kind: 'configure', proposal: proposal({ max_connections: '200' }), flags: ['restart'] },
     { kind: 'configure', proposal: proposal({ max_connections: '50' }), flags: ['restart'] },
   ];
 
   it('changes nothing in a dry run', () => {
-    // `pgcm failover` makes its dry run itself.
-    for (const request of requests.filter(({ kind }) => kind !== 'switchover')) {
+    for (const request of requests) {
       const cluster = new SimulatedCluster();
-      assert.equal(cluster.run({ ...request, flags: ['dry-run'] }).result, 'done');
+      assert.equal(cluster.run({ ...request, flags: [...(request.flags ?? []), 'dry-run'] }).result, 'done');
       assert.deepEqual([cluster.actions, cluster.spec], [[], EMPTY_SPEC]);
     }
   });
@@ -148,7 +153,7 @@ describe('an operation does only what was asked, and says what has happened', ()
 
   it('is not done if its switchover has failed after the move', () => {
     for (const request of [
-      { kind: 'maintain', members: ['a'] },
+      { kind: 'maintain', members: ['a'], flags: ['on'] },
       { kind: 'restart' },
       { kind: 'switchover' },
     ]) {
@@ -211,7 +216,7 @@ describe('an operation does only what was asked, and says what has happened', ()
 
   it('prints each step of a dry run on a line of its own', () => {
     const request = { kind: 'restart', flags: ['dry-run'] };
-    const operation = { ...request, outcome: new SimulatedCluster().run(request) } as unknown as Operation;
+    const operation = operationOf('restart', { ...request, outcome: new SimulatedCluster().run(request) });
     let printed = '';
     showOutcome(operation, false, { isTerminal: false, write: (text: string) => void (printed += text) });
     assert.match(

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { copyGauge } from '../../src/adapters/postgres/data/copy.js';
-import { newOperation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import type { CopyProgress, Server } from '../../src/domain/server.js';
 import { DataRepair, type DataRepairOptions } from '../../src/member/act/data-repair.js';
@@ -18,6 +17,7 @@ import { FakeLog } from '../fakes/log.js';
 import { never } from '../fakes/switchover-run.js';
 import { hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { operationOf } from '../support/operations.js';
 
 const HOUR = 3_600_000;
 
@@ -31,18 +31,22 @@ describe('the limit of a phase', () => {
   ] as const) {
     it(`begins again only when the awaited member advances: ${kind}`, async () => {
       const [advances, members] = [new Advances(), ['pg01', 'pg02', 'pg03']];
-      const request = { id: 'x', kind, summary: '', by: '', requestedAt: '', members: ['pg02'], flags: [] };
+      const request = {
+        id: 'x',
+        kind,
+        summary: '',
+        by: '',
+        requestedAt: '',
+        members: ['pg02'],
+        flags: kind === 'maintain' ? ['on'] : [],
+      };
       const waitsAfterAnHour = async (...progress: (string | undefined)[]): Promise<boolean> => {
         await sleep(HOUR, never);
         const reports = members.map((name, at) =>
           memberReport(name, { streams: false, progress: progress[at - 1] }),
         );
         const next = plan({
-          operation: {
-            ...newOperation({ ...request, at: undefined, proposal: undefined }),
-            phase,
-            spared: 'pg02',
-          },
+          operation: operationOf(kind, { ...request, phase, spared: 'pg02' }),
           ...{ spec: EMPTY_SPEC, members, reports, record: undefined, entitled: [], isStrict: false },
           ...{ primary: 'pg01', lastPrimary: 'pg01', timeline: 1, highest: 1, maintenance: false },
           ...{ waited: monotonic(), sinceProgress: advances.see(reports), late: 0, now: '' },

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { askWhileUp, patienceOf } from '../../src/checks/slow-node.js';
 import type { Command } from '../../src/cli/context.js';
 import { allCommands, run } from '../../src/cli/run.js';
-import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
+import { switchoverArguments, switchoverOptionsOf } from '../../src/cli/switchover/switchover-flags.js';
 import { sleep, untilAborted } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
@@ -52,7 +52,7 @@ describe('health-check-timeout', () => {
   async function seenByUpgrade(env: Record<string, string>): Promise<unknown> {
     let seen: unknown;
     const upgrade: Command<'upgrade'> = ({ config, flags }) => {
-      seen = [patienceOf('command') > 0, switchoverArguments(switchoverFlags(config, flags))];
+      seen = [patienceOf('command') > 0, switchoverArguments(switchoverOptionsOf(config, flags))];
       return Promise.resolve(0);
     };
     const output = { write: () => undefined, isTerminal: false };

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
 import { assignment, withAttribute, withSetting } from '../../src/cli/operations/spec-edits.js';
 import { specFrom, specText } from '../../src/cli/operations/spec-text.js';
-import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
+import { switchoverArguments, switchoverOptionsOf } from '../../src/cli/switchover/switchover-flags.js';
 import { parseStart } from '../../src/cli/operations/time.js';
 import { describeChanges } from '../../src/domain/operations/spec-changes.js';
 import { mistakesIn } from '../../src/domain/operations/spec-rules.js';
@@ -100,7 +100,7 @@ describe('--at', () => {
 
   it('keeps the options of the switchover, and no others', () => {
     const config = { 'quiet-timeout': 90_000, force: true, 'etcd-password': 'secret', to: 'pg02' };
-    const flags = [...switchoverFlags(config, Object.keys(config)), 'failover:config-file:x'];
+    const flags = switchoverOptionsOf(config, Object.keys(config));
     assert.deepEqual([...switchoverArguments(flags)].sort(), ['--force=true', '--quiet-timeout=1m30s']);
   });
 });

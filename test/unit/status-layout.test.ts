@@ -278,7 +278,10 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     const during = (name: string, isPlanned = true): string =>
       shown(
         judge(
-          [finding('operation', '', '"rebuild" is running'), finding('not-known', name, '', 'see the log')],
+          [
+            { ...finding('operation', '', '"rebuild" is running'), isRunning: true },
+            finding('not-known', name, '', 'see the log'),
+          ],
           () => isPlanned,
         ),
       );

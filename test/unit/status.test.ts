@@ -25,6 +25,7 @@ import { readDocument } from '../support/document.js';
 import type { HostReport } from '../../src/domain/operations/upkeep.js';
 import { finding } from '../../src/domain/checks/finding.js';
 import { isWell } from '../../src/domain/checks/verdict.js';
+import { journalEntry } from '../../src/adapters/etcd/stores/operations/operation-records.js';
 
 const never = new AbortController().signal;
 const names = ['pg01', 'pg02', 'pg03'] as const;
@@ -680,7 +681,8 @@ describe('hosts that were only paused', () => {
   function paused(member: string, minutesAgo: number, span: number): readonly JournalEntry[] {
     const entry = (kind: string, after: number, text: string): JournalEntry => {
       const at = new Date(now.getTime() - minutesAgo * 60_000 + after).toISOString();
-      return { id: kind + at, at, kind, text, by: '', elapsed: undefined, outcome: undefined };
+      // As release 0.3.0 has stored it.
+      return journalEntry.parse(Buffer.from(JSON.stringify({ id: kind + at, at, kind, text, by: '' })), '');
     };
     return [
       entry('needless-failover', span, `PostgreSQL on ${member} kept running while pg03 replaced it.`),
@@ -689,6 +691,13 @@ describe('hosts that were only paused', () => {
   }
   const last = paused('pg01', 5, 3_000);
   const several = [...last, ...paused('pg02', 20, 8_000), ...paused('pg01', 60, 1_500)];
+
+  it('are found whatever the history says about them', async () => {
+    const entries = several.map((entry) =>
+      journalEntry.parse(Buffer.from(journalEntry.stored({ ...entry, text: 'other words' })), ''),
+    );
+    assert.match((await look(never, { entries: Promise.resolve(entries) })).notes.join(), /3 failovers/);
+  });
 
   it('get a note with the pauses, and with a limit above the longest', async () => {
     const status = await look(never, { entries: Promise.resolve(several) });

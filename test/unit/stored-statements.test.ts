@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { describeTransaction } from '../../src/checks/findings/transactions.js';
-import { newOperation } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { withoutStatements } from '../../src/domain/checks/statements.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
@@ -13,6 +12,7 @@ import {
 } from '../../src/adapters/etcd/stores/operations/operation-records.js';
 import { scrubHistory, scrubJournal } from '../../src/adapters/etcd/stores/scrub.js';
 import { reportOf } from '../fakes/history.js';
+import { operationOf } from '../support/operations.js';
 
 const at = '2030-01-01T00:00:00Z';
 const never = new AbortController().signal;
@@ -68,7 +68,7 @@ describe('what is stored in etcd', () => {
       flags: [],
     };
     const operation = {
-      ...newOperation({ ...request, proposal: undefined }),
+      ...operationOf('restart', request),
       failure: text,
       steps: [text],
       outcome,

@@ -12,7 +12,7 @@ import { finding } from '../../src/domain/checks/finding.js';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import { silentLog as log } from '../../src/domain/log.js';
 import { jobInWay, jobsIn } from '../../src/domain/operations/jobs.js';
-import { running, type Operation, type OrderKind } from '../../src/domain/operations/operation.js';
+import { running, type Operation, type OrderKind, orderFor } from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, withMember, type Spec } from '../../src/domain/operations/spec.js';
 import { OperationRunner } from '../../src/operations/runner.js';
 import { reading } from '../../src/setup/programs/etcd.js';
@@ -20,8 +20,9 @@ import { sleep } from '../../src/util/time/deadline.js';
 import { memberReport } from '../fakes/checkup.js';
 import { memoryEtcd } from '../fakes/memory-etcd.js';
 import { EtcdKeys } from '../simulation/fakes/etcd-keys.js';
-import { masterKey, operationOf } from '../support/job-takers.js';
+import { masterKey } from '../support/job-takers.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
+import { operationOf } from '../support/operations.js';
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 useVirtualTime({ limit: 48 * HOUR });
@@ -45,9 +46,9 @@ async function during(t: TestContext, operation: Operation, pg03?: Partial<Membe
   const reports = new Map([['pg01', {}], ['pg02', {}], ['pg03', pg03]]); // oxfmt-ignore
   const find = async (id: string) => (await read()).operations?.find((one) => one.id === id);
   const report = async (): Promise<void> => {
-    const { orders = [] } = running((await read()).operations) ?? {};
+    const { operations } = await read();
     for (const [name, parts] of reports) {
-      const order = orders.find(({ member }) => member === name)?.id ?? 'first';
+      const order = orderFor(name, operations)?.order.id ?? 'first';
       const answer = {
         order,
         problem: '',
@@ -97,13 +98,10 @@ async function during(t: TestContext, operation: Operation, pg03?: Partial<Membe
         await report();
         if ((await find(operation.id))?.outcome !== undefined) continue;
         // Members abort their work, or delete it, when they no longer see its order.
-        const seen = running((await read()).operations);
-        assert.equal(seen?.kind, operation.kind);
+        const { operations } = await read();
+        assert.equal(running(operations)?.kind, operation.kind);
         for (const order of operation.orders)
-          assert.deepEqual(
-            seen.orders.find(({ member }) => member === order.member),
-            order,
-          );
+          assert.deepEqual(orderFor(order.member, operations)?.order, order);
       }
       return (await find('configure'))?.outcome;
     },

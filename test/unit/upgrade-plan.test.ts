@@ -2,11 +2,18 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { MemberReport } from '../../src/domain/cluster/coordination.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { newOperation, type Operation, type OrderKind } from '../../src/domain/operations/operation.js';
+import {
+  type Operation,
+  type OrderKind,
+  sparedBy,
+  requireKind,
+} from '../../src/domain/operations/operation.js';
 import { EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
 import type { Upgraded } from '../../src/domain/operations/upgrade-state.js';
 import { plan } from '../../src/operations/plan.js';
 import type { Next, World } from '../../src/operations/planning.js';
+import type { StoredOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
+import { operationOf } from '../support/operations.js';
 
 const members = ['a', 'b', 'c'];
 const record: Entitlement = {
@@ -31,14 +38,17 @@ function world(
   phase: string,
   kind: OrderKind,
   change: Partial<World> = {},
-  progress: Partial<Operation> = {},
+  progress: Partial<StoredOperation> = {},
 ): World {
-  const request = { id: 'x', kind: 'upgrade', summary: '', by: '', requestedAt: '', members: [], flags: [] };
-  const operation: Operation = {
-    ...newOperation({ ...request, at: undefined, proposal: undefined }),
-    ...{ phase, from: 'a', spared: 'c', upgrade: { version: 17, limit: 25_000, predicted: 5_000 } },
-    ...{ orders: members.map((member) => ({ id: '1', member, kind })), ...progress },
-  };
+  const operation = operationOf('upgrade', {
+    id: 'x',
+    phase,
+    from: 'a',
+    spared: 'c',
+    upgrade: { version: 17, limit: 25_000, predicted: 5_000 },
+    orders: members.map((member) => ({ id: '1', member, kind })),
+    ...progress,
+  });
   return {
     ...{ operation, spec: EMPTY_SPEC, members, record, reports: reports() },
     ...{ primary: 'a', lastPrimary: 'a', timeline: 4, highest: 4, entitled: ['b'], isStrict: false },
@@ -57,7 +67,7 @@ function reports(changes: Record<string, Partial<MemberReport> | undefined> = {}
     });
 }
 
-const phaseOf = (next: Next): string | undefined => (next.kind === 'step' ? next.change.phase : next.kind);
+const phaseOf = (next: Next): string | undefined => (next.kind === 'step' ? next.operation.phase : next.kind);
 const said = (next: Next): string => JSON.stringify([next.lines, next.kind === 'end' ? next.message : next]);
 
 describe('the planner of a major upgrade', () => {
@@ -73,7 +83,7 @@ describe('the planner of a major upgrade', () => {
     ] as const) {
       // oxfmt-ignore
       const next = plan(world('begin', 'look', { entitled: [entitled] }));
-      assert.equal(next.kind === 'step' && next.change.spared, reserve);
+      assert.equal(next.kind === 'step' && sparedBy(next.operation), reserve);
     }
   });
 
@@ -81,6 +91,19 @@ describe('the planner of a major upgrade', () => {
     const changed = { reports: reports({ b: undefined, c: { streams: false } }) };
     const { lines = [] } = plan(world('begin', 'look', changed, { orders: [] }));
     assert.match(lines.join('\n'), /^Obstacle: b: pgcm supervise is down.*\nObstacle: c: it does not stream/);
+  });
+
+  it('is refused for the obstacles that this or an earlier release has found', () => {
+    const begun = plan(world('begin', 'look', { reports: reports({ c: { streams: false } }) }));
+    assert.ok(begun.kind === 'step');
+    const { obstacles } = requireKind(begun.operation, 'upgrade');
+    const decided = (progress: Partial<StoredOperation>) => plan(world('decide', 'look', {}, progress));
+    assert.match(said(decided({ obstacles })), /there is one obstacle/);
+    assert.match(
+      said(decided({ obstacles: 0, steps: ['Obstacle: a', 'Obstacle: b'] })),
+      /there are 2 obstacles/,
+    );
+    assert.equal(phaseOf(decided({ obstacles: 0 })), 'stage');
   });
 
   it('commits with a record that entitles only the upgraded members', () => {
@@ -101,7 +124,7 @@ describe('the planner of a major upgrade', () => {
   });
 
   const failed = { answer: { order: '1', problem: 'no space' } } as Partial<MemberReport>;
-  const reasons: Record<string, [Partial<World>, Partial<Operation>?]> = {
+  const reasons: Record<string, [Partial<World>, Partial<StoredOperation>?]> = {
     'b: no space': [{ reports: reports({ b: failed }) }],
     'supervise on c is gone': [{ reports: reports({ c: undefined }) }],
     'about to exceed its limit': [{ pause: { kind: 'paused', elapsed: 23_000 } }],
@@ -114,7 +137,10 @@ describe('the planner of a major upgrade', () => {
     it(`undoes instead of committing, and says: ${reason}`, () => {
       const next = plan(world('convert', 'convert', change, progress));
       assert.deepEqual([phaseOf(next), next.record], ['undo', undefined]);
-      assert.ok(next.kind === 'step' && next.change.failure?.includes(reason), JSON.stringify(next));
+      assert.ok(
+        next.kind === 'step' && requireKind(next.operation, 'upgrade').failure.includes(reason),
+        JSON.stringify(next),
+      );
     });
   }
 
@@ -159,7 +185,7 @@ describe('the planner of a major upgrade', () => {
         said(
           at(
             'forget',
-            next.change.orders?.map((order) => ({ ...order, id: '1' })),
+            next.operation.orders.map((order) => ({ ...order, id: '1' })),
           ),
         ),
         expected,

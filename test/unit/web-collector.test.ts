@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { afterEach, describe, it } from 'node:test';
-import { newOperation } from '../../src/domain/operations/operation.js';
 import { WaitTrack } from '../../src/web/collecting/wait-track.js';
 import { SwitchoverTrack } from '../../src/web/collecting/switchover-track.js';
 import { viewText } from '../../src/web/conceal.js';
@@ -10,6 +9,7 @@ import { proxyOf } from '../fakes/proxies.js';
 import { WatchedCluster } from '../fakes/watched-cluster.js';
 import { eventually, stays } from '../support/eventually.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { operationOf } from '../support/operations.js';
 
 useVirtualTime();
 
@@ -113,11 +113,14 @@ describe('the data of the web page', () => {
     cluster = new WatchedCluster().start();
     const { spec } = cluster.coordination.value;
     const proposal = spec && { ...spec, settings: { archive_command: 'upload --with hunter2' } };
-    const operation = newOperation({
-      ...{ id: 'op1', kind: 'configure', summary: 'config set archive_command', by: 'root@pg01', proposal },
-      ...{ requestedAt: '2026-01-01T00:00:00Z', at: undefined, members: [], flags: [] },
-    });
-    const operations = [{ ...operation, phase: 'try', steps: ['trying the change on pg02'] }];
+    const operations = [
+      operationOf('configure', {
+        summary: 'config set archive_command',
+        proposal,
+        phase: 'try',
+        steps: ['trying the change on pg02'],
+      }),
+    ];
     cluster.coordination.set({ ...cluster.coordination.value, operations });
     const view = await verdict('Running: config set archive_command');
     assert.deepEqual(view.operations[0]?.steps, ['trying the change on pg02']);

@@ -51,11 +51,11 @@ export function pausedHostFindings(
 function pausesIn(journal: readonly JournalEntry[]): readonly HostPause[] {
   const byFailover = new Map<string, HostPause>();
   for (const back of journal.filter(({ kind }) => kind === 'needless-failover')) {
-    const [, member = ''] = /^PostgreSQL on (\S+) /.exec(back.text) ?? [];
+    const member = back.primaries?.from;
+    if (member === undefined) continue;
     const since = ({ at }: JournalEntry): Milliseconds => Date.parse(back.at) - Date.parse(at);
     const failover = journal.find(
-      (one) =>
-        one.kind === 'failover' && one.text.includes(` has replaced ${member}:`) && since(one) > -CLOCK_SKEW,
+      (one) => one.kind === 'failover' && one.primaries?.from === member && since(one) > -CLOCK_SKEW,
     );
     if (failover === undefined) continue;
     byFailover.set(failover.id, {

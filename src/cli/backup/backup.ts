@@ -4,7 +4,7 @@ import { expiryHold } from '../../domain/backup/backup-retention.js';
 import { newsOf } from '../../domain/backup/backup-schedule.js';
 import { PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { unfinished } from '../../domain/operations/operation.js';
+import { unfinished, proposalIn } from '../../domain/operations/operation.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
 import { currentSecrets } from '../../setup/follow-version.js';
 import { System } from '../../setup/system.js';
@@ -16,7 +16,6 @@ import { repositoryOf } from './repository.js';
 import { plainLocation } from './storage.js';
 import type { Command, CommandContext } from '../context.js';
 import {
-  flagsOf,
   request,
   requireOperator,
   requireWords,
@@ -102,15 +101,17 @@ async function setup(given: Given): Promise<number> {
   const say = (text: string): unknown => (config.json ? context.stderr : stdout).write(text);
   say(`Backups ${oneLine(describePolicy(backup))}.\n`);
   await store.putRepository(repository, signal);
-  const flags = ['restart', ...flagsOf(config, 'force')];
   const status = await request(context, given, {
     kind: 'backup-setup',
     summary: 'backup setup',
-    flags,
+    isForced: config.force,
+    // The planner adds the settings that the setup changes.
+    restartsFor: [],
+    switchoverOptions: {},
     proposal: { ...spec, settings, backup },
   });
   const after = await coordinationStore(etcd, config, log).read(signal);
-  const inUse = [after.spec, ...unfinished(after.operations).map(({ proposal }) => proposal)];
+  const inUse = [after.spec, ...unfinished(after.operations).map(proposalIn)];
   await store.keepOnly(
     inUse.flatMap((one) => one?.backup?.repository ?? []),
     signal,
@@ -135,7 +136,9 @@ async function off(given: Given): Promise<number> {
   const status = await request(context, given, {
     kind: 'configure',
     summary: 'backup off',
-    flags: flagsOf(context.config, 'force'),
+    isForced: context.config.force,
+    restartsFor: 'none',
+    switchoverOptions: {},
     proposal,
   });
   if (status === 0 && !context.config['dry-run'])

@@ -13,7 +13,6 @@ import { parseTarget, targetInWords } from './target.js';
 import { requestConfirmed } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
 import {
-  flagsOf,
   requireOperator,
   unlessRefused,
   withCluster,
@@ -22,6 +21,7 @@ import {
 } from '../operations/request.js';
 import { localTime } from '../../util/text/times.js';
 import { backupStoreOf, entitlementStore } from '../../daemons/parts.js';
+import type { KindRequests } from '../../domain/operations/requests.js';
 
 type Context = CommandContext<'restore'>;
 
@@ -72,11 +72,10 @@ The present data is kept until you run: pgcm restore --discard`;
     opened.known.spec?.restored === undefined
       ? ''
       : '\nAfterwards, --undo no longer leads to the data from before the last restore or undo. Only a restore to its time does.';
-  const wish = {
-    kind: 'restore',
+  const wish: RestoreWish = {
+    action: 'restore',
     summary: `restore to ${describeTarget(target)}`,
     target: targetText(target),
-    flags: [],
   };
   return confirmed(context, opened, wish, loss + again);
 }
@@ -90,7 +89,7 @@ The present data is kept until you run: pgcm restore --discard`;
   return confirmed(
     context,
     opened,
-    { kind: 'restore', summary: 'restore --undo', target: `undo:${restored.id}`, flags: ['undo'] },
+    { action: 'undo', summary: 'restore --undo', target: `undo:${restored.id}` },
     loss,
   );
 }
@@ -101,12 +100,18 @@ function discard(context: Context, opened: Opened): Promise<number> {
   return confirmed(
     context,
     opened,
-    { kind: 'restore', summary: 'restore --discard', flags: ['discard'] },
+    { action: 'discard', summary: 'restore --discard', target: undefined },
     loss,
   );
 }
 
-function confirmed(context: Context, opened: Opened, given: Wish, loss: string): Promise<number> {
-  const flags = [...(given.flags ?? []), ...flagsOf(context.config, 'force')];
-  return requestConfirmed(context, opened, { ...given, flags }, loss);
+type RestoreWish = KindRequests['restore'] & Pick<Wish, 'summary'>;
+
+function confirmed(context: Context, opened: Opened, wish: RestoreWish, loss: string): Promise<number> {
+  return requestConfirmed(
+    context,
+    opened,
+    { ...wish, kind: 'restore', isForced: context.config.force },
+    loss,
+  );
 }

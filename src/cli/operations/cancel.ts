@@ -54,15 +54,21 @@ const refused = (message: string): Outcome => ({ result: 'refused', message });
 async function cancelImport(context: Context, { etcd }: Opened): Promise<number> {
   const { config, log, signal, stdout } = context;
   const operation = newOperation({
-    ...{
-      kind: 'import',
-      summary: 'cancel import',
-      flags: ['cancel'],
-      members: [],
-      at: undefined,
-      proposal: undefined,
-    },
-    ...{ id: randomBytes(4).toString('hex'), by: requester(), requestedAt: new Date().toISOString() },
+    kind: 'import',
+    action: 'cancel',
+    summary: 'cancel import',
+    id: randomBytes(4).toString('hex'),
+    by: requester(),
+    requestedAt: new Date().toISOString(),
+    at: undefined,
+    members: [],
+    isDryRun: false,
+    isForced: false,
+    target: undefined,
+    isOneWay: false,
+    acceptsNewTypes: false,
+    maxPause: 0,
+    switchoverOptions: {},
   });
   await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).request(operation, signal);
   const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);

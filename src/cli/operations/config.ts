@@ -1,6 +1,6 @@
 import { readTomlFile } from '../../config/files.js';
 import { PgcmError } from '../../domain/errors.js';
-import { restartFlags, type SpecVersion } from '../../domain/operations/operation.js';
+import type { SpecVersion } from '../../domain/operations/operation.js';
 import { describeChanges } from '../../domain/operations/spec-changes.js';
 import { EMPTY_SPEC, memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
@@ -8,13 +8,14 @@ import { clusterSpec, specVersion } from '../../adapters/etcd/stores/operations/
 import type { Command, CommandContext } from '../context.js';
 import { withEdited } from './editor.js';
 import { propose } from './propose.js';
-import { flagsOf, requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
+import { requireMembers, requireWords, unlessRefused, withCluster, type Opened } from './request.js';
 import { assignment, withoutRule, withSetting } from './spec-edits.js';
 import { specFrom, specText } from './spec-text.js';
-import { switchoverFlags } from '../switchover/switchover-flags.js';
 import { localTime } from '../../util/text/times.js';
 import { tuned, type HostSize } from '../../domain/operations/sizing.js';
 import { describeSize } from '../../adapters/postgres/settings/host-size.js';
+import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
+import { withRestartFor } from '../../domain/operations/requests.js';
 
 interface Given extends Opened {
   readonly context: CommandContext<'config'>;
@@ -60,16 +61,14 @@ function store(
   asks = false,
 ): Promise<number> {
   const { config, flags: typed } = given.context;
-  const passed = switchoverFlags(
-    config,
-    [...(typed ?? [])].filter((name) => name !== 'force'),
-  );
   const summary = `config ${what}${config.member === '' ? '' : ` --member ${config.member}`}`;
   return propose(given.context, given, {
     spec,
     summary,
     asks,
-    flags: [...flagsOf(config, 'restart', 'force'), ...passed, ...restartFlags(config.restart ? names : [])],
+    isForced: config.force,
+    switchoverOptions: unforcedOptionsOf(config, typed),
+    restartsFor: config.restart ? withRestartFor([], names) : 'none',
   });
 }
 

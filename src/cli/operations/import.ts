@@ -5,39 +5,40 @@ import { backupStoreOf } from '../../daemons/parts.js';
 import { PgcmError } from '../../domain/errors.js';
 import { readAccess } from '../../operations/import/access.js';
 import type { Command, CommandContext } from '../context.js';
-import { switchoverFlags } from '../switchover/switchover-flags.js';
-import { flagsOf, request, requireOperator, unlessRefused, withCluster, type Opened } from './request.js';
+import { request, requireOperator, unlessRefused, withCluster, type Opened, type Wish } from './request.js';
+import type { ImportAction } from '../../domain/operations/requests.js';
+import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
 
 const USAGE = 'usage: pgcm import check|copy URI [DATABASE...], or: pgcm import switch|back|finish|detach';
 
 export const run: Command<'import'> = (context) => {
-  const [action = '', uri] = context.words ?? [];
-  const actions = uri === undefined ? ['switch', 'back', 'finish', 'detach'] : ['check', 'copy'];
-  if (!actions.includes(action)) throw new PgcmError('usage', USAGE);
+  const [word, uri] = context.words ?? [];
+  const actions: readonly ImportAction[] =
+    uri === undefined ? ['switch', 'back', 'finish', 'detach'] : ['check', 'copy'];
+  const action = actions.find((one) => one === word);
+  if (action === undefined) throw new PgcmError('usage', USAGE);
   return unlessRefused(
     context,
-    withCluster(context, 'import', (opened) => act(context, opened)),
+    withCluster(context, 'import', (opened) => act(context, opened, action)),
   );
 };
 
-async function act(context: CommandContext<'import'>, opened: Opened): Promise<number> {
-  const {
-    config,
-    signal,
-    flags: typed = new Set<string>(),
-    words: [action = '', uri, ...databases] = [],
-  } = context;
-  const flags = [
+async function act(context: CommandContext<'import'>, opened: Opened, action: ImportAction): Promise<number> {
+  const { config, signal, flags: typed = new Set<string>(), words: [, uri, ...databases] = [] } = context;
+  // In a configuration file, these would be a consent to every future import.
+  const isTyped = (name: 'one-way' | 'accept-new-types' | 'force'): boolean =>
+    config[name] && typed.has(name);
+  const wish: Wish = {
+    kind: 'import',
+    summary: `import ${action}`,
     action,
-    // In a configuration file, these would be a consent to every future import.
-    ...flagsOf(config, 'one-way', 'accept-new-types', 'force').filter((name) => typed.has(name)),
-    `max-pause:${config['max-pause']}`,
-    ...switchoverFlags(
-      config,
-      [...typed].filter((name) => name !== 'force'),
-    ),
-  ];
-  const wish = { kind: 'import', summary: `import ${action}`, flags };
+    target: undefined,
+    isOneWay: isTyped('one-way'),
+    acceptsNewTypes: isTyped('accept-new-types'),
+    isForced: isTyped('force'),
+    maxPause: config['max-pause'],
+    switchoverOptions: unforcedOptionsOf(config, typed),
+  };
   if (uri === undefined) return request(context, opened, wish);
   await requireOperator(config);
   const access = await readAccess({ uri, databases, passwordsFile: config['passwords-file'] }, signal);

@@ -1,9 +1,9 @@
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Command, CommandContext } from '../context.js';
-import { flagsOf, request, requireWords, withCluster } from './request.js';
-import { switchoverFlags } from '../switchover/switchover-flags.js';
+import { request, requireWords, withCluster } from './request.js';
 import { coordinationStore, openEtcd } from '../../daemons/parts.js';
+import { unforcedOptionsOf } from '../switchover/switchover-flags.js';
 
 export const run: Command<'maintenance'> = async (context) => {
   const { config, log, signal, stdout, words = [], flags } = context;
@@ -46,13 +46,15 @@ function ofMember(context: CommandContext<'maintenance'>, members: readonly stri
   const mode = config['maintenance-mode'];
   requireWords(members, [1, 1], 'pgcm maintenance on|off [MEMBER]');
   if (mode === 'show') throw new PgcmError('usage', 'usage: pgcm maintenance on|off [MEMBER]');
-  const passed = switchoverFlags(
-    config,
-    [...typed].filter((name) => name !== 'force'),
-  );
-  const flags = [mode, ...flagsOf(config, 'force'), ...passed];
   const summary = `maintenance ${mode} ${members.join('')}`;
   return withCluster(context, 'maintenance', (opened) =>
-    request(context, opened, { kind: 'maintain', summary, members, flags }),
+    request(context, opened, {
+      kind: 'maintain',
+      summary,
+      members,
+      action: mode,
+      isForced: config.force,
+      switchoverOptions: unforcedOptionsOf(config, typed),
+    }),
   );
 }

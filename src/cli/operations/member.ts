@@ -3,7 +3,7 @@ import { onOff } from '../../domain/operations/spec-changes.js';
 import { EMPTY_SPEC, memberIn } from '../../domain/operations/spec.js';
 import type { Command } from '../context.js';
 import { propose } from './propose.js';
-import { flagsOf, requireMembers, withCluster } from './request.js';
+import { requireMembers, withCluster } from './request.js';
 import { assignment, withAttribute, withSortOrder } from './spec-edits.js';
 import { columns } from '../text/format.js';
 
@@ -27,7 +27,13 @@ export const run: Command<'member'> = async (context) => {
         known.spec ?? EMPTY_SPEC,
       );
       const summary = `member set ${member} ${words.join(' ')}`;
-      return propose(context, opened, { spec, summary, flags: flagsOf(config, 'force') });
+      return propose(context, opened, {
+        spec,
+        summary,
+        isForced: config.force,
+        restartsFor: 'none',
+        switchoverOptions: {},
+      });
     }
     const members = known.members.map(({ name }) => memberIn(known.spec, name));
     const rows = members.map((one) => [

@@ -6,11 +6,12 @@ import { clusterSpec, MAX_SPEC_BYTES } from '../../adapters/etcd/stores/operatio
 import { isDeepStrictEqual } from 'node:util';
 import { request, requireMembers, type Context, type Opened } from './request.js';
 import { requireYes } from '../confirm.js';
+import type { SpecChange } from '../../domain/operations/requests.js';
 
-interface Proposal {
+interface Proposal extends Omit<SpecChange, 'proposal'> {
   readonly spec: Spec;
   readonly summary: string;
-  readonly flags: readonly string[];
+  readonly isForced: boolean;
   /** Whether the user must confirm the changes. */
   readonly asks?: boolean;
 }
@@ -19,7 +20,7 @@ interface Proposal {
 export async function propose(
   context: Context,
   opened: Opened,
-  { spec, summary, flags, asks = false }: Proposal,
+  { spec, asks = false, ...wish }: Proposal,
 ): Promise<number> {
   const { known } = opened;
   const before = known.spec ?? EMPTY_SPEC;
@@ -47,8 +48,10 @@ export async function propose(
     changes.length === 0 ? 'This changes nothing.\n' : changes.map((line) => `  ${line}\n`).join(''),
   );
   if (asks && changes.length > 0 && !context.config['dry-run']) await requireYes(context);
-  const kind = 'configure';
-  if (changes.length > 0) return request(context, opened, { kind, summary, flags, proposal });
   // Without a proposal, the members still confirm that the spec is in effect.
-  return request(context, opened, { kind, summary, flags });
+  return request(context, opened, {
+    ...wish,
+    kind: 'configure',
+    proposal: changes.length > 0 ? proposal : undefined,
+  });
 }

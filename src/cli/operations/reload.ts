@@ -1,7 +1,7 @@
 import type { Command } from '../context.js';
-import { flagsOf, request, withCluster } from './request.js';
+import { request, withCluster } from './request.js';
 
 export const run: Command<'reload'> = (context) =>
   withCluster(context, 'reload', (opened) =>
-    request(context, opened, { kind: 'reload', summary: 'reload', flags: flagsOf(context.config, 'force') }),
+    request(context, opened, { kind: 'reload', summary: 'reload', isForced: context.config.force }),
   );

@@ -6,12 +6,7 @@ import type { ConfigOf } from '../../config/options.js';
 import type { Coordination } from '../../domain/cluster/coordination.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import {
-  isDryRun as isDry,
-  newOperation,
-  type Operation,
-  type Request,
-} from '../../domain/operations/operation.js';
+import { newOperation, type Operation } from '../../domain/operations/operation.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import { EtcdOperationStore } from '../../adapters/etcd/stores/operations/operation-store.js';
 import { isAppEtcdUser } from '../app-host.js';
@@ -20,6 +15,7 @@ import { coordinationStore, openEtcd } from '../../daemons/parts.js';
 import { parseStart } from './time.js';
 import { showOutcome, watchOperation } from './watch.js';
 import { describeJob, isBrief, jobInWay, jobKindOf, jobsIn, traitsOf } from '../../domain/operations/jobs.js';
+import type { OperationKind, KindRequests, CommonRequest } from '../../domain/operations/requests.js';
 
 /** What all commands that request an operation have in common. */
 export type Context = Omit<CommandContext<'reload'>, 'config'> & { readonly config: ConfigOf<'reload'> };
@@ -47,8 +43,12 @@ export async function withCluster(
   }
 }
 
-export type Wish = Pick<Request, 'kind' | 'summary'> &
-  Partial<Pick<Request, 'members' | 'flags' | 'proposal' | 'at' | 'target' | 'upgrade'>>;
+/** A request, without the parts that `request` adds. */
+export type Wish = {
+  [K in OperationKind]: { readonly kind: K } & KindRequests[K];
+}[OperationKind] &
+  Pick<CommonRequest, 'summary' | 'isForced'> &
+  Partial<Pick<CommonRequest, 'members' | 'at'>>;
 
 /**
  * Stores a request, and shows its progress until it ends.
@@ -62,7 +62,7 @@ export async function request(
   planLead?: string,
 ): Promise<number> {
   const { config, log, signal, stdout } = context;
-  const { members = [], flags = [], proposal } = wish;
+  const { members = [] } = wish;
   requireMembers(known, members);
   const isDryRun = config['dry-run'];
   const at =
@@ -70,9 +70,8 @@ export async function request(
   const operation = newOperation({
     ...wish,
     members,
-    proposal,
     id: randomBytes(4).toString('hex'),
-    flags: isDryRun ? [...flags, 'dry-run'] : flags,
+    isDryRun,
     at: isDryRun ? undefined : at,
     by: requester(),
     requestedAt: new Date().toISOString(),
@@ -129,17 +128,9 @@ function whyNot(known: Coordination, operation: Operation): string | undefined {
   if (reports.length === 0) return 'pgcm supervise runs on no member. See: pgcm status';
   if (operation.at !== undefined) return undefined;
   // A dry run makes way for a real operation, and another dry run waits for it.
-  const jobs = jobsIn({ ...known, operations: operations.filter((one) => !isDry(one)) });
+  const jobs = jobsIn({ ...known, operations: operations.filter((one) => !one.isDryRun) });
   const other = jobInWay({ kind: jobKindOf(operation), traits: traitsOf(operation) }, jobs);
   return other === undefined || isBrief(other) ? undefined : describeJob(other);
-}
-
-/** The names of these options that are on. */
-export function flagsOf<N extends string>(
-  config: Readonly<Record<N, boolean>>,
-  ...names: readonly N[]
-): readonly string[] {
-  return names.filter((name) => config[name]);
 }
 
 /** @throws PgcmError `usage` unless there are between `least` and `most` words */

@@ -1,9 +1,9 @@
 import { PgcmError } from '../../domain/errors.js';
 import { requestConfirmed } from '../confirm.js';
 import type { Command, CommandContext } from '../context.js';
-import { flagsOf, request, unlessRefused, withCluster, type Opened } from './request.js';
-import { switchoverFlags } from '../switchover/switchover-flags.js';
+import { request, unlessRefused, withCluster, type Opened, type Wish } from './request.js';
 import { localTime } from '../../util/text/times.js';
+import { switchoverOptionsOf } from '../switchover/switchover-flags.js';
 
 export const run: Command<'upgrade'> = (context) => {
   const { to, finish, back } = context.config;
@@ -22,21 +22,31 @@ export const run: Command<'upgrade'> = (context) => {
 
 function upgrade(context: CommandContext<'upgrade'>, opened: Opened): Promise<number> {
   const { config, flags: typed = [] } = context;
-  const flags = [...flagsOf(config, 'finish', 'back', 'force'), ...switchoverFlags(config)];
-  if (config.finish) return request(context, opened, { kind: 'upgrade', summary: 'upgrade --finish', flags });
+  const ending = (action: 'finish' | 'back'): Wish => ({
+    kind: 'upgrade',
+    summary: `upgrade --${action}`,
+    action,
+    upgrade: undefined,
+    isForced: config.force,
+    switchoverOptions: switchoverOptionsOf(config),
+  });
+  if (config.finish) return request(context, opened, ending('finish'));
   if (config.back) {
     const { upgraded } = opened.known.spec ?? {};
     if (upgraded === undefined || upgraded.isBack)
       throw new PgcmError('refused', 'there is no upgrade to go back from');
     const loss = `The cluster returns to PostgreSQL ${upgraded.from}. All databases lose every commit since the upgrade at ${localTime(new Date(upgraded.at))}.
 The present data is kept until you run: pgcm upgrade --finish`;
-    return requestConfirmed(context, opened, { kind: 'upgrade', summary: 'upgrade --back', flags }, loss);
+    return requestConfirmed(context, opened, ending('back'), loss);
   }
   return request(context, opened, {
     kind: 'upgrade',
     summary: `upgrade to ${config.to}`,
     at: config.at,
-    flags: switchoverFlags(config, typed),
+    action: 'upgrade',
+    // Here, --force overrides only the checks of the pause.
+    isForced: false,
+    switchoverOptions: switchoverOptionsOf(config, typed),
     upgrade: { version: Number(config.to), limit: config['max-pause'], predicted: 0 },
   });
 }

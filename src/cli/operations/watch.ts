@@ -1,12 +1,13 @@
 import type { Coordination, CoordinationStore } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
-import { THEN, type Operation, type Outcome } from '../../domain/operations/operation.js';
+import { THEN, type Operation, type Outcome, sparedBy } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { monotonic } from '../../util/time/clock.js';
 import { Latest } from '../../util/tasks/latest.js';
 import type { CommandOutput } from '../context.js';
 import { localTime } from '../../util/text/times.js';
+import { parseCopyText } from '../../domain/cluster/doing.js';
 
 interface Watcher {
   readonly config: { readonly json: boolean };
@@ -83,15 +84,17 @@ export function progressBar(percent: number): string {
   return `[${'#'.repeat(filled).padEnd(BAR_WIDTH, '.')}] ${(filled * 100) / BAR_WIDTH} %`;
 }
 
-function waitLine({ kind, phase, waitsFor, spared }: Operation, { reports, runner }: Coordination): string {
+function waitLine(operation: Operation, { reports, runner }: Coordination): string {
+  const { kind, phase, waitsFor } = operation;
   if (runner === undefined) return 'waiting until pgcm supervise on a member takes the operation';
   if (phase === '') return `waiting until ${waitsFor || 'another operation has ended'}`;
   // In an upgrade, `spared` is the reserve, which matters only at the end.
   const isWatched = kind !== 'upgrade' || phase === 'rejoin';
-  const { doing, progress: shown } = reports.find(({ name }) => isWatched && name === spared) ?? {};
-  const [, percent, size] = /^copying .*: (\d+) % of (.*)$/.exec(doing ?? '') ?? [];
-  if (percent !== undefined)
-    return `${progressBar(Number(percent))} of ${size ?? ''}${shown === undefined ? '' : ` (${shown})`}`;
+  const { doing, progress: shown } =
+    reports.find(({ name }) => isWatched && name === sparedBy(operation)) ?? {};
+  const copy = parseCopyText(doing ?? '');
+  if (copy !== undefined)
+    return `${progressBar(copy.percent)} of ${copy.size}${shown === undefined ? '' : ` (${shown})`}`;
   const job = reports.find((one) => one.job?.kind === 'restore')?.job;
   if (job !== undefined) return `${progressBar(job.percent)} ${job.step}`;
   const working = reports.flatMap(({ name, progress }) =>
@@ -130,12 +133,12 @@ export function showOutcome(
   stdout: CommandOutput,
   planLead = 'Dry run',
 ): number {
-  const { id, at = '', summary, outcome, flags } = operation;
+  const { id, at = '', summary, outcome, isDryRun } = operation;
   if (isJson) stdout.write(`${operationRecord.serialise(operation)}\n`);
   else if (outcome === undefined) {
     stdout.write(`Scheduled for ${localTime(new Date(at))}: ${summary}\nTo cancel it: pgcm cancel ${id}\n`);
   } else {
-    const isPlan = flags.includes('dry-run') && outcome.result === 'done';
+    const isPlan = isDryRun && outcome.result === 'done';
     const message = isPlan ? outcome.message.replaceAll(THEN, THEN.replace(' ', '\n')) : outcome.message;
     stdout.write(`${isPlan ? planLead : LEADS[outcome.result]}: ${message}\n`);
   }

@@ -16,9 +16,10 @@ import type { Command } from '../context.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { runSwitchover } from '../switchover/switchover-child.js';
 import { coordinationStore, entitlementStore, openEtcd } from '../../daemons/parts.js';
+import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /** The shutdown ends every transaction anyway. So neither a long one nor another job may prevent the switchover. */
-const FLAGS = ['failover:force:true', 'failover:terminate-blockers:10s'];
+const OPTIONS: SwitchoverOverrides = { force: 'true', 'terminate-blockers': '10s' };
 
 /** systemd forces a reboot after 30 minutes. The switchover and the shutdown of PostgreSQL need the rest. */
 const TURN_WAIT: Milliseconds = 20 * 60_000;
@@ -98,7 +99,7 @@ export const run: Command<'hand-over'> = async ({ config, log, signal, stdout })
   const polling = { what: 'waiting for a standby', every: 250, limit: SUCCESSOR_WAIT };
   await until(isDecided, polling, signal).finally(() => etcd.close());
   if (found.to === undefined) return say(found.whyNot);
-  const { failure } = await runSwitchover({ kind: 'move', to: found.to }, FLAGS);
+  const { failure } = await runSwitchover({ kind: 'move', to: found.to }, OPTIONS);
   say(failure || `${found.to} is the primary now`);
   return failure === '' ? 0 : 1;
 };

@@ -21,10 +21,9 @@ function fact(label: string, text: string): Line {
 /** "All is well" answers all of these. */
 export function answerFacts(status: ClusterStatus): readonly Line[] {
   if (isWell(status)) return [];
-  const { writes, data, failover } = firstAnswers(status);
-  const isBlocked = failover.startsWith('would not');
+  const { writes, data, failover, isFailoverBlocked } = firstAnswers(status);
   const successors =
-    status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status, isBlocked)}`;
+    status.entitled === undefined ? '' : `; ${successorsText(status.entitled, status, isFailoverBlocked)}`;
   return [fact('Writes', writes), fact('Data', data), fact('Failover', failover + successors)];
 }
 
@@ -63,8 +62,8 @@ export function lastEventFact(
   return last === undefined ? [] : [cut(fact('Latest', eventText(last, status.takenAt)), width)];
 }
 
-export const isRunningJob = ({ kind, text }: Finding): boolean =>
-  ['turn', 'ca-change', 'moving'].includes(kind) || (kind === 'operation' && text.includes('" is running'));
+export const isRunningJob = ({ kind, isRunning = false }: Finding): boolean =>
+  isRunning || kind === 'turn' || kind === 'ca-change' || kind === 'moving';
 
 export function noteFacts(notes: readonly Cause<Finding>[]): readonly Line[] {
   return notes.map((note) => {

@@ -17,6 +17,7 @@ import { verdict } from './verdict.js';
 import { isDueToPlannedWork, isWell, type JudgedFinding } from '../../domain/checks/verdict.js';
 import { rowOf } from '../../domain/checks/finding-kinds.js';
 import { causesOf, seemsLost } from '../../domain/checks/causes.js';
+import { isIdleText } from '../../domain/cluster/doing.js';
 
 export interface Layout {
   readonly verbose: boolean;
@@ -78,8 +79,6 @@ function rankOf({ kind, level, severity }: JudgedFinding): number {
   return severity === 'critical' ? 1 : 2;
 }
 
-const SAYS_NOTHING = /^this member is (?:a standby|the primary)$/;
-
 /** If all is well, the table of members says enough about the primary and the streaming standbys. */
 function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const isAtRest = (member: string): boolean =>
@@ -87,11 +86,7 @@ function doingLines(status: ClusterStatus, verbose: boolean): readonly Line[] {
   const shown = status.doing.filter(
     ({ member, text }) =>
       verbose ||
-      !(
-        SAYS_NOTHING.test(text) ||
-        seemsLost(member, status.findings) ||
-        (isWell(status) && isAtRest(member))
-      ),
+      !(isIdleText(text) || seemsLost(member, status.findings) || (isWell(status) && isAtRest(member))),
   );
   if (shown.length === 0) return [];
   return [

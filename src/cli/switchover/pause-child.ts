@@ -1,8 +1,12 @@
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
-import type { Operation } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { PAUSE_GRACE, type Pauser, type PauseState } from '../../domain/operations/upgrade.js';
+import {
+  PAUSE_GRACE,
+  type Pauser,
+  type PauseState,
+  type OperationPause,
+} from '../../domain/operations/upgrade.js';
 import { monotonic } from '../../util/time/clock.js';
 import { spawnFailover } from './switchover-child.js';
 
@@ -22,7 +26,7 @@ export class ChildPauser implements Pauser {
   #state: PauseState = { kind: 'none' };
   #heardAt: Milliseconds = 0;
 
-  start({ id, flags, upgrade }: Operation, isTrial: boolean, onChange: () => void): void {
+  start({ id, limit, switchoverOptions }: OperationPause, isTrial: boolean, onChange: () => void): void {
     const key = (this.#key = `${id} ${isTrial}`);
     const set = (state: PauseState): void => {
       if (this.#key !== key || this.#state.kind === 'ended') return;
@@ -30,10 +34,10 @@ export class ChildPauser implements Pauser {
       onChange();
     };
     this.#state = { kind: 'starting' };
-    const expiry = (upgrade?.limit ?? 0) + PAUSE_GRACE;
+    const expiry = limit + PAUSE_GRACE;
     const child = spawnFailover(
       [`--for-upgrade=${id}`, `--dry-run=${isTrial}`, `--pause-expiry=${expiry}ms`],
-      flags,
+      switchoverOptions,
     );
     createInterface({ input: child.stdout }).on('line', (text) => {
       const parsed = line.safeParse(text.startsWith('{') ? JSON.parse(text) : undefined);
@@ -44,7 +48,7 @@ export class ChildPauser implements Pauser {
       child.on(event, () => set({ kind: 'ended', problems, notices: [], elapsed: 0 }));
   }
 
-  stateOf({ id }: Operation, isTrial: boolean): PauseState {
+  stateOf(id: string, isTrial: boolean): PauseState {
     if (this.#key !== `${id} ${isTrial}`) return { kind: 'none' };
     const state = this.#state;
     return state.kind === 'paused'

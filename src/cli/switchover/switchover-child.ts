@@ -16,6 +16,7 @@ import { parseCommandLine } from '../parse.js';
 import { switchoverPlan } from '../text/json.js';
 import { switchoverArguments } from './switchover-flags.js';
 import { describeFinding, type Finding } from '../../domain/checks/finding.js';
+import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /** Unlike a switchover, its dry run does not wait for a problem that ends by itself. */
 const TRIAL_PATIENCE: Milliseconds = 15_000;
@@ -27,13 +28,16 @@ const DONE: SwitchoverResult = { ending: 'done', failure: '' };
  * Runs `pgcm failover` for an operation. As a process of its own, a switchover goes on if `supervise` dies, and its code
  * takes no memory in between. Each of its steps has a time limit.
  */
-export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]): Promise<SwitchoverResult> {
-  if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), flags);
+export async function runSwitchover(
+  job: SwitchoverJob,
+  options: SwitchoverOverrides,
+): Promise<SwitchoverResult> {
+  if (job.kind === 'trial') return whyRefused('', ({ subject }) => !job.except.includes(subject), options);
   if (job.kind === 'rehearsal')
-    return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), flags);
+    return whyRefused(job.of, ({ kind, subject }) => subject === job.of && memberKinds.has(kind), options);
   const args = ['--json', `--to=${job.to}`, '--dry-run=false'];
   const { status, output } = await outputOf(
-    spawnFailover(args, flags, job.attempt && `${job.kind} ${job.attempt}`),
+    spawnFailover(args, options, job.attempt && `${job.kind} ${job.attempt}`),
   );
   if (job.kind === 'result' && output.length === 0) return NO_REPORT;
   if (status === 0) return DONE;
@@ -50,12 +54,12 @@ export async function runSwitchover(job: SwitchoverJob, flags: readonly string[]
 async function whyRefused(
   to: string,
   counts: (finding: Finding) => boolean,
-  flags: readonly string[],
+  options: SwitchoverOverrides,
 ): Promise<SwitchoverResult> {
   const end = monotonic() + TRIAL_PATIENCE;
   for (;;) {
     const { status, output } = await outputOf(
-      spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], flags),
+      spawnFailover(['--json', `--to=${to}`, '--dry-run=true'], options),
     );
     // If the checks cannot even run, the switchover itself reports that.
     if (status !== exitStatus.refused) return DONE;
@@ -77,13 +81,12 @@ async function outputOf(
   return { status, output: Buffer.concat(chunks) };
 }
 
-/** @param flags those of the operation */
 export function spawnFailover(
   args: readonly string[],
-  flags: readonly string[],
+  options: SwitchoverOverrides,
   attempt?: string,
 ): ChildProcessByStdio<null, Readable, null> {
-  return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(flags)], {
+  return spawn(execPath, [programFile(), 'failover', ...args, ...switchoverArguments(options)], {
     stdio: ['ignore', 'pipe', 'inherit'],
     detached: true,
     env: { ...env, ...sharedOptions(), NOTIFY_SOCKET: undefined, [ATTEMPT_VARIABLE]: attempt },

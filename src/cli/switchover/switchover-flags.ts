@@ -1,36 +1,33 @@
-import { declaration, flagNames, type Config, type OptionName } from '../../config/options.js';
+import { declaration, type Config } from '../../config/options.js';
 import { isChosenLimit } from '../../util/time/limits.js';
+import { switchoverOptionNames, type SwitchoverOverrides } from '../../domain/operations/requests.js';
 
-/** An operation passes options on to its switchover as flags of the form `failover:NAME:VALUE`. */
-
-const PREFIX = 'failover:';
-
-const NOT_PASSED: readonly string[] = ['at', 'to', 'dry-run', 'json', 'for-upgrade'];
-
-/** The options that say how a switchover behaves. The others say how this host reaches the cluster. */
-const passed = flagNames.filter((name) => {
-  const { commands, kind } = declaration(name);
-  return (
-    commands.includes('failover') &&
-    // `supervise` has this option only for its web page.
-    (!commands.includes('supervise') || name === 'health-check-timeout') &&
-    !kind.list &&
-    !NOT_PASSED.includes(name)
-  );
-});
-
-/** @param given the options on the command line */
-export function switchoverFlags(config: Partial<Config>, given: Iterable<string> = []): readonly string[] {
+/**
+ * The options that an operation passes on to its switchover.
+ * @param given the options on the command line
+ */
+export function switchoverOptionsOf(
+  config: Partial<Config>,
+  given: Iterable<string> = [],
+): SwitchoverOverrides {
   // The checks run in another process, which has neither the environment nor the file of this command.
   const chosen = [...given, ...(isChosenLimit('health-check-timeout') ? ['health-check-timeout'] : [])];
-  const names = passed.filter((name) => chosen.includes(name));
-  return names.map((name: OptionName) => `${PREFIX}${name}:${declaration(name).kind.toText(config[name])}`);
+  const names = switchoverOptionNames.filter((name) => chosen.includes(name));
+  return Object.fromEntries(names.map((name) => [name, declaration(name).kind.toText(config[name])]));
+}
+
+/** For a command that has a --force of its own, which must not override the checks of the switchover. */
+export function unforcedOptionsOf(
+  config: Partial<Config>,
+  given: Iterable<string> = [],
+): SwitchoverOverrides {
+  return switchoverOptionsOf(
+    config,
+    [...given].filter((name) => name !== 'force'),
+  );
 }
 
 /** The arguments for `pgcm failover`. */
-export function switchoverArguments(flags: readonly string[]): readonly string[] {
-  return flags.flatMap((flag) => {
-    const name = passed.find((one) => flag.startsWith(`${PREFIX}${one}:`));
-    return name === undefined ? [] : [`--${name}=${flag.slice(PREFIX.length + name.length + 1)}`];
-  });
+export function switchoverArguments(options: SwitchoverOverrides): readonly string[] {
+  return Object.entries(options).map(([name, value]) => `--${name}=${value}`);
 }

@@ -146,8 +146,8 @@ export async function nativeOptions(
     clearance: recovery?.clearance,
     countReaders: (signal) => countReaders(local, signal),
     operations: {
-      switchover: async (job, flags) =>
-        (await import('../../cli/switchover/switchover-child.js')).runSwitchover(job, flags),
+      switchover: async (job, options) =>
+        (await import('../../cli/switchover/switchover-child.js')).runSwitchover(job, options),
       pauser: async () => new (await import('../../cli/switchover/pause-child.js')).ChildPauser(),
       configurator: new PostgresConfigurator(options),
       memory: { read: () => lastOrder(options), write: (id) => rememberOrder(options, id) },

@@ -1,6 +1,6 @@
 import { DAY, type Backup, type BackupPolicy } from './backup.js';
 import type { Coordination } from '../cluster/coordination.js';
-import { isDryRun, unfinished } from '../operations/operation.js';
+import { unfinished, mayBeOfKind } from '../operations/operation.js';
 import type { Milliseconds } from '../time.js';
 
 /** Which backups expire. pgcm decides this itself, because pgBackRest knows nothing of restores, and trusts the clock. */
@@ -14,7 +14,7 @@ export function expiryHold({
 }: Pick<Coordination, 'spec' | 'operations'>): string | undefined {
   if (spec?.restored !== undefined)
     return 'no backup expires while the restore can be undone or repeated. To end that, run: pgcm restore --discard';
-  if (unfinished(operations).some((one) => one.kind === 'restore' && !isDryRun(one)))
+  if (unfinished(operations).some((one) => mayBeOfKind(one, 'restore') && !one.isDryRun))
     return 'no backup expires while a restore runs';
   if (spec?.upgraded !== undefined)
     return 'no backup expires while the upgrade is unfinished. To end that, run: pgcm upgrade --finish';

@@ -11,6 +11,8 @@ export interface Finding {
   readonly text: string;
   /** What the administrator can do. May be empty for a notice. */
   readonly wayOut: string;
+  /** Only for the kind `operation`: whether the operation runs now, and does not just wait. */
+  readonly isRunning?: boolean;
 }
 
 /** A finding with the full weight of its kind. src/checks/findings/all.ts lowers it where the table says so. */

@@ -1,7 +1,7 @@
 import type { ProxyState } from '../cluster/switchover.js';
 import type { Revision } from '../routing/route.js';
-import type { Operation } from './operation.js';
 import type { ImportAccess, ImportState } from './import.js';
+import type { OperationOf } from './operation.js';
 
 /** Its writes fail unless this member is the primary, so a former primary cannot commit a switch. */
 export interface ImportStore {
@@ -14,7 +14,11 @@ export interface ImportStore {
     change: Partial<ImportState>,
     signal: AbortSignal,
   ): Promise<{ readonly state: ImportState; readonly route: Revision }>;
-  tell(id: string, change: (operation: Operation) => Partial<Operation>, signal: AbortSignal): Promise<void>;
+  tell(
+    id: string,
+    change: (operation: OperationOf<'import'>) => Partial<OperationOf<'import'>>,
+    signal: AbortSignal,
+  ): Promise<void>;
   access(id: string, signal: AbortSignal): Promise<ImportAccess>;
   /** Deletes each `ImportAccess` that neither the import nor an operation needs. */
   forgetAccess(signal: AbortSignal): Promise<void>;

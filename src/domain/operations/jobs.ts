@@ -2,7 +2,7 @@ import type { Coordination, MemberReport } from '../cluster/coordination.js';
 import { PgcmError } from '../errors.js';
 import { isUnderWay, type MoveIn } from '../move/move-in.js';
 import { describeImport, type ImportState } from './import.js';
-import { attemptOf, idInAttempt, isDryRun, running, titleOf, type Operation } from './operation.js';
+import { attemptOf, idInAttempt, running, titleOf, type Operation, sparedBy } from './operation.js';
 import { begun, changesSettings, stuckOn } from './operation.js';
 import { holdsClients } from './upgrade.js';
 import type { Turn } from './upkeep.js';
@@ -133,7 +133,7 @@ export function jobsIn(
     imported && imported.stage !== 'ended' ? importJob(imported) : undefined,
     turn && turnJob(turn),
     lock && switchoverJob(lock.holder?.id ?? 'switchover', known, holdsClients(operation)),
-    ...reports.filter((report) => isJoining(report) && report.name !== operation?.spared).map(joinJob),
+    ...reports.filter((report) => isJoining(report) && report.name !== sparedBy(operation)).map(joinJob),
   ].filter((job) => job !== undefined);
 }
 
@@ -148,13 +148,13 @@ function passing(operation: Operation, reports: readonly MemberReport[]): readon
 }
 
 export const traitsOf = (operation: Operation): readonly Trait[] =>
-  changesSettings(operation) ? ['setting'] : operation.flags.includes('force') ? ['forced'] : [];
+  changesSettings(operation) ? ['setting'] : operation.isForced ? ['forced'] : [];
 
 export function operationJob(operation: Operation): ClusterJob {
   const { id, by, kind, members } = operation;
   const stuck = stuckOn(operation);
   return {
-    kind: isDryRun(operation) ? 'settings' : jobKindOf(operation),
+    kind: operation.isDryRun ? 'settings' : jobKindOf(operation),
     id,
     traits: traitsOf(operation),
     awaits: stuck ?? (kind === 'rebuild' ? members : []),
@@ -164,32 +164,32 @@ export function operationJob(operation: Operation): ClusterJob {
 }
 
 /** For a dry run, this is the kind of the real operation. */
-export function jobKindOf({ kind, phase, flags }: Operation): Recorded {
-  switch (kind) {
+export function jobKindOf(operation: Operation): Recorded {
+  switch (operation.kind) {
     case 'configure':
     case 'reload':
       return 'settings';
     case 'backup-setup':
       return 'chore';
     case 'restart':
-      return phase === 'hosts' ? 'chore' : 'restart';
+      return operation.phase === 'hosts' ? 'chore' : 'restart';
     case 'maintain':
-      return flags.includes('off') ? 'chore' : 'restart';
+      return operation.action === 'off' ? 'chore' : 'restart';
     case 'switchover':
       return 'restart';
     case 'import':
       // A switchover would discard a copy, and would take the route that an import writes for its own.
-      return flags[0] === 'check' ? 'settings' : 'restart';
+      return operation.action === 'check' ? 'settings' : 'restart';
     case 'rebuild':
       return 'rebuild';
     case 'restore':
-      return flags.includes('discard') ? 'chore' : 'restore';
+      return operation.action === 'discard' ? 'chore' : 'restore';
     case 'upgrade':
-      if (flags.includes('finish')) return 'rebuild';
-      if (flags.includes('back')) return 'restore';
+      if (operation.action === 'finish') return 'rebuild';
+      if (operation.action === 'back') return 'restore';
       // ANALYZE can take hours, and the new version has no backup yet.
-      return phase === 'analyse' ? 'settings' : 'upgrade';
-    default:
+      return operation.phase === 'analyse' ? 'settings' : 'upgrade';
+    case 'unknown':
       // The operation of a newer release may do anything.
       return 'upgrade';
   }

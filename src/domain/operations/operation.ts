@@ -2,7 +2,16 @@ import type { Entitlement } from '../replication/entitlement.js';
 import type { Revision } from '../routing/route.js';
 import type { RestartFacts, Spec } from './spec.js';
 import type { Milliseconds } from '../time.js';
-import type { UpgradeFindings, UpgradePlan } from './upgrade-state.js';
+import type { UpgradeFindings } from './upgrade-state.js';
+import {
+  NO_PROGRESS,
+  type KindProgress,
+  type OperationPhase,
+  type Result,
+  type SwitchoverEnding,
+} from './progress.js';
+import type { CommonRequest, KindRequests, OperationKind, Request } from './requests.js';
+import { PgcmError } from '../errors.js';
 
 /** The orders of `pgcm backup setup` and `pgcm restore`. They run in the background. `swap` includes `halt`. */
 export const taskKinds = ['write-probe', 'read-probes', 'end-probe', 'prepare', 'swap', 'discard'] as const;
@@ -67,81 +76,10 @@ export interface Answer extends RestartFacts {
   readonly revision: number;
 }
 
-/**
- * - `refused`: nothing was changed.
- * - `undone`: a change did not work, and was taken back.
- * - `stopped`: a part of the work is done.
- */
-export const results = ['done', 'refused', 'undone', 'stopped', 'cancelled'] as const;
-
-export type Result = (typeof results)[number];
-
 export interface Outcome {
   readonly result: Result | 'unknown';
   readonly message: string;
 }
-
-/** What a command asks for. */
-export interface Request {
-  readonly id: string;
-  /** Chooses the planner. */
-  readonly kind: string;
-  /** The request in words, such as `restart pg02`. */
-  readonly summary: string;
-  /** USER@HOST. */
-  readonly by: string;
-  readonly requestedAt: string;
-  /** The operation does not begin before this time. */
-  readonly at: string | undefined;
-  /** The members that the command has named. */
-  readonly members: readonly string[];
-  /** The options of the command, such as `dry-run`. */
-  readonly flags: readonly string[];
-  /** The spec that the command wants. */
-  readonly proposal: Spec | undefined;
-  /** Where a restore ends. */
-  readonly target?: string | undefined;
-  readonly upgrade?: UpgradePlan | undefined;
-}
-
-/** What the planner needs to continue, on any host. An empty name means no member. */
-export interface Progress {
-  /** Empty until the operation begins. */
-  readonly phase: string;
-  readonly orders: readonly Order[];
-  /** The members that the operation has yet to deal with. */
-  readonly todo: readonly string[];
-  /** The members that use the proposal instead of the spec. */
-  readonly trying: readonly string[];
-  /** The standby that is about to be stopped. Another one becomes synchronous, if possible. */
-  readonly spared: string;
-  /** The primary that the operation moves away, and its successor. */
-  readonly from: string;
-  readonly to: string;
-  /** Whether the promotion of `to` must lower limits such as max_connections. */
-  readonly lowers: boolean;
-  /** The settings that the operation puts into effect. */
-  readonly settings: readonly string[];
-  /** Why the last switchover has failed, or ''. */
-  readonly failure: string;
-  /** How that switchover has ended. Read it with `endingOf`. */
-  readonly ending?: SwitchoverEnding | 'unknown' | undefined;
-  /** How often a switchover was refused, and tried again. */
-  readonly refusals?: number | undefined;
-}
-
-export const NOT_BEGUN: Progress = {
-  phase: '',
-  orders: [],
-  todo: [],
-  trying: [],
-  settings: [],
-  spared: '',
-  from: '',
-  to: '',
-  lowers: false,
-  failure: '',
-};
 
 /** An operation has stopped advancing. */
 export interface Standstill {
@@ -151,40 +89,91 @@ export interface Standstill {
   readonly members: readonly string[];
 }
 
-/** Work in several steps on the whole cluster. It is stored in etcd, so it outlives its command and any one host. */
-export interface Operation extends Request, Progress {
+/** The state that operations of all kinds have. */
+export interface CommonState {
+  readonly orders: readonly Order[];
   /** One line for each step so far. */
   readonly steps: readonly string[];
   readonly waitsFor: string;
   /** Read it with `stuckOn`. */
-  readonly stuck?: Standstill | undefined;
+  readonly stuck: Standstill | undefined;
   readonly isCancelled: boolean;
   /** Set at the end. etcd then deletes the operation within a minute. */
   readonly outcome: Outcome | undefined;
 }
 
-export function newOperation(request: Request): Operation {
-  return { ...request, ...NOT_BEGUN, steps: [], waitsFor: '', isCancelled: false, outcome: undefined };
+/** An operation of one of these kinds. Its phase is empty until it begins. */
+export type OperationOf<Kinds extends OperationKind> = {
+  [K in Kinds]: CommonRequest &
+    KindRequests[K] &
+    CommonState &
+    KindProgress[K] & { readonly kind: K; readonly phase: OperationPhase<K> | '' };
+}[Kinds];
+
+export type KnownOperation = OperationOf<OperationKind>;
+
+/** An operation of a later release. This host can show it, wait for it and end it, but does none of its work. */
+export interface UnknownOperation extends CommonRequest, CommonState {
+  readonly kind: 'unknown';
+  readonly phase: 'unknown' | '';
+  /** What this release does not know, in words. */
+  readonly unknownPart: string;
+  /** The record as it was read, so that the store can write it back whole. */
+  readonly stored: { readonly kind: string; readonly proposal: Spec | undefined };
 }
 
-export const isDryRun = ({ flags }: Pick<Request, 'flags'>): boolean => flags.includes('dry-run');
+/** Work in several steps on the whole cluster. It is stored in etcd, so it outlives its command and any one host. */
+export type Operation = KnownOperation | UnknownOperation;
+
+export function newOperation(request: Request): KnownOperation {
+  const state: CommonState = {
+    orders: [],
+    steps: [],
+    waitsFor: '',
+    stuck: undefined,
+    isCancelled: false,
+    outcome: undefined,
+  };
+  // TypeScript cannot see that the request and the progress have the same kind.
+  return { ...request, ...NO_PROGRESS[request.kind], ...state, phase: '' } as KnownOperation;
+}
+
+/** The kind as it is stored, for the history and for messages. */
+export const kindName = (operation: Operation): string =>
+  operation.kind === 'unknown' ? operation.stored.kind : operation.kind;
+
+/** Ask this before you delete something that an operation of this kind needs. An unknown operation may need it too. */
+export const mayBeOfKind = (operation: Operation | undefined, kind: OperationKind): boolean =>
+  operation?.kind === kind || operation?.kind === 'unknown';
+
+/**
+ * Returns the operation that has given an order, with the type that this order needs.
+ * @throws PgcmError `unsupported` if it has another kind
+ */
+export function requireKind<K extends OperationKind>(
+  operation: Operation,
+  kind: K,
+): Extract<Operation, { kind: K }> {
+  if (operation.kind === kind) return operation as Extract<Operation, { kind: K }>;
+  throw new PgcmError(
+    'unsupported',
+    `this pgcm knows no such step of "${operation.summary}". Upgrade all members`,
+  );
+}
+
+/** The spec that the operation wants, if it changes the spec. */
+export function proposalIn(operation: Operation): Spec | undefined {
+  if (operation.kind === 'unknown') return operation.stored.proposal;
+  return 'proposal' in operation ? operation.proposal : undefined;
+}
+
+/** The standby that the operation is about to stop, or ''. */
+export const sparedBy = (operation: Operation | undefined): string =>
+  operation !== undefined && 'spared' in operation ? operation.spared : '';
 
 /** The request in words, for those who have not made it. */
-export const titleOf = (request: Request): string =>
-  isDryRun(request) ? `${request.summary} --dry-run` : request.summary;
-
-/** The flag that allows a restart for this setting, or for any. */
-export const restartFlag = (setting = ''): string =>
-  `for:${setting
-    .toLowerCase()
-    .replace(/[^\w.]/g, '_')
-    .slice(0, 100)}`;
-
-/** An operation has room for 20 flags. */
-const MOST_RESTART_FLAGS = 6;
-
-export const restartFlags = (settings: readonly string[]): readonly string[] =>
-  settings.length > MOST_RESTART_FLAGS ? [restartFlag()] : settings.map((name) => restartFlag(name));
+export const titleOf = ({ summary, isDryRun }: CommonRequest): string =>
+  isDryRun ? `${summary} --dry-run` : summary;
 
 /** Joins the steps in the result of a dry run. A stored text has no line breaks, so the command adds them here. */
 export const THEN = '. Then it would ';
@@ -208,66 +197,42 @@ export const attemptOf = ({ id, steps }: Operation): string => `${id}.${steps.le
 export const idInAttempt = (attempt: string, unique: string): string =>
   `op-${attempt.replace(/[^A-Za-z0-9]/g, '-').slice(-48)}-${unique}`;
 
-/** One that is `refused` has not got beyond its checks and its lock. */
-export const switchoverEndings = ['done', 'refused', 'failed', 'failed-after-move'] as const;
-
-export type SwitchoverEnding = (typeof switchoverEndings)[number];
-
 export interface SwitchoverResult {
   readonly ending: SwitchoverEnding;
   /** Empty if it is done. */
   readonly failure: string;
 }
 
-const REHEARSED = 'rehearsed:';
-
-export const rehearsedFlag = (member: string): string => `${REHEARSED}${member}`;
-
-/** The flags of an operation after this job. Only the last rehearsal counts. */
-export function flagsAfter(job: SwitchoverJob, flags: readonly string[]): readonly string[] {
-  if (job.kind !== 'rehearsal') return ['tried', ...flags];
-  return [rehearsedFlag(job.of), ...flags.filter((flag) => !flag.startsWith(REHEARSED))];
-}
-
-/** Begins the `failure` of a switchover that had already asked for the move. */
-export const AFTER_MOVE = 'the switchover has failed after the move had begun: ';
-
-/** The `failure` of a switchover that has succeeded. It is shown only if the old primary is the primary again. */
-export const MOVED_BACK = 'it has moved back';
-
-/** For a switchover whose host has died, or that a failover has made needless. */
+/** The result of a switchover whose host has died, or that a failover has made needless. */
 export const NO_REPORT: SwitchoverResult = { ending: 'failed', failure: 'the switchover has left no report' };
-
-/** The planner of an earlier release stores no `ending`. Its format has the two marks above instead. */
-export function endingOf({ ending, failure }: Progress): Progress['ending'] {
-  if (failure === '') return undefined;
-  if (ending !== undefined) return ending;
-  return failure === MOVED_BACK ? 'done' : failure.startsWith(AFTER_MOVE) ? 'failed-after-move' : 'failed';
-}
 
 /** The members that a stuck operation waits for. Undefined unless it is stuck. */
 export const stuckOn = ({ stuck, steps }: Operation): readonly string[] | undefined =>
   stuck !== undefined && stuck.step === steps.length ? stuck.members : undefined;
 
-/** Only such an operation can pass one that is stuck. */
-export const changesSettings = ({ kind }: Request): boolean => kind === 'configure';
+/** Only a change of settings may run beside an operation that is stuck. */
+export const changesSettings = ({ kind }: Operation): boolean => kind === 'configure';
 
-/** The operation that runs, followed by the change of settings that passes it, if there is one. */
+/** The operation that runs, followed by the change of settings that runs beside it, if there is one. */
 export function begun(operations: readonly Operation[] = []): readonly Operation[] {
   return operations
     .filter(({ phase, outcome }) => phase !== '' && outcome === undefined)
     .sort((a, b) => Number(changesSettings(a)) - Number(changesSettings(b)));
 }
 
-/**
- * The one operation that members follow now. A change of settings that passes it adds orders for the other members.
- * So the stuck operation loses no order, and with it no work.
- */
-export function running(operations: readonly Operation[] = []): Operation | undefined {
-  const [first, passing] = begun(operations);
-  if (first === undefined || passing === undefined) return first;
-  const { orders, proposal, trying } = passing;
-  return { ...first, orders: [...first.orders, ...orders], proposal, trying };
+/** The operation that runs. If it is stuck, a change of settings can run beside it: see `begun`. */
+export const running = (operations: readonly Operation[] = []): Operation | undefined => begun(operations)[0];
+
+/** The member's current order. That of a stuck operation comes first, so a change of settings interrupts no work. */
+export function orderFor(
+  member: string,
+  operations: readonly Operation[] = [],
+): { readonly order: Order; readonly operation: Operation } | undefined {
+  for (const operation of begun(operations)) {
+    const order = operation.orders.find((one) => one.member === member);
+    if (order !== undefined) return { order, operation };
+  }
+  return undefined;
 }
 
 /** The operations that have not ended, in the order in which they are due. */
@@ -322,6 +287,13 @@ export interface JournalEntry {
   readonly elapsed: Milliseconds | undefined;
   /** Only for an operation. */
   readonly outcome: Outcome | undefined;
+  /** Only for a failover, also a needless one. */
+  readonly primaries?: PrimaryChange | undefined;
+}
+
+export interface PrimaryChange {
+  readonly from: string;
+  readonly to: string;
 }
 
 export interface SpecVersion {

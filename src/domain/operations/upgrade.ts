@@ -1,16 +1,17 @@
 import type { Entitlement } from '../replication/entitlement.js';
-import type { Operation } from './operation.js';
+import type { Operation, OperationOf } from './operation.js';
 import type { Milliseconds } from '../time.js';
+import type { SwitchoverOverrides } from './requests.js';
 
 /** The phases in which clients must wait. */
-const HOLDING: readonly string[] = ['pause', 'convert', 'start', 'warm', 'undo'];
+const HOLDING: readonly OperationOf<'upgrade'>['phase'][] = ['pause', 'convert', 'start', 'warm', 'undo'];
 
 export const holdsClients = (operation: Operation | undefined): boolean =>
   operation?.kind === 'upgrade' && operation.outcome === undefined && HOLDING.includes(operation.phase);
 
 /** Whether the upgraded primary is about to accept its first commits. They all wait for a standby. */
 export const isStartingAnew = (operation: Operation | undefined): boolean =>
-  holdsClients(operation) && ['start', 'warm'].includes(operation?.phase ?? '');
+  holdsClients(operation) && (operation?.phase === 'start' || operation?.phase === 'warm');
 
 /** If pgcm cannot keep the limit, clients wait this much longer before they get errors. */
 export const PAUSE_GRACE: Milliseconds = 30_000;
@@ -27,10 +28,18 @@ export type PauseState =
       readonly elapsed: Milliseconds;
     };
 
+export interface OperationPause {
+  /** The id of the operation. */
+  readonly id: string;
+  /** The longest pause that the administrator accepts. */
+  readonly limit: Milliseconds;
+  readonly switchoverOptions: SwitchoverOverrides;
+}
+
 export interface Pauser {
   /** Begins the pause, or with `isTrial` only checks that it would work. */
-  start(operation: Operation, isTrial: boolean, onChange: () => void): void;
-  stateOf(operation: Operation, isTrial: boolean): PauseState;
+  start(pause: OperationPause, isTrial: boolean, onChange: () => void): void;
+  stateOf(id: string, isTrial: boolean): PauseState;
 }
 
 /** The record of a cluster whose data gets another system identifier. */

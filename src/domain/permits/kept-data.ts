@@ -1,5 +1,5 @@
 import type { Restored } from '../backup/backup.js';
-import { isDryRun, type Operation } from '../operations/operation.js';
+import type { Operation } from '../operations/operation.js';
 import { isHarmless, type LostCommits } from '../replication/recovery.js';
 import { grant } from './grant.js';
 import type { Permit } from './permit.js';
@@ -29,11 +29,8 @@ export type KeptAfter = keyof typeof CONSENT;
 
 export type KeptPermit = Permit<'drop-kept', KeptAfter>;
 
-export function mayDropKept(
-  after: KeptAfter,
-  operation: Pick<Operation, 'kind' | 'flags'>,
-): KeptPermit | undefined {
-  return operation.kind === after && operation.flags.includes(CONSENT[after]) && !isDryRun(operation)
+export function mayDropKept(after: KeptAfter, operation: Operation): KeptPermit | undefined {
+  return operation.kind === after && operation.action === CONSENT[after] && !operation.isDryRun
     ? grant('drop-kept', 'given-up', `an administrator has run pgcm ${after} --${CONSENT[after]}`, after)
     : undefined;
 }

@@ -7,6 +7,7 @@ import {
   type Operation,
   type TaskKind,
   type UpgradeTaskKind,
+  requireKind,
 } from '../../domain/operations/operation.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { Upgrading } from './upgrading.js';
@@ -45,7 +46,10 @@ export class BackgroundTask {
     const onProgress = (step: string, percent: number): void => onJob({ kind: 'restore', step, percent });
     const work = async (signal: AbortSignal): Promise<TaskResult> => {
       if (isOfUpgrade(kind))
-        return { problem: '', upgrade: await upgrading?.carryOut(kind, operation, signal) };
+        return {
+          problem: '',
+          upgrade: await upgrading?.carryOut(kind, requireKind(operation, 'upgrade'), signal),
+        };
       const warnings = await (await backups()).tasks.carryOut(kind, operation, onProgress, signal);
       return { problem: '', ...(warnings.length > 0 && { warnings }) };
     };

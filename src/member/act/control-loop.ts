@@ -342,7 +342,7 @@ export class ControlLoop implements Service {
     const text =
       `PostgreSQL on ${member} kept running while ${primary} replaced it. So the host was only paused or cut off. ` +
       'If that happens often, raise silence-timeout';
-    chronicle?.note('needless-failover', text);
+    chronicle?.note('needless-failover', text, undefined, { from: member, to: primary });
   }
 
   /**
@@ -373,6 +373,7 @@ export class ControlLoop implements Service {
         'failover',
         `${member} has replaced ${old ?? ''}: ${loss.why}`,
         monotonic() - loss.since,
+        { from: old ?? '', to: member },
       );
   }
 

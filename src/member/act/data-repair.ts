@@ -22,6 +22,7 @@ import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import type { Decision } from '../decide/decide.js';
 import { CopyAttempts } from './copy-attempts.js';
 import { permitRepair, type RepairCause } from './repair-permits.js';
+import { copyText } from '../../domain/cluster/doing.js';
 
 export interface DataRepairOptions {
   readonly member: string;
@@ -265,7 +266,7 @@ export class DataRepair {
     const onProgress = ({ copied, total }: CopyProgress): void => {
       const percent = Math.min(99, Math.floor((100 * copied) / Math.max(total, 1)));
       orders?.answerWithoutData();
-      onReport(local, `copying the data of ${primary}: ${percent} % of ${Math.ceil(total / 2 ** 20)} MB`);
+      onReport(local, copyText(primary, percent, total));
     };
     try {
       await this.#transfer(signal, (on) =>

@@ -7,6 +7,9 @@ import {
   upgradeTaskKinds,
   type Answer,
   type Order,
+  orderFor,
+  type OperationOf,
+  begun,
 } from '../../domain/operations/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/operations/spec.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -51,7 +54,7 @@ export class Orders {
   readonly #problems = new LogOnce();
   #answer: Answer | undefined;
   readonly #job = new BackgroundJob();
-  #lastTask = '';
+  #lastTask: Order['kind'] | undefined;
   #applied = { text: '', at: 0 };
   #obeying: { readonly id: string; readonly withdrawn: AbortController } | undefined;
 
@@ -69,8 +72,12 @@ export class Orders {
     return this.#answer?.order === this.#given?.id ? this.#answer : undefined;
   }
 
-  /** The order that this member has yet to carry out. */
+  /**
+   * The order that this member has yet to carry out. In an operation that it does not understand, it stays silent: a
+   * planner could take any answer for work that is done.
+   */
   get open(): Order | undefined {
+    if (this.#ordered?.operation.kind === 'unknown') return undefined;
     return this.answer === undefined ? this.#given : undefined;
   }
 
@@ -78,31 +85,44 @@ export class Orders {
   get lowersLimits(): boolean {
     const { shared, member } = this.#options;
     const operation = running(shared.coordination?.operations);
-    return operation?.lowers === true && operation.to === member;
+    return operation?.kind === 'restart' && operation.lowers && operation.to === member;
   }
 
   get isHalted(): boolean {
     // A swap that was cancelled still has to end before PostgreSQL starts.
-    return ['halt', 'swap'].includes(this.#given?.kind ?? '') || this.#isSwapping;
+    return this.#given?.kind === 'halt' || this.#given?.kind === 'swap' || this.#isSwapping;
   }
 
   /** Whether the current operation wants this member's data from a backup. */
   get wantsBackup(): boolean {
-    return running(this.#options.shared.coordination?.operations)?.flags.includes('use-backup') === true;
+    return this.#rebuild?.usesBackup === true;
   }
 
   /** Whether the administrator has given up this member's old data in the current operation. */
   get discardsData(): boolean {
-    return running(this.#options.shared.coordination?.operations)?.flags.includes('discard-data') === true;
+    return this.#rebuild?.discardsData === true;
   }
 
   get #isSwapping(): boolean {
     return this.#lastTask === 'swap' && this.#options.task.isRunning;
   }
 
-  get #given(): Order | undefined {
+  get #ordered(): ReturnType<typeof orderFor> {
     const { shared, member } = this.#options;
-    return running(shared.coordination?.operations)?.orders.find((order) => order.member === member);
+    return orderFor(member, shared.coordination?.operations);
+  }
+
+  get #given(): Order | undefined {
+    return this.#ordered?.order;
+  }
+
+  get #rebuild(): OperationOf<'rebuild'> | undefined {
+    const operation = this.#ordered?.operation;
+    return operation?.kind === 'rebuild' ? operation : undefined;
+  }
+
+  get #change(): OperationOf<'configure'> | undefined {
+    return begun(this.#options.shared.coordination?.operations).find((one) => one.kind === 'configure');
   }
 
   /** Call this when something has changed in etcd. */
@@ -165,8 +185,9 @@ export class Orders {
 
   /** The loop calls `keep` on a halted member only once PostgreSQL has stopped. */
   #startTask({ isHalted, upgrade }: View): void {
-    const { shared, task, onAnswer } = this.#options;
-    const [order, operation] = [this.open, running(shared.coordination?.operations)];
+    const { task, onAnswer } = this.#options;
+    const order = this.open;
+    const operation = this.#ordered?.operation;
     if (order === undefined || operation === undefined || (this.isHalted && isHalted !== true)) return;
     const answer = (result: TaskResult): void => {
       this.#answer = { ...PLAIN, order: order.id, ...result };
@@ -183,7 +204,8 @@ export class Orders {
   }
 
   #isAsked(): boolean {
-    return ['look', 'check', 'reload'].includes(this.open?.kind ?? '');
+    const kind = this.open?.kind;
+    return kind === 'look' || kind === 'check' || kind === 'reload';
   }
 
   #isDue(): boolean {
@@ -196,8 +218,8 @@ export class Orders {
 
   #wanted(): Configuration | undefined {
     const { shared, member } = this.#options;
-    const { spec, operations } = shared.coordination ?? {};
-    const { proposal, trying = [] } = running(operations) ?? {};
+    const { spec } = shared.coordination ?? {};
+    const { proposal, trying = [] } = this.#change ?? {};
     return spec && configurationOf((trying.includes(member) && proposal) || spec, member, spec.revision);
   }
 
@@ -234,8 +256,8 @@ export class Orders {
     signal: AbortSignal,
   ): Promise<Omit<Answer, 'order'>> {
     const { configurator, shared, member } = this.#options;
-    const { operations, members = [] } = shared.coordination ?? {};
-    const proposal = running(operations)?.proposal;
+    const { members = [] } = shared.coordination ?? {};
+    const proposal = this.#change?.proposal;
     if (order?.kind === 'check' && proposal !== undefined) {
       const addresses = members.map(({ address }) => address);
       const { pending, warnings } = await configurator.check(

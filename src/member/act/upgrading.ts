@@ -1,7 +1,13 @@
 import type { CoordinationStore } from '../../domain/cluster/coordination.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
-import { running, type Operation, type UpgradeTaskKind } from '../../domain/operations/operation.js';
+import {
+  running,
+  type Operation,
+  type UpgradeTaskKind,
+  type OperationOf,
+  mayBeOfKind,
+} from '../../domain/operations/operation.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { LocalUpgrade } from '../../operations/upgrade/local.js';
@@ -53,7 +59,11 @@ export class Upgrading {
     return coordination?.spec?.upgraded?.reserve === member ? 'reserve' : 'ended';
   }
 
-  async carryOut(kind: UpgradeTaskKind, operation: Operation, signal: AbortSignal): Promise<UpgradeFindings> {
+  async carryOut(
+    kind: UpgradeTaskKind,
+    operation: OperationOf<'upgrade'>,
+    signal: AbortSignal,
+  ): Promise<UpgradeFindings> {
     const { local, shared } = this.#options;
     const known = shared.coordination;
     if (known === undefined || (kind === 'convert' && this.#mark === 'converting'))
@@ -72,7 +82,7 @@ export class Upgrading {
   keep(): void {
     const { shared, local } = this.#options;
     const isNeeded =
-      shared.coordination === undefined || running(shared.coordination.operations)?.kind === 'upgrade';
+      shared.coordination === undefined || mayBeOfKind(running(shared.coordination.operations), 'upgrade');
     if (this.#mark !== 'preparing' || isNeeded || this.#task !== undefined) return;
     const tidy = async (): Promise<void> => {
       await (await local()).tidy();

@@ -1,4 +1,5 @@
 import type { Order } from '../../domain/operations/operation.js';
+import { IDLE_PRIMARY, IDLE_STANDBY } from '../../domain/cluster/doing.js';
 
 /** What a member knows about the cluster when it decides what to do next. */
 export interface View {
@@ -280,7 +281,7 @@ export const decisions = [
     name: 'primary',
     when: { local: 'primary', isConfirmed: true },
     action: 'wait',
-    why: 'this member is the primary',
+    why: IDLE_PRIMARY,
   },
   {
     name: 'unconfirmed',
@@ -397,7 +398,7 @@ export const decisions = [
     action: 'wait',
     why: 'the primary is lost, but this member may lack acknowledged commits, so it is not promoted',
   },
-  { name: 'standby', when: {}, action: 'wait', why: 'this member is a standby' },
+  { name: 'standby', when: {}, action: 'wait', why: IDLE_STANDBY },
 ] as const satisfies readonly Decision[];
 
 export type DecisionName = (typeof decisions)[number]['name'];

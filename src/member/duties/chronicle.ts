@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Journal, JournalEntry } from '../../domain/operations/operation.js';
+import type { Journal, JournalEntry, PrimaryChange } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { sleep } from '../../util/time/deadline.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -26,9 +26,9 @@ export class Chronicle implements Service {
   }
 
   /** Call this at the end of what `text` describes. */
-  note(kind: string, text: string, elapsed?: Milliseconds): void {
+  note(kind: string, text: string, elapsed?: Milliseconds, primaries?: PrimaryChange): void {
     const at = new Date(Date.now() - (elapsed ?? 0)).toISOString();
-    this.#waiting.push({ id: randomUUID(), at, kind, by: '', text, elapsed, outcome: undefined });
+    this.#waiting.push({ id: randomUUID(), at, kind, by: '', text, elapsed, outcome: undefined, primaries });
     this.#wake.now();
   }
 

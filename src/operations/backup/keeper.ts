@@ -14,7 +14,7 @@ import type { Coordination, MemberReport } from '../../domain/cluster/coordinati
 import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import { running, type Journal } from '../../domain/operations/operation.js';
+import { running, type Journal, mayBeOfKind } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -138,7 +138,7 @@ export class BackupKeeper implements Service {
       if (this.#jobs.running === undefined) await local.tidy(policy);
       this.#configured = wanted;
     }
-    if (running(known.operations)?.kind !== 'restore') await local.data.dropPrepared();
+    if (!mayBeOfKind(running(known.operations), 'restore')) await local.data.dropPrepared();
     const { shared, store, journal, log } = this.#options;
     const record = shared.trusted;
     const key = `${record?.system} ${this.#timeline} ${policy.repository} ${policy.isOn}`;

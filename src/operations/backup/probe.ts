@@ -1,13 +1,13 @@
 import { NO_ARCHIVE, type BackupStore } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Operation } from '../../domain/operations/operation.js';
 import { whyNoSandbox } from '../../adapters/postgres/disk/sandbox.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { removeTree } from '../../util/files/folders.js';
 import { PgBackRest, type OwnFileName } from '../../adapters/pgbackrest/pgbackrest.js';
 import { statePath } from '../../util/files/state-paths.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
 
 interface ProbeParts {
   readonly store: Pick<BackupStore, 'repository'>;
@@ -27,7 +27,7 @@ export class RepositoryProbe {
   /** The member's own configuration stays as it is until the spec has the new repository. @returns warnings */
   async carryOut(
     kind: 'write-probe' | 'read-probes' | 'end-probe',
-    operation: Operation,
+    operation: OperationOf<'backup-setup'>,
     signal: AbortSignal,
   ): Promise<readonly string[]> {
     const { repository = '', keep = '', toolOptions } = operation.proposal?.backup ?? {};
@@ -61,7 +61,7 @@ export class RepositoryProbe {
 
   async #writeProbe(
     tool: PgBackRest,
-    { id, flags, proposal }: Operation,
+    { id, isForced, proposal }: OperationOf<'backup-setup'>,
     signal: AbortSignal,
   ): Promise<void> {
     const options = this.#options;
@@ -72,7 +72,7 @@ export class RepositoryProbe {
     );
     const isOwn = (command = ''): boolean =>
       ['', NO_ARCHIVE].includes(command) || command.includes('--stanza=pgcm archive-push');
-    if (!commands.every(isOwn) && !flags.includes('force')) {
+    if (!commands.every(isOwn) && !isForced) {
       throw new PgcmError(
         'refused',
         'PostgreSQL has a WAL archive already, which would get no more files. To accept this, add --force',
@@ -87,7 +87,11 @@ export class RepositoryProbe {
     await tool.put(probeName(id, options.member), owner === 'nobody' ? 'pgcm\n' : '', signal);
   }
 
-  async #readProbes(tool: PgBackRest, { id, todo }: Operation, signal: AbortSignal): Promise<void> {
+  async #readProbes(
+    tool: PgBackRest,
+    { id, todo }: OperationOf<'backup-setup'>,
+    signal: AbortSignal,
+  ): Promise<void> {
     const files = await tool.list('', signal);
     const unseen = todo.filter((member) => !files.has(probeName(id, member)));
     if (unseen.length === 0) return;
@@ -97,7 +101,11 @@ export class RepositoryProbe {
     );
   }
 
-  async #endProbe(tool: PgBackRest, { id, to }: Operation, signal: AbortSignal): Promise<void> {
+  async #endProbe(
+    tool: PgBackRest,
+    { id, to }: OperationOf<'backup-setup'>,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { member } = this.#options;
     await tool.remove(probeName(id, member), signal);
     if (to !== member) return;

@@ -1,6 +1,6 @@
 import type { BackupStore } from '../../domain/backup/backup.js';
 import type { EntitlementStore } from '../../domain/replication/entitlement.js';
-import type { Operation, TaskKind } from '../../domain/operations/operation.js';
+import { type Operation, type TaskKind, requireKind } from '../../domain/operations/operation.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { MemberData } from '../restore/member-data.js';
 import { RepositoryProbe } from './probe.js';
@@ -35,11 +35,12 @@ export class Tasks {
     onProgress: OnProgress,
     signal: AbortSignal,
   ): Promise<readonly string[]> {
-    if (kind === 'prepare') return this.#restore.prepare(operation, onProgress, signal);
-    if (kind === 'swap') await this.#restore.swap(operation, signal);
+    if (kind === 'prepare')
+      return this.#restore.prepare(requireKind(operation, 'restore'), onProgress, signal);
+    if (kind === 'swap') await this.#restore.swap(requireKind(operation, 'restore'), signal);
     else if (kind === 'discard')
       await dropKept(this.#options, requireKeptPermit(this.#options, 'restore', operation));
-    else return this.#probe.carryOut(kind, operation, signal);
+    else return this.#probe.carryOut(kind, requireKind(operation, 'backup-setup'), signal);
     return [];
   }
 }

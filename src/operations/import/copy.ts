@@ -9,7 +9,6 @@ import {
   type ImportSource,
   type ImportState,
 } from '../../domain/operations/import.js';
-import { isDryRun } from '../../domain/operations/operation.js';
 import { mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -46,7 +45,7 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
     return ['refused', `${text}. ${advice}`];
   }
   const { databases, obstacles, notes } = await checkImport(task, earlier);
-  const isCheck = operation.flags[0] === 'check' || isDryRun(operation);
+  const isCheck = operation.action === 'check' || operation.isDryRun;
   if (isCheck)
     notes.push(
       ...(await beginPause(task, true)('ended')).problems.map(

@@ -1,7 +1,6 @@
 import { join } from 'node:path';
 import { describeError } from '../../domain/errors.js';
 import type { ImportState } from '../../domain/operations/import.js';
-import { isDryRun } from '../../domain/operations/operation.js';
 import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './addresses.js';
@@ -19,12 +18,12 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     () => '',
     describeError,
   );
-  if (silence !== '' && !operation.flags.includes('force'))
+  if (silence !== '' && !operation.isForced)
     return [
       'stopped',
       `pgcm cannot clean up on ${silence}. If the source is gone for good, run: pgcm import finish --force`,
     ];
-  const action = operation.flags[0] === 'finish' ? 'finish' : 'cancel';
+  const action = operation.action === 'finish' ? 'finish' : 'cancel';
   const evidence = { action, side: state.side, isOnSource: silence === '' } as const;
   const dropsCopies = givesUpCopies(evidence);
   const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
@@ -34,7 +33,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       ? ['In the cluster, pgcm drops the copies that admit no client, and keeps the roles']
       : []),
   );
-  if (isDryRun(operation)) return ['done', `the clients would stay on ${task[state.side].title}`];
+  if (operation.isDryRun) return ['done', `the clients would stay on ${task[state.side].title}`];
 
   const dropped: DropDatabasePermit[] = [];
   for (const flow of flows) {
@@ -71,7 +70,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     isRouted &&
       'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
   ];
-  return [operation.flags[0] === 'finish' ? 'done' : 'cancelled', ending.filter(Boolean).join('. ')];
+  return [operation.action === 'finish' ? 'done' : 'cancelled', ending.filter(Boolean).join('. ')];
 }
 
 async function clear(flow: Flow, signal: AbortSignal): Promise<void> {

@@ -2,7 +2,7 @@ import type { Coordination } from '../../domain/cluster/coordination.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { isImporting } from '../../domain/operations/import.js';
-import { running, type Operation } from '../../domain/operations/operation.js';
+import { running, type OperationOf } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -27,7 +27,7 @@ export class ImportKeeper implements Service {
   readonly #options: ImportKeeperOptions;
   readonly #work = new WakeUp();
   readonly #watch = new WakeUp();
-  #current: { readonly operation: Operation; readonly stop: AbortController } | undefined;
+  #current: { readonly operation: OperationOf<'import'>; readonly stop: AbortController } | undefined;
   #lastEnded = '';
   #watched = '';
 
@@ -69,7 +69,7 @@ export class ImportKeeper implements Service {
     ]);
   }
 
-  get #due(): Operation | undefined {
+  get #due(): OperationOf<'import'> | undefined {
     const found = running(this.#options.known()?.operations);
     return found?.kind === 'import' && found.phase === 'work' && found.id !== this.#lastEnded
       ? found

@@ -4,7 +4,6 @@ import { oneLine } from '../../domain/one-line.js';
 import { describeImport, isImporting } from '../../domain/operations/import.js';
 import type { ImportAccess, ImportSide, ImportState } from '../../domain/operations/import.js';
 import type { ImportStore } from '../../domain/operations/import-store.js';
-import { isDryRun, type Operation } from '../../domain/operations/operation.js';
 import type { Pauser } from '../../domain/operations/upgrade.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
@@ -19,6 +18,8 @@ import { setPatience } from './stream.js';
 import { switched, switchTo } from './switch.js';
 import type { ImportEnding, ImportTask } from './task.js';
 import { troubleOf } from './watch.js';
+import type { ImportAction } from '../../domain/operations/requests.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
 
 /** For a few short statements. They are repeated if a server hangs. */
 const SHORT_WORK: Milliseconds = 60_000;
@@ -28,7 +29,7 @@ const SETTLE_PATIENCE: Milliseconds = 20_000;
 
 const MOST_STEPS = 150;
 
-const TARGETS: Readonly<Record<string, ImportSide | undefined>> = { switch: 'cluster', back: 'source' };
+const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
 
 /** This member's part in `pgcm import`. Each action can be repeated after a crash, also by another member. */
 export class LocalImport {
@@ -46,7 +47,11 @@ export class LocalImport {
   }
 
   /** Stores the result in the operation. Throws if it is interrupted, or etcd fails. */
-  async carryOut(operation: Operation, addresses: readonly string[], signal: AbortSignal): Promise<void> {
+  async carryOut(
+    operation: OperationOf<'import'>,
+    addresses: readonly string[],
+    signal: AbortSignal,
+  ): Promise<void> {
     const [phase, failure] = await this.#act(operation, addresses, signal).catch((error: unknown) =>
       this.#afterError(operation, describeError(error), signal),
     );
@@ -95,9 +100,12 @@ export class LocalImport {
     if (trouble !== state.trouble) await this.#store.change({ trouble }, signal);
   }
 
-  async #act(operation: Operation, addresses: readonly string[], signal: AbortSignal): Promise<ImportEnding> {
-    const { flags, isCancelled, target = '', id } = operation;
-    const [action = ''] = flags;
+  async #act(
+    operation: OperationOf<'import'>,
+    addresses: readonly string[],
+    signal: AbortSignal,
+  ): Promise<ImportEnding> {
+    const { action, isForced, isCancelled, target = '', id } = operation;
     const side = TARGETS[action];
     const wasPaused = (await this.#store.read(signal))?.pausedFor === id;
     if (side !== undefined && (wasPaused || isCancelled))
@@ -109,7 +117,7 @@ export class LocalImport {
     await this.settle(signal).catch(async (error: unknown) => {
       // A new password may be the cure, and a source may be gone for good. But closed databases must be opened first.
       const { pausedFor, side: active } = (await this.#store.read(signal)) ?? {};
-      const givesUp = active === 'source' && action !== 'copy' && flags.includes('force');
+      const givesUp = active === 'source' && action !== 'copy' && isForced;
       if (side !== undefined || (pausedFor !== '' && !givesUp)) throw error;
     });
     const state = await this.#store.read(signal);
@@ -151,24 +159,23 @@ export class LocalImport {
     if (state.stage === 'cancelled') return [action === 'finish' ? 'done' : 'cancelled', refusal[1]];
     if (action !== 'finish' && state.side === 'cluster')
       return ['refused', `${text}. Run pgcm import back first, or: pgcm import finish`];
-    if (action === 'finish' && state.side === 'source' && !flags.includes('force')) return refusal;
+    if (action === 'finish' && state.side === 'source' && !isForced) return refusal;
     return run(state.access, (task) => finish(task, state));
   }
 
-  async #detach(operation: Operation, signal: AbortSignal): Promise<ImportEnding> {
-    if (isDryRun(operation)) return ['done', 'pgcm would no longer send clients to the source'];
+  async #detach(operation: OperationOf<'import'>, signal: AbortSignal): Promise<ImportEnding> {
+    if (operation.isDryRun) return ['done', 'pgcm would no longer send clients to the source'];
     await this.#store.change({ stage: 'ended', isRouted: false }, signal);
     return ['done', 'pgcm no longer sends clients to the source'];
   }
 
   /** The result follows from what etcd has afterwards, because a failed write may have been applied. */
   async #afterError(
-    { flags, target, isCancelled }: Operation,
+    { action, target, isCancelled }: OperationOf<'import'>,
     error: string,
     signal: AbortSignal,
   ): Promise<ImportEnding> {
     signal.throwIfAborted();
-    const [action = ''] = flags;
     const hadBegun = (await this.#store.read(signal))?.isSettled === false;
     const end = monotonic() + SETTLE_PATIENCE;
     await retry(

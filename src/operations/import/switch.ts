@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ImportedDatabase, ImportSide, ImportState } from '../../domain/operations/import.js';
-import { isDryRun } from '../../domain/operations/operation.js';
 import { formatSeconds } from '../../domain/spans.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
@@ -25,15 +24,7 @@ import {
   refreshViews,
   subscribe,
 } from './stream.js';
-import {
-  beginPause,
-  flowsOf,
-  namesIn,
-  pauseLimit,
-  proxyObstacles,
-  type ImportEnding,
-  type ImportTask,
-} from './task.js';
+import { beginPause, flowsOf, namesIn, proxyObstacles, type ImportEnding, type ImportTask } from './task.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
@@ -51,7 +42,7 @@ export async function switchTo(
 ): Promise<ImportEnding> {
   const { operation, store, say, signal } = task;
   const flows = flowsOf(task, state);
-  const isOneWay = side === 'cluster' && operation.flags.includes('one-way');
+  const isOneWay = side === 'cluster' && operation.isOneWay;
   const obstacles = side === 'cluster' && !isOneWay ? await wayBackObstacles(task, namesIn(state)) : [];
   await requireReady(task, flows, obstacles);
   if (side === 'cluster') await nameOtherDatabases(task, namesIn(state));
@@ -67,7 +58,7 @@ export async function switchTo(
   }
   const databases = await Promise.all(flows.map(({ from, database }) => admittedTo(from, database)));
   await say(...changesOnSource(side, isOneWay, databases));
-  if (isDryRun(operation))
+  if (operation.isDryRun)
     return ['done', `pgcm has found no difference, and would send the clients to ${task[side].title}`];
 
   await store.change({ isSettled: false, databases }, signal);
@@ -123,8 +114,7 @@ async function requireReady(
         `database ${database}: ${from.login.user} may not end the sessions of ${some(roles)} on ${from.title}. Close them`,
       );
     const types = await renumberedTypes(from, database);
-    if (types.length > 0 && !task.operation.flags.includes('accept-new-types'))
-      problems.push(typesWarning(database, types));
+    if (types.length > 0 && !task.operation.acceptsNewTypes) problems.push(typesWarning(database, types));
   }
   // The comparison can take hours, so what would prevent the pause must show before it.
   if (problems.length === 0) problems.push(...(await beginPause(task, true)('ended')).problems);
@@ -203,7 +193,7 @@ async function warmUp({ operation, signal }: ImportTask, flow: Flow): Promise<st
   await requireSameSchema(flow);
   await copySequences(flow);
   const lag = await catchUp(flow, signal);
-  if (lag > pauseLimit(operation))
+  if (lag > operation.maxPause)
     throw new PgcmError(
       'refused',
       `database ${flow.database}: the replication lags by ${formatSeconds(lag)}. Wait for a quieter time, or raise --max-pause`,
@@ -224,7 +214,7 @@ async function whilePaused(
   const pause = await reached('paused');
   if (pause.kind === 'ended') throw new PgcmError('refused', pause.problems.join('; '));
   const left: Limit = {
-    span: Math.max(1, pauseLimit(operation) - pause.elapsed),
+    span: Math.max(1, operation.maxPause - pause.elapsed),
     source: 'depends on max-pause',
   };
   await runWithDeadline('handing over the last changes', left, signal, (on) =>

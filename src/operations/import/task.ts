@@ -1,19 +1,20 @@
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { ImportAccess, ImportState } from '../../domain/operations/import.js';
 import type { ImportStore } from '../../domain/operations/import-store.js';
-import type { Operation, Result } from '../../domain/operations/operation.js';
 import type { Pauser, PauseState } from '../../domain/operations/upgrade.js';
-import type { Milliseconds } from '../../domain/time.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { OWN, type Flow, type ImportServers } from './servers.js';
+import type { Result } from '../../domain/operations/progress.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
+import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /** What one action of `pgcm import` works with. */
 export interface ImportTask extends ImportServers {
-  readonly operation: Operation;
+  readonly operation: OperationOf<'import'>;
   readonly access: ImportAccess;
   readonly store: ImportStore;
   readonly options: ServerOptions;
-  /** Those of the members. */
+  /** The addresses of the members. */
   readonly addresses: readonly string[];
   readonly pauser: () => Pauser;
   readonly signal: AbortSignal;
@@ -34,9 +35,6 @@ export function flowsOf(
 
 export const namesIn = ({ databases }: ImportState): readonly string[] => databases.map(({ name }) => name);
 
-export const pauseLimit = ({ flags }: Operation): Milliseconds =>
-  Number(flags.find((flag) => flag.startsWith('max-pause:'))?.split(':')[1] ?? 0);
-
 type Reached<K> = Extract<PauseState, { kind: K | 'ended' }>;
 
 /** Begins the pause, or only its checks. @returns a function that waits for a state of the pause, or for its end */
@@ -44,15 +42,17 @@ export function beginPause(
   { operation, pauser, signal }: ImportTask,
   isTrial: boolean,
 ): <K extends 'paused' | 'ended'>(kind: K) => Promise<Reached<K>> {
-  const [child, changed] = [pauser(), new WakeUp()];
-  const upgrade = { version: 0, predicted: 0, limit: pauseLimit(operation) };
+  const child = pauser();
+  const changed = new WakeUp();
   // No server stops, so a checkpoint would save no time.
-  const flags = [...operation.flags, 'failover:no-checkpoint:true'];
-  child.start({ ...operation, upgrade, flags }, isTrial, () => changed.now());
+  const switchoverOptions: SwitchoverOverrides = { ...operation.switchoverOptions, 'no-checkpoint': 'true' };
+  child.start({ id: operation.id, limit: operation.maxPause, switchoverOptions }, isTrial, () =>
+    changed.now(),
+  );
   return async <K>(kind: K) => {
     for (; ; await changed.wait(undefined, signal)) {
       signal.throwIfAborted();
-      const state = child.stateOf(operation, isTrial);
+      const state = child.stateOf(operation.id, isTrial);
       if (state.kind === kind || state.kind === 'ended') return state as Reached<K>;
     }
   };

@@ -1,28 +1,31 @@
 import { describeToolOptions } from '../../domain/backup/backup-options.js';
-import { restartFlag } from '../../domain/operations/operation.js';
 import {
   active,
   answers,
   end,
-  has,
   named,
   orders,
   present,
   problems,
   refuseAbsent,
   step,
+  type WorldOf,
+  type Next,
 } from '../planning.js';
-import type { Planner, World } from '../planning.js';
+import type { Planner } from '../planning.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
+import { NO_PROGRESS } from '../../domain/operations/progress.js';
+import { withRestartFor } from '../../domain/operations/requests.js';
 
 /** `pgcm backup setup`: each member proves that it can use the repository. Then the spec is changed as usual. */
-export const backupSetup: Planner = {
+export const backupSetup: Planner<'backup-setup'> = {
   begin(world) {
     if (changesRetention(world)) return store(world, '');
     const todo = present(world);
     const text = `testing the repository from ${named(todo)}`;
     return (
       refuseAbsent(world, active(world)) ??
-      step('write', text, { todo, orders: orders(world, 'write-probe', todo) })
+      step(world, 'write', text, { todo, orders: orders(world, 'write-probe', todo) })
     );
   },
 
@@ -31,7 +34,10 @@ export const backupSetup: Planner = {
       warnings.map((text) => `Warning: ${member}: ${text}`),
     );
     if (problems(world) !== '') return { ...cleanUp(world), lines };
-    return { ...step('read', '', { orders: orders(world, 'read-probes', world.operation.todo) }), lines };
+    return {
+      ...step(world, 'read', '', { orders: orders(world, 'read-probes', world.operation.todo) }),
+      lines,
+    };
   },
 
   read: cleanUp,
@@ -44,7 +50,7 @@ export const backupSetup: Planner = {
 };
 
 /** A new retention for the repository in use needs no test. A full repository would fail it, and so stay full. */
-function changesRetention({ spec: { backup: before }, operation }: World): boolean {
+function changesRetention({ spec: { backup: before }, operation }: WorldOf<'backup-setup'>): boolean {
   const after = operation.proposal?.backup;
   return (
     before?.isOn === true &&
@@ -54,22 +60,22 @@ function changesRetention({ spec: { backup: before }, operation }: World): boole
   );
 }
 
-function store(world: World, text: string): ReturnType<Planner['begin']> {
-  const change = {
+function store(world: WorldOf<'backup-setup'>, text: string): Next {
+  const operation: OperationOf<'configure'> = {
+    ...world.operation,
+    ...NO_PROGRESS.configure,
     kind: 'configure',
     phase: 'begin',
-    to: '',
-    todo: [],
     // An earlier setup may have stored this setting, and stopped before the restart.
-    flags: [...world.operation.flags, restartFlag('archive_mode')],
+    restartsFor: withRestartFor(world.operation.restartsFor, ['archive_mode']),
     orders: orders(world, 'look', present(world)),
   };
-  return { kind: 'step', text, change };
+  return { kind: 'step', text, operation };
 }
 
-function cleanUp(world: World): ReturnType<Planner['begin']> {
+function cleanUp(world: WorldOf<'backup-setup'>): Next {
   const failure = problems(world);
   // The member in `to` also prepares the repository for this cluster.
-  const to = failure !== '' || has(world, 'dry-run') ? '' : world.primary;
-  return step('clean', '', { failure, to, orders: orders(world, 'end-probe', world.operation.todo) });
+  const to = failure !== '' || world.operation.isDryRun ? '' : world.primary;
+  return step(world, 'clean', '', { failure, to, orders: orders(world, 'end-probe', world.operation.todo) });
 }

@@ -1,5 +1,4 @@
-import { results } from '../../domain/operations/operation.js';
-import { end, has, refuseAbsent, step, wait, type Next, type Planner, type World } from '../planning.js';
+import { end, refuseAbsent, step, wait, type Planner } from '../planning.js';
 
 const NO_PRIMARY = 'the cluster has a primary';
 
@@ -7,19 +6,15 @@ const NO_PRIMARY = 'the cluster has a primary';
  * `pgcm import`. Whichever member is the primary does the work (see import/keeper.ts), because a switch needs the same
  * connections before and during its pause. That member adds the steps, and leaves the result as the last phase.
  */
-export const importing: Planner = {
-  ...Object.fromEntries(
-    results.map((result) => [result, ({ operation }: World): Next => end(result, operation.failure)]),
-  ),
-
+export const importing: Planner<'import'> = {
   begin(world) {
     const { primary, reports, members } = world;
     if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
     if (new Set(reports.map(({ build }) => build)).size > 1)
       return end('refused', 'the members run different builds of pgcm. Complete their update first');
     // A member that is down may return with a build that knows no import. The ways out of one must stay open.
-    const needed = has(world, 'check') || has(world, 'copy') ? members : [];
-    return refuseAbsent(world, needed) ?? step('work', '');
+    const needed = world.operation.action === 'check' || world.operation.action === 'copy' ? members : [];
+    return refuseAbsent(world, needed) ?? step(world, 'work', '');
   },
 
   work({ primary, operation: { isCancelled, waitsFor } }) {
@@ -28,4 +23,10 @@ export const importing: Planner = {
       ? end('stopped', 'the cluster has no primary, so pgcm could not clean up yet. See: pgcm status')
       : wait(NO_PRIMARY);
   },
+
+  done: ({ operation }) => end('done', operation.failure),
+  refused: ({ operation }) => end('refused', operation.failure),
+  undone: ({ operation }) => end('undone', operation.failure),
+  stopped: ({ operation }) => end('stopped', operation.failure),
+  cancelled: ({ operation }) => end('cancelled', operation.failure),
 };

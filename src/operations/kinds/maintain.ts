@@ -2,21 +2,31 @@ import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, refuseLastStandby, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';
-import { end, has, reportOf, step, streams, successors, wait, waitAtMost, stoodStill } from '../planning.js';
-import type { Planner, World } from '../planning.js';
+import {
+  end,
+  reportOf,
+  step,
+  streams,
+  successors,
+  wait,
+  waitAtMost,
+  stoodStill,
+  type WorldOf,
+} from '../planning.js';
+import type { Planner } from '../planning.js';
 
 const LIMIT: Milliseconds = 120_000;
 
-/** `pgcm maintenance on MEMBER`, and with the flag `off` its end. */
-export const maintain: Planner = {
+/** `pgcm maintenance on|off MEMBER`. */
+export const maintain: Planner<'maintain'> = {
   begin(world) {
     const member = memberOf(world);
-    const isOn = !has(world, 'off');
+    const isOn = world.operation.action === 'on';
     if (memberIn(world.spec, member).maintenance === isOn) {
       return end('done', `${member} is ${isOn ? 'already' : 'not'} in maintenance`);
     }
     if (!isOn) {
-      if (has(world, 'dry-run')) return end('done', `pgcm would run PostgreSQL on ${member} again`);
+      if (world.operation.isDryRun) return end('done', `pgcm would run PostgreSQL on ${member} again`);
       return end('done', `pgcm runs PostgreSQL on ${member} again`, changed(world, false));
     }
     const isPrimary = member === world.primary;
@@ -27,27 +37,31 @@ export const maintain: Planner = {
     const after = isPrimary && successors(world).length === 1;
     const refusal = refuseLastStandby(after ? { ...world, entitled: [member], reports: [] } : world, member);
     if (refusal !== undefined) return refusal;
-    if (has(world, 'dry-run')) {
+    if (world.operation.isDryRun) {
       const effect = isPrimary ? `The primary would move. ${SWITCHOVER_EFFECT}` : stopEffect(world, member);
       const trial = isPrimary ? untilTried(world, []) : undefined;
       return trial ?? end('done', `pgcm would leave ${member} alone. ${effect}`);
     }
-    return isPrimary ? step('move', '', { from: member }) : step('spare', '', { spared: member });
+    return isPrimary
+      ? step(world, 'move', '', { from: member })
+      : step(world, 'spare', '', { spared: member });
   },
 
-  move: (world) => untilMoved(world) ?? step('rejoin', moveNote(world), { spared: memberOf(world) }),
+  move: (world) => untilMoved(world) ?? step(world, 'rejoin', moveNote(world), { spared: memberOf(world) }),
 
   // In maintenance, pgcm would not start the old primary again.
   rejoin: (world) =>
     streams(world, memberOf(world)) || stoodStill(world, [memberOf(world)]) >= LIMIT
-      ? step('spare', '')
+      ? step(world, 'spare', '')
       : wait(`${memberOf(world)} is a standby`, [memberOf(world)]),
 
   spare(world) {
     const member = memberOf(world);
-    if (member === world.primary) return step('move', '', { from: member, to: '', spared: '', failure: '' });
+    if (member === world.primary)
+      return step(world, 'move', '', { from: member, to: '', spared: '', failure: '' });
     return (
-      untilSpared(world) ?? step('leave', `sending readers away from ${member}`, {}, changed(world, true))
+      untilSpared(world) ??
+      step(world, 'leave', `sending readers away from ${member}`, {}, changed(world, true))
     );
   },
 
@@ -70,9 +84,9 @@ export const maintain: Planner = {
   },
 };
 
-const memberOf = ({ operation }: World): string => operation.members[0] ?? '';
+const memberOf = ({ operation }: WorldOf<'maintain'>): string => operation.members[0] ?? '';
 
-const changed = (world: World, maintenance: boolean): Spec => ({
+const changed = (world: WorldOf<'maintain'>, maintenance: boolean): Spec => ({
   ...withMember(world.spec, memberOf(world), { maintenance }),
   revision: world.spec.revision + 1,
 });

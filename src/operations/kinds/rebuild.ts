@@ -5,7 +5,6 @@ import { refuseLastStandby, stopEffect, untilSpared } from '../phases.js';
 import {
   answerOf,
   end,
-  has,
   orders,
   refuseLayout,
   reportOf,
@@ -13,24 +12,25 @@ import {
   streams,
   wait,
   waitAtMost,
+  type WorldOf,
 } from '../planning.js';
-import type { Next, Planner, World } from '../planning.js';
+import type { Next, Planner } from '../planning.js';
 
 const RETURN_LIMIT: Milliseconds = 60 * 60_000;
 const FIRST_START: Milliseconds = 15_000;
 
 /** `pgcm rebuild MEMBER`. */
-export const rebuild: Planner = {
+export const rebuild: Planner<'rebuild'> = {
   begin(world) {
     const [member = ''] = world.operation.members;
     const refusal =
       whyNot(world, member) ??
       refuseLayout(world, 'rebuild', [member]) ??
-      refuseLayout(world, 'copy-source', has(world, 'use-backup') ? [] : [world.primary]) ??
+      refuseLayout(world, 'copy-source', world.operation.usesBackup ? [] : [world.primary]) ??
       refuseLastStandby(world, member);
     if (refusal !== undefined) return refusal;
-    if (!has(world, 'dry-run')) return step('spare', '', { spared: member });
-    const copy = `stop ${member}, ${has(world, 'discard-data') ? 'give up its data, ' : ''}and copy ${source(world)} to it`;
+    if (!world.operation.isDryRun) return step(world, 'spare', '', { spared: member });
+    const copy = `stop ${member}, ${world.operation.discardsData ? 'give up its data, ' : ''}and copy ${source(world)} to it`;
     const kept = reportOf(world, member)?.keptCommits;
     const loss = kept === undefined ? '' : `${kept}. These would be lost. `;
     return end('done', `pgcm would ${copy}. ${loss}${stopEffect(world, member)}`);
@@ -42,7 +42,7 @@ export const rebuild: Planner = {
     return (
       whyNot(world, spared) ??
       untilSpared(world) ??
-      step('copy', text, { orders: orders(world, 'rebuild', [spared]) })
+      step(world, 'copy', text, { orders: orders(world, 'rebuild', [spared]) })
     );
   },
 
@@ -54,7 +54,7 @@ export const rebuild: Planner = {
     // A copy may take days, and begins again when its host returns. So this wait has no limit.
     if (answer === undefined) return wait(`${spared} has the copy`);
     if (answer.problem !== '') return end('stopped', `${spared}: ${answer.problem}`);
-    return step('start', `the copy is complete, and ${spared} starts`);
+    return step(world, 'start', `the copy is complete, and ${spared} starts`);
   },
 
   start(world) {
@@ -68,21 +68,21 @@ export const rebuild: Planner = {
   },
 };
 
-const source = (world: World): string =>
-  has(world, 'use-backup') ? 'the newest backup' : `the data of ${world.primary}`;
+const source = (world: WorldOf<'rebuild'>): string =>
+  world.operation.usesBackup ? 'the newest backup' : `the data of ${world.primary}`;
 
-function whyNot(world: World, member: string): Next | undefined {
+function whyNot(world: WorldOf<'rebuild'>, member: string): Next | undefined {
   const report = reportOf(world, member);
   if (member === world.primary)
     return end('refused', `${member} is the primary. Move it first: pgcm failover`);
-  if (has(world, 'use-backup') && world.spec.backup?.isOn !== true)
+  if (world.operation.usesBackup && world.spec.backup?.isOn !== true)
     return end('refused', 'pgcm makes no backups of this cluster');
   if (memberIn(world.spec, member).maintenance) {
     return end('refused', `${member} is in maintenance. To end that, run: pgcm maintenance off ${member}`);
   }
   if (report === undefined)
     return end('refused', `pgcm supervise on ${member} is down, or cannot reach etcd`);
-  if (report.keptCommits !== undefined && !has(world, 'discard-data'))
+  if (report.keptCommits !== undefined && !world.operation.discardsData)
     return end('refused', `${report.keptCommits}. ${adviceForKept(member)}`);
   return report.state === 'foreign' ? end('refused', `${member}: ${report.doing}`) : undefined;
 }

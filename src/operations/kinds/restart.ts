@@ -1,13 +1,19 @@
-import { rehearsedFlag, THEN } from '../../domain/operations/operation.js';
+import { THEN } from '../../domain/operations/operation.js';
 import { isPromotable, memberIn, withWorking } from '../../domain/operations/spec.js';
 import { describeChanges } from '../../domain/operations/spec-changes.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { moveNote, stopEffect, SWITCHOVER_EFFECT } from '../phases.js';
 import { untilMoved, untilSpared, untilTried } from '../phases.js';
-import { leftOut } from '../planning.js';
-import { active, answerOf, end, has, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
-import { step, streams, successors, waitAtMost, type Next, type Planner, type World } from '../planning.js';
-import { lowersLimits, needingRestart, pendingSettings, restartAdvice } from '../restart-needs.js';
+import { leftOut, type WorldOf } from '../planning.js';
+import { active, answerOf, end, named, orders, present, refuseAbsent, reportOf } from '../planning.js';
+import { step, streams, successors, waitAtMost, type Next, type Planner } from '../planning.js';
+import {
+  lowersLimits,
+  needingRestart,
+  pendingSettings,
+  restartAdvice,
+  followsChange,
+} from '../restart-needs.js';
 import { beginHosts, describeRestart, hostsToRestart, restartHosts } from '../restart-hosts.js';
 
 /** A shutdown, a start and the replay of the missed WAL can all be slow. */
@@ -19,7 +25,7 @@ const ABSENCE_LIMIT: Milliseconds = 120_000;
 const ALONE_EFFECT = 'Running statements fail, and new ones wait';
 
 /** `pgcm restart`: the standbys one at a time, and then a switchover, which restarts the old primary. */
-export const restart: Planner = {
+export const restart: Planner<'restart'> = {
   begin(world) {
     const { operation, primary, spec } = world;
     const resting = operation.members.find((name) => memberIn(spec, name).maintenance);
@@ -33,17 +39,17 @@ export const restart: Planner = {
     if (refusal !== undefined) return refusal;
     const up = present(world).filter((name) => name === primary || streams(world, name));
     const down = scope(world).filter((name) => !up.includes(name));
-    if (down.length > 0 && !has(world, 'force')) {
+    if (down.length > 0 && !world.operation.isForced) {
       const advice = 'See: pgcm status. To leave the member out, add --force';
       return end('refused', `${named(down)} does not stream from the primary. ${advice}`);
     }
-    const wanted = has(world, 'pending') ? needingRestart(world) : up;
+    const wanted = world.operation.isOnlyPending ? needingRestart(world) : up;
     const todo = inOrder(world, scope(world)).filter((name) => wanted.includes(name));
     if (todo.length + hostsToRestart(world).length === 0)
       return end('done', `no member needs a restart${leftOut(down)}`);
     const unsafe = refuseObstacles(world, todo);
     if (unsafe !== undefined) return unsafe;
-    if (todo.includes(primary) && isAlone(world) && !has(world, 'force')) {
+    if (todo.includes(primary) && isAlone(world) && !world.operation.isForced) {
       const advice = `See: pgcm status. To restart ${primary} in place, add --force. ${ALONE_EFFECT}`;
       return end('refused', `no standby can take over from ${primary}. ${advice}`);
     }
@@ -52,21 +58,23 @@ export const restart: Planner = {
       const trial = untilTried(world, down.length > 0 ? todo : ['', ...todo]);
       if (trial !== undefined) return trial;
     }
-    if (has(world, 'dry-run')) return end('done', describe(world, todo) + leftOut(down));
+    if (world.operation.isDryRun) return end('done', describe(world, todo) + leftOut(down));
     const lowers = todo.includes(primary) && lowersLimits(world);
     const text = down.length === 0 ? '' : `leaving out ${named(down)}`;
-    return step('next', text, { todo, lowers, settings: pendingSettings(world) });
+    return step(world, 'next', text, { todo, lowers, settings: pendingSettings(world) });
   },
 
   next(world) {
     const [member] = inOrder(world, world.operation.todo);
     if (member === undefined) {
-      return untilAllRun(world) ?? step('verify', '', { orders: orders(world, 'look', present(world)) });
+      return (
+        untilAllRun(world) ?? step(world, 'verify', '', { orders: orders(world, 'look', present(world)) })
+      );
     }
-    if (member !== world.primary) return step('spare', '', { spared: member });
-    if (!isAlone(world) || !has(world, 'force'))
-      return step('move', '', { from: member, to: '', failure: '' });
-    return step('alone', `restarting ${member}. ${ALONE_EFFECT}`, {
+    if (member !== world.primary) return step(world, 'spare', '', { spared: member });
+    if (!isAlone(world) || !world.operation.isForced)
+      return step(world, 'move', '', { from: member, to: '', failure: '' });
+    return step(world, 'alone', `restarting ${member}. ${ALONE_EFFECT}`, {
       from: member,
       to: member,
       orders: orders(world, 'restart-primary', [member]),
@@ -75,23 +83,23 @@ export const restart: Planner = {
 
   spare(world) {
     const { spared } = world.operation;
-    if (spared === world.primary) return step('next', '', { spared: '' });
+    if (spared === world.primary) return step(world, 'next', '', { spared: '' });
     if (!streams(world, spared)) return waitFor(world, spared, `is back, and streams from ${world.primary}`);
     const text = `restarting ${spared}. ${stopEffect(world, spared)}`;
-    return untilSpared(world) ?? step('standby', text, { orders: orders(world, 'restart', [spared]) });
+    return untilSpared(world) ?? step(world, 'standby', text, { orders: orders(world, 'restart', [spared]) });
   },
 
   standby(world) {
     const { spared } = world.operation;
     if (answerOf(world, spared) !== undefined) return untilBack(world, spared);
     return spared === world.primary
-      ? step('next', '', { spared: '' })
+      ? step(world, 'next', '', { spared: '' })
       : waitFor(world, spared, 'has stopped');
   },
 
   move(world) {
     const next = untilMoved(world);
-    if (next === undefined) return step('old-primary', moveNote(world));
+    if (next === undefined) return step(world, 'old-primary', moveNote(world));
     // The switchover also fails if the old primary does not start with the new settings. Then these must go back.
     const hasMoved = world.primary !== world.operation.from;
     return (hasMoved && next.kind === 'end' ? failedStart(world, world.operation.from) : undefined) ?? next;
@@ -109,12 +117,12 @@ export const restart: Planner = {
     const { operation, primary } = world;
     // A failover has come first, and its promotion has kept the old limits.
     if (operation.lowers && lowersLimits(world) && primary !== operation.to) {
-      return step('next', '', { todo: [primary], to: '', failure: '' });
+      return step(world, 'next', '', { todo: [primary], to: '', failure: '' });
     }
     const again = needingRestart(world).filter((name) => name !== primary && scope(world).includes(name));
     if (operation.lowers && again.length > 0) {
       const text = `the primary has lower limits now, so ${named(again)} can use them after a restart`;
-      return step('next', text, { todo: again, lowers: false });
+      return step(world, 'next', text, { todo: again, lowers: false });
     }
     return beginHosts(world) ?? end('done', `${complete(world)}${restartAdvice(world)}`);
   },
@@ -122,10 +130,10 @@ export const restart: Planner = {
   hosts: (world) => restartHosts(world, complete(world)),
 };
 
-const scope = (world: World): readonly string[] =>
+const scope = (world: WorldOf<'restart'>): readonly string[] =>
   world.operation.members.length > 0 ? world.operation.members : active(world);
 
-function complete(world: World): string {
+function complete(world: WorldOf<'restart'>): string {
   const { primary } = world;
   const down = scope(world).filter((name) => name !== primary && !streams(world, name));
   const but = down.length === 0 ? '' : `. But ${named(down)} does not stream from it`;
@@ -133,8 +141,8 @@ function complete(world: World): string {
 }
 
 /** A change with --restart goes on, because it takes its own settings back if a member does not start. */
-function refuseObstacles(world: World, todo: readonly string[]): Next | undefined {
-  if (has(world, 'force') || has(world, 'restart')) return undefined;
+function refuseObstacles(world: WorldOf<'restart'>, todo: readonly string[]): Next | undefined {
+  if (world.operation.isForced || followsChange(world)) return undefined;
   const found = todo.flatMap((name) => {
     const obstacle = answerOf(world, name)?.obstacle;
     return obstacle === undefined ? [] : `${name} would not work after a restart: ${obstacle}`;
@@ -142,15 +150,15 @@ function refuseObstacles(world: World, todo: readonly string[]): Next | undefine
   return found.length === 0 ? undefined : end('refused', `${found.join('. ')}. Correct that, or add --force`);
 }
 
-const isAlone = (world: World): boolean => successors(world).length === 0;
+const isAlone = (world: WorldOf<'restart'>): boolean => successors(world).length === 0;
 
 /** The member that matters least tries the new settings first. */
-function inOrder({ primary, entitled }: World, members: readonly string[]): readonly string[] {
+function inOrder({ primary, entitled }: WorldOf<'restart'>, members: readonly string[]): readonly string[] {
   const weight = (name: string): number => (name === primary ? 2 : entitled.includes(name) ? 1 : 0);
   return [...members].sort((a, b) => weight(a) - weight(b));
 }
 
-function describe(world: World, todo: readonly string[]): string {
+function describe(world: WorldOf<'restart'>, todo: readonly string[]): string {
   const lines = todo.map((name) => {
     if (name !== world.primary) return `restart ${name}. ${stopEffect(world, name)}`;
     if (isAlone(world)) return `restart ${name} in place. ${ALONE_EFFECT}`;
@@ -164,33 +172,33 @@ function describe(world: World, todo: readonly string[]): string {
 }
 
 /** A member that does not run cannot say whether it needs another restart. */
-function untilAllRun(world: World): Next | undefined {
+function untilAllRun(world: WorldOf<'restart'>): Next | undefined {
   const down = scope(world).find((name) => name !== world.primary && !streams(world, name));
-  return down === undefined || has(world, 'force') ? undefined : waitFor(world, down, 'streams again');
+  return down === undefined || world.operation.isForced ? undefined : waitFor(world, down, 'streams again');
 }
 
-function done({ operation }: World, member: string): Next {
-  const todo = operation.todo.filter((name) => name !== member);
-  return step('next', `${member} is back`, { todo, spared: '' });
+function done(world: WorldOf<'restart'>, member: string): Next {
+  const todo = world.operation.todo.filter((name) => name !== member);
+  return step(world, 'next', `${member} is back`, { todo, spared: '' });
 }
 
-function waitFor(world: World, member: string, what: string): Next {
+function waitFor(world: WorldOf<'restart'>, member: string, what: string): Next {
   const limit = reportOf(world, member) === undefined ? ABSENCE_LIMIT : RETURN_LIMIT;
   return waitAtMost(world, limit, `${member} ${what}`, [member]);
 }
 
-function untilBack(world: World, member: string): Next {
+function untilBack(world: WorldOf<'restart'>, member: string): Next {
   if (member === world.primary) return done(world, member);
   if (streams(world, member)) return untilRehearsed(world, member) ?? done(world, member);
   return failedStart(world, member) ?? waitFor(world, member, 'streams again');
 }
 
-/** What has spoilt one member in its restart would spoil the next one too, and then no failover is possible. */
-function untilRehearsed(world: World, member: string): Next | undefined {
+/** If a restart leaves one member unable to take over, it would do the same to the next, and then no failover is possible. */
+function untilRehearsed(world: WorldOf<'restart'>, member: string): Next | undefined {
   const { spec, operation } = world;
   if (operation.todo.every((name) => name === member)) return undefined;
-  if (has(world, 'force') || !isPromotable(spec, member)) return undefined;
-  if (!has(world, rehearsedFlag(member))) return { kind: 'rehearsal', of: member };
+  if (world.operation.isForced || !isPromotable(spec, member)) return undefined;
+  if (operation.rehearsed !== member) return { kind: 'rehearsal', operation, of: member };
   if (operation.failure === '') return undefined;
   return end(
     'stopped',
@@ -200,7 +208,7 @@ function untilRehearsed(world: World, member: string): Next | undefined {
 }
 
 /** Goes back to the last working settings if the member does not start. */
-function failedStart(world: World, member: string): Next | undefined {
+function failedStart(world: WorldOf<'restart'>, member: string): Next | undefined {
   const { state, problem } = reportOf(world, member) ?? {};
   if (state !== 'stopped' || problem === undefined) return undefined;
   const { spec, operation } = world;

@@ -3,7 +3,6 @@ import {
   answerOf,
   answers,
   end,
-  has,
   named,
   orders,
   present,
@@ -12,8 +11,9 @@ import {
   refuseLayout,
   reportOf,
   stoodStill,
+  type WorldOf,
 } from '../planning.js';
-import { step, streams, wait, waitAtMost, type Next, type Planner, type World } from '../planning.js';
+import { step, streams, wait, waitAtMost, type Next, type Planner } from '../planning.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;
 const START_LIMIT: Milliseconds = 15 * 60_000;
@@ -22,10 +22,10 @@ const START_LIMIT: Milliseconds = 15 * 60_000;
  * `pgcm restore`: one member builds the restored data while the cluster still serves. Then all members stop, that member
  * swaps its data, and the others repair themselves as they would after any failover.
  */
-export const restore: Planner = {
+export const restore: Planner<'restore'> = {
   begin(world) {
     const { spec, members, primary, entitled } = world;
-    if (has(world, 'discard')) return discard(world);
+    if (world.operation.action === 'discard') return discard(world);
     const resting = spec.members.find(({ maintenance, name }) => maintenance && members.includes(name))?.name;
     if (resting !== undefined)
       return end(
@@ -34,9 +34,10 @@ export const restore: Planner = {
       );
     const refusal = refuseAbsent(world, members);
     if (refusal !== undefined) return refusal;
-    const wanted = has(world, 'undo')
-      ? [spec.restored?.keeper ?? '']
-      : [primary, world.lastPrimary, ...entitled, ...members];
+    const wanted =
+      world.operation.action === 'undo'
+        ? [spec.restored?.keeper ?? '']
+        : [primary, world.lastPrimary, ...entitled, ...members];
     const to = wanted.find((name) => present(world).includes(name));
     if (to === undefined) return end('refused', `pgcm supervise is down on ${named(wanted.filter(Boolean))}`);
     // The other members may need a copy of the restored data.
@@ -45,10 +46,10 @@ export const restore: Planner = {
       (members.length > 1 ? refuseLayout(world, 'copy-source', [to]) : undefined);
     if (unfit !== undefined) return unfit;
     const text =
-      has(world, 'undo') || has(world, 'dry-run')
+      world.operation.action === 'undo' || world.operation.isDryRun
         ? ''
         : `restoring on ${to}, beside its present data. Clients notice nothing yet`;
-    return step('prepare', text, { to, orders: orders(world, 'prepare', [to]) });
+    return step(world, 'prepare', text, { to, orders: orders(world, 'prepare', [to]) });
   },
 
   prepare(world) {
@@ -57,12 +58,12 @@ export const restore: Planner = {
     if (answerOf(world, to) === undefined) return wait(`${to} has restored the data`, [to]);
     if (problems(world) !== '') return end('refused', problems(world));
     const lines = (answerOf(world, to)?.warnings ?? []).map((text) => `Warning: ${text}`);
-    const next = has(world, 'dry-run')
+    const next = world.operation.isDryRun
       ? end(
           'done',
           `${to} would become the primary, with that data. All clients would be disconnected for a moment`,
         )
-      : step('halt', 'stopping all members. Clients are disconnected', {
+      : step(world, 'halt', 'stopping all members. Clients are disconnected', {
           orders: orders(world, 'halt', world.members),
         });
     return { ...next, lines };
@@ -82,7 +83,7 @@ export const restore: Planner = {
     const others = operation.orders.filter(({ member }) => member !== operation.to);
     const restored = { id: operation.id, at: now, keeper: lastPrimary, before: highest };
     const change = { orders: [...others, ...orders(world, 'swap', [operation.to])] };
-    return step('swap', `replacing the data of ${operation.to}`, change, {
+    return step(world, 'swap', `replacing the data of ${operation.to}`, change, {
       ...spec,
       restored,
       backup: spec.backup && { ...spec.backup, fullAfter: now },
@@ -94,13 +95,13 @@ export const restore: Planner = {
     const { to } = world.operation;
     if (answerOf(world, to) === undefined) return wait(`${to} has replaced its data`, [to]);
     return problems(world) === ''
-      ? step('start', '')
+      ? step(world, 'start', '')
       : end('stopped', `${problems(world)}. See: pgcm status`);
   },
 
   start(world) {
     if (world.primary === '') return waitAtMost(world, START_LIMIT, `${world.operation.to} is the primary`);
-    return step('follow', `${world.primary} is the primary, and clients can work again`);
+    return step(world, 'follow', `${world.primary} is the primary, and clients can work again`);
   },
 
   follow(world) {
@@ -112,7 +113,7 @@ export const restore: Planner = {
     if (primary === '') return waitAtMost(world, START_LIMIT, 'the cluster has a primary');
     if (behind.length > 0) return wait(`the WAL streams to ${named(behind)}`, behind);
     const kept = `${spec.restored?.keeper ?? ''} keeps the data that this has replaced. To return to it: pgcm restore --undo. To delete it: pgcm restore --discard`;
-    const data = has(world, 'undo') ? 'the data from before the restore' : 'the restored data';
+    const data = world.operation.action === 'undo' ? 'the data from before the restore' : 'the restored data';
     return end('done', `all members have ${data}, and a new backup begins. ${kept}`);
   },
 
@@ -129,7 +130,7 @@ export const restore: Planner = {
   },
 };
 
-function discard(world: World): Next {
+function discard(world: WorldOf<'restore'>): Next {
   const refusal = refuseAbsent(world, world.members);
   if (refusal !== undefined) return refusal;
   if (world.primary === '')
@@ -137,7 +138,7 @@ function discard(world: World): Next {
       'refused',
       'the cluster has no primary, so the old data may still be needed. See: pgcm status',
     );
-  if (has(world, 'dry-run'))
+  if (world.operation.isDryRun)
     return end('done', 'pgcm would delete the data from before each restore, on all members');
-  return step('discard', '', { orders: orders(world, 'discard', present(world)) });
+  return step(world, 'discard', '', { orders: orders(world, 'discard', present(world)) });
 }

@@ -2,10 +2,12 @@ import { moveNote, untilMoved } from '../phases.js';
 import { end, step, type Planner } from '../planning.js';
 
 /** `pgcm failover --at TIME`. */
-export const switchover: Planner = {
-  begin({ operation, primary }) {
+export const switchover: Planner<'switchover'> = {
+  begin(world) {
+    const { operation, primary } = world;
     if (operation.members.includes(primary)) return end('done', `${primary} is already the primary`);
-    return step('move', '', { from: primary });
+    if (operation.isDryRun) return end('done', `pgcm would move the primary away from ${primary}`);
+    return step(world, 'move', '', { from: primary });
   },
 
   move(world) {

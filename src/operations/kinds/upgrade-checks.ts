@@ -1,5 +1,5 @@
 import { NEWEST_FORMAT } from '../../domain/formats.js';
-import type { Answer } from '../../domain/operations/operation.js';
+import type { Answer, OperationOf } from '../../domain/operations/operation.js';
 import { isPromotable, memberIn } from '../../domain/operations/spec.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { UpgradePlan } from '../../domain/operations/upgrade-state.js';
@@ -7,7 +7,6 @@ import {
   answerOf,
   answers,
   end,
-  has,
   named,
   orders,
   present,
@@ -15,19 +14,25 @@ import {
   step,
   streams,
   wait,
+  type WorldOf,
+  type PlannedStep,
 } from '../planning.js';
-import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
+import { waitAtMost, type Next, type Planner } from '../planning.js';
 import { formatSeconds } from '../../domain/spans.js';
+import { OBSTACLE } from '../../domain/operations/progress.js';
 
 const SURVEY_LIMIT: Milliseconds = 10 * 60_000;
 
-export const planOf = ({ operation }: World): UpgradePlan =>
+export const planOf = ({ operation }: WorldOf<'upgrade'>): UpgradePlan =>
   operation.upgrade ?? { version: 0, limit: 0, predicted: 0 };
 
-const OBSTACLE = 'Obstacle: ';
+export function startPause(world: WorldOf<'upgrade'>, isTrial: boolean): Next {
+  const { id, switchoverOptions } = world.operation;
+  return { kind: 'pause', pause: { id, switchoverOptions, limit: planOf(world).limit }, isTrial };
+}
 
 /** The phases of `pgcm upgrade` that change nothing. They go on after an obstacle, so that all are listed at once. */
-export const checks: Planner = {
+export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 'decide'> = {
   begin(world) {
     const { primary, spec, members } = world;
     if (spec.upgraded !== undefined)
@@ -38,24 +43,27 @@ export const checks: Planner = {
     const change = {
       from: primary,
       // A spared standby stops being synchronous, which a dry run must not cause.
-      spared: has(world, 'dry-run') ? '' : reserveOf(world),
+      spared: world.operation.isDryRun ? '' : reserveOf(world),
       orders: orders(world, 'survey', present(world)),
     };
-    return withObstacles(step('survey', `checking ${named(members)}`, change), clusterObstacles(world));
+    return withObstacles(
+      step(world, 'survey', `checking ${named(members)}`, change),
+      clusterObstacles(world),
+    );
   },
 
   survey(world) {
     const { operation, trial } = world;
-    if (trial.kind === 'none') return { kind: 'pause', isTrial: true };
+    if (trial.kind === 'none') return startPause(world, true);
     if (trial.kind !== 'ended' || answers(world).length < operation.orders.length)
       return waitAtMost(world, SURVEY_LIMIT, 'all members are checked');
     const obstacles = [...trial.problems, ...foundByMembers(world), ...tooOld(world)];
     const next =
       answerOf(world, operation.from)?.upgrade?.canRehearse === true
-        ? step('rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
+        ? step(world, 'rehearse', `rehearsing on ${operation.from}, with a copy of the schema`, {
             orders: orders(world, 'rehearse', [operation.from]),
           })
-        : step('decide', '');
+        : step(world, 'decide', '');
     const notes = [...trial.notices, ...movedFiles(world)];
     return withObstacles({ ...next, lines: notes.map((text) => `Note: ${text}`) }, obstacles);
   },
@@ -69,36 +77,41 @@ export const checks: Planner = {
     const { limit } = planOf(world);
     const advice = `--max-pause ${Math.ceil((1.5 * predicted) / 1_000)}s`;
     const tooLong = `clients would wait about ${formatSeconds(predicted)}, and the limit is ${formatSeconds(limit)}. If they can wait longer, add ${advice}`;
-    const next = step('decide', '', { upgrade: { ...planOf(world), predicted } });
+    const next = step(world, 'decide', '', { upgrade: { ...planOf(world), predicted } });
     return withObstacles(next, [...foundByMembers(world), ...(predicted > limit ? [tooLong] : [])]);
   },
 
   decide(world) {
     const { operation, members } = world;
     const { predicted, version } = planOf(world);
-    const count = operation.steps.filter((line) => line.startsWith(OBSTACLE)).length;
+    const count = operation.obstacles ?? 0;
     if (count > 0)
       return end('refused', count === 1 ? 'there is one obstacle' : `there are ${count} obstacles`);
-    const spared = has(world, 'dry-run') ? reserveOf(world) : operation.spared;
+    const spared = world.operation.isDryRun ? reserveOf(world) : operation.spared;
     const reserve =
       spared === ''
         ? 'No member can keep the old version, so afterwards only a backup leads back'
         : `${spared} keeps the old version as a reserve`;
     const text = `the rehearsal for PostgreSQL ${version} has passed. Clients wait about ${formatSeconds(predicted)}. ${reserve}`;
-    return has(world, 'dry-run')
+    return world.operation.isDryRun
       ? end('done', text)
-      : step('stage', text, { orders: orders(world, 'stage', members) });
+      : step(world, 'stage', text, { orders: orders(world, 'stage', members) });
   },
 };
 
-function withObstacles(next: Next, obstacles: readonly string[]): Next {
-  return { ...next, lines: [...(next.lines ?? []), ...obstacles.map((text) => OBSTACLE + text)] };
+function withObstacles(next: PlannedStep<OperationOf<'upgrade'>>, found: readonly string[]): Next {
+  const { operation, lines = [] } = next;
+  return {
+    ...next,
+    operation: { ...operation, obstacles: (operation.obstacles ?? 0) + found.length },
+    lines: [...lines, ...found.map((text) => OBSTACLE + text)],
+  };
 }
 
-const foundByMembers = (world: World): readonly string[] =>
+const foundByMembers = (world: WorldOf<'upgrade'>): readonly string[] =>
   listedOnce(world, ({ problem, upgrade }) => [problem, ...(upgrade?.lines ?? [])].filter(Boolean));
 
-function tooOld(world: World): readonly string[] {
+function tooOld(world: WorldOf<'upgrade'>): readonly string[] {
   if (!answers(world).some(({ upgrade }) => (upgrade?.tablespaces ?? 0) > 0)) return [];
   return listedOnce(world, ({ upgrade }) =>
     upgrade?.canRehearse !== undefined && upgrade.tablespaces === undefined
@@ -107,7 +120,7 @@ function tooOld(world: World): readonly string[] {
   );
 }
 
-const movedFiles = (world: World): readonly string[] =>
+const movedFiles = (world: WorldOf<'upgrade'>): readonly string[] =>
   listedOnce(world, ({ upgrade }) =>
     upgrade?.moves === undefined
       ? []
@@ -117,7 +130,10 @@ const movedFiles = (world: World): readonly string[] =>
   );
 
 /** Members often say the same, and it is listed once. */
-function listedOnce(world: World, textsOf: (answer: Answer) => readonly string[]): readonly string[] {
+function listedOnce(
+  world: WorldOf<'upgrade'>,
+  textsOf: (answer: Answer) => readonly string[],
+): readonly string[] {
   const found = answers(world).flatMap((answer) =>
     textsOf(answer).map((text) => ({ member: answer.member, text })),
   );
@@ -126,7 +142,7 @@ function listedOnce(world: World, textsOf: (answer: Answer) => readonly string[]
   );
 }
 
-function clusterObstacles(world: World): readonly string[] {
+function clusterObstacles(world: WorldOf<'upgrade'>): readonly string[] {
   const { members, primary, spec } = world;
   const standbys = members.filter((name) => name !== primary);
   const ofMember = (name: string): string | false => {
@@ -145,7 +161,7 @@ function clusterObstacles(world: World): readonly string[] {
 }
 
 /** The standby that is needed least. The primary and at least one standby must be upgraded. */
-function reserveOf({ members, primary, entitled, spec }: World): string {
+function reserveOf({ members, primary, entitled, spec }: WorldOf<'upgrade'>): string {
   const worth = (name: string): number =>
     2 * memberIn(spec, name).priority + (entitled.includes(name) ? 1 : 0);
   const standbys = members.filter((name) => name !== primary).sort((a, b) => worth(b) - worth(a));

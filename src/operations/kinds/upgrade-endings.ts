@@ -1,8 +1,18 @@
-import type { Progress } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { withSystem } from '../../domain/operations/upgrade.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
-import { active, answers, end, has, named, orders, present, problems, refuseAbsent } from '../planning.js';
+import {
+  active,
+  answers,
+  end,
+  named,
+  orders,
+  present,
+  problems,
+  refuseAbsent,
+  type WorldOf,
+  type StepChange,
+} from '../planning.js';
 import {
   refuseLayout,
   reportOf,
@@ -12,32 +22,32 @@ import {
   waitAtMost,
   type Next,
   type Planner,
-  type World,
 } from '../planning.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
 
 /** `pgcm upgrade --finish` and `pgcm upgrade --back`. */
 
 const LIMIT: Milliseconds = 15 * 60_000;
 
-export function beginEnding(world: World): Next {
+export function beginEnding(world: WorldOf<'upgrade'>): Next {
   const { spec, members, primary } = world;
   const { upgraded } = spec;
   // With --force, a second --finish deletes the old data of members that the first has left out.
-  if (upgraded === undefined && !(has(world, 'finish') && has(world, 'force')))
+  if (upgraded === undefined && !(world.operation.action === 'finish' && world.operation.isForced))
     return end('refused', 'there is no unfinished upgrade');
   const reserve = members.find((name) => name === upgraded?.reserve) ?? '';
   const refusal = refuseAbsent(world, members);
   if (refusal !== undefined) return refusal;
-  if (upgraded !== undefined && has(world, 'back')) {
-    const noCopy = has(world, 'force') ? undefined : refuseLayout(world, 'copy-source', [reserve]);
+  if (upgraded !== undefined && world.operation.action === 'back') {
+    const noCopy = world.operation.isForced ? undefined : refuseLayout(world, 'copy-source', [reserve]);
     if (noCopy !== undefined) return noCopy;
     // The others check their room. A build that reports no limits knows this order only as the reserve.
-    const others = has(world, 'force')
+    const others = world.operation.isForced
       ? []
       : present(world).filter((name) => reportOf(world, name)?.limits !== undefined);
     return reportOf(world, reserve) === undefined
       ? end('refused', `no running member keeps version ${upgraded.from}, so only a backup leads back`)
-      : step('vouch', '', { orders: orders(world, 'vouch', [reserve, ...others]) });
+      : step(world, 'vouch', '', { orders: orders(world, 'vouch', [reserve, ...others]) });
   }
   if (primary === '')
     return end(
@@ -50,7 +60,7 @@ export function beginEnding(world: World): Next {
     revision: spec.revision + 1,
   };
   const reached = present({ ...world, spec: released ?? spec });
-  if (has(world, 'dry-run')) {
+  if (world.operation.isDryRun) {
     const first = reached.includes(reserve) ? `upgrade ${reserve}, and ` : '';
     return end(
       'done',
@@ -58,6 +68,7 @@ export function beginEnding(world: World): Next {
     );
   }
   return step(
+    world,
     'rejoin',
     reached.includes(reserve) ? `upgrading ${reserve}` : '',
     { spared: reserve },
@@ -66,7 +77,11 @@ export function beginEnding(world: World): Next {
 }
 
 /** Entitles only the reserve. The other members then set their data aside, and copy that of the reserve. */
-export function returnToReserve(world: World, phase: string, change: Partial<Progress>): Next {
+export function returnToReserve(
+  world: WorldOf<'upgrade'>,
+  phase: 'return' | 'undo',
+  change: StepChange<OperationOf<'upgrade'>>,
+): Next {
   const { spec, record } = world;
   if (spec.upgraded === undefined || record === undefined) return wait('etcd has a valid record');
   const { reserve, from, former } = spec.upgraded;
@@ -80,38 +95,38 @@ export function returnToReserve(world: World, phase: string, change: Partial<Pro
     revision: spec.revision + 1,
   };
   return {
-    ...step(phase, `starting PostgreSQL ${from} on ${reserve}`, change, back),
+    ...step(world, phase, `starting PostgreSQL ${from} on ${reserve}`, change, back),
     record: withSystem(record, { ...before, primary: reserve, entitled }),
   };
 }
 
 /** A member that goes down counts too. Otherwise it would keep the other version, and nothing would say so. */
-const behind = (world: World): readonly string[] =>
-  (has(world, 'force') ? present(world) : active(world)).filter(
+const behind = (world: WorldOf<'upgrade'>): readonly string[] =>
+  (world.operation.isForced ? present(world) : active(world)).filter(
     (name) =>
       name !== world.primary && !(streams(world, name) && reportOf(world, name)?.record === world.timeline),
   );
 
 /** A sentence to append to a result, or ''. */
-function unreached({ members }: World, reached: readonly string[]): string {
+function unreached({ members }: WorldOf<'upgrade'>, reached: readonly string[]): string {
   const others = members.filter((name) => !reached.includes(name));
   return others.length === 0 ? '' : `. Left out, because down or in maintenance: ${named(others)}`;
 }
 
-function whoRuns(world: World, reached: readonly string[], version: number): string {
+function whoRuns(world: WorldOf<'upgrade'>, reached: readonly string[], version: number): string {
   const rest = unreached(world, reached);
   return rest === ''
     ? `all members run PostgreSQL ${version}`
     : `PostgreSQL ${version} runs on ${named(reached)}${rest}`;
 }
 
-export const endings: Omit<Planner, 'begin'> = {
+export const endings: Pick<Planner<'upgrade'>, 'vouch' | 'return' | 'copy' | 'rejoin' | 'forget'> = {
   vouch(world) {
     const { reserve = '', from = 0 } = world.spec.upgraded ?? {};
     if (answers(world).length < world.operation.orders.length)
       return waitAtMost(world, LIMIT, `${reserve} has checked its data, and the others their room`);
     if (problems(world) !== '') return end('refused', problems(world));
-    if (has(world, 'dry-run'))
+    if (world.operation.isDryRun)
       return end(
         'done',
         `${reserve} would become the primary, with PostgreSQL ${from}. All clients would be disconnected`,
@@ -129,6 +144,7 @@ export const endings: Omit<Planner, 'begin'> = {
         `the reserve is the primary${problem === undefined ? '' : ` (${problem})`}`,
       );
     return step(
+      world,
       'copy',
       `${primary} is the primary, and clients can work again. The other members copy its data`,
     );
@@ -145,7 +161,7 @@ export const endings: Omit<Planner, 'begin'> = {
 
   rejoin(world) {
     if (behind(world).length > 0) return wait(`the WAL streams to ${named(behind(world))}`, behind(world));
-    return step('forget', 'deleting the data that is no longer used', {
+    return step(world, 'forget', 'deleting the data that is no longer used', {
       orders: orders(world, 'forget', present(world)),
     });
   },

@@ -6,7 +6,6 @@ import {
   answerOf,
   answers,
   end,
-  has,
   named,
   orders,
   problems,
@@ -14,9 +13,10 @@ import {
   step,
   wait,
   stoodStill,
+  type WorldOf,
 } from '../planning.js';
 import { waitAtMost, type Next, type Planner, type World } from '../planning.js';
-import { checks, planOf } from './upgrade-checks.js';
+import { checks, planOf, startPause } from './upgrade-checks.js';
 import { beginEnding, endings, returnToReserve } from './upgrade-endings.js';
 import { formatSeconds } from '../../domain/spans.js';
 
@@ -33,27 +33,27 @@ const LONG: Milliseconds = 15 * 60_000;
  * `pgcm upgrade`: pg_upgrade --link behind a pause. The step from `convert` to `start` is the commit, and replaces the
  * record in the same transaction. Members compare their data with the record, and so go forward or back by themselves.
  */
-export const upgrade: Planner = {
+export const upgrade: Planner<'upgrade'> = {
   ...checks,
   ...endings,
-  begin: (world) => (has(world, 'finish') || has(world, 'back') ? beginEnding(world) : checks.begin(world)),
+  begin: (world) => (world.operation.action === 'upgrade' ? checks.begin(world) : beginEnding(world)),
 
   stage(world) {
     if (world.primary !== world.operation.from) return end('refused', 'the primary has changed. Try again');
     if (answers(world).length < world.operation.orders.length)
       return waitAtMost(world, LONG, 'the members are prepared');
     if (problems(world) !== '') return end('refused', problems(world));
-    return step('pause', 'pausing the clients');
+    return step(world, 'pause', 'pausing the clients');
   },
 
   pause(world) {
     const { operation, pause, members } = world;
     const why = whyUndo(world);
-    if (why !== undefined) return step('undone', '', { failure: why });
-    if (pause.kind === 'none') return { kind: 'pause', isTrial: false };
+    if (why !== undefined) return step(world, 'undone', '', { failure: why });
+    if (pause.kind === 'none') return startPause(world, false);
     if (pause.kind !== 'paused') return wait('the clients are paused');
     const text = `running pg_upgrade on ${operation.from}, while the clients wait`;
-    return step('convert', text, { orders: orders(world, 'convert', members) });
+    return step(world, 'convert', text, { orders: orders(world, 'convert', members) });
   },
 
   convert(world) {
@@ -78,7 +78,7 @@ export const upgrade: Planner = {
     const { spec, primary, record, operation } = world;
     if (spec.upgraded === undefined || record?.system !== spec.upgraded.system)
       return waitAtMost(world, LONG, 'this member knows the new record');
-    if (primary !== '') return step('warm', '', { orders: orders(world, 'warm', [primary]) });
+    if (primary !== '') return step(world, 'warm', '', { orders: orders(world, 'warm', [primary]) });
     const haveFailed = [...record.entitled.keys()].every(
       (name) => reportOf(world, name)?.problem !== undefined,
     );
@@ -97,7 +97,7 @@ export const upgrade: Planner = {
     if (hasTime && (primary === '' || entitled.length === 0)) return wait('a standby has every commit');
     if (hasTime && answers(world).length === 0 && waited < WARM_LIMIT)
       return wait('there are rough statistics');
-    return step('resume', '', { orders: operation.orders });
+    return step(world, 'resume', '', { orders: operation.orders });
   },
 
   resume(world) {
@@ -110,7 +110,7 @@ export const upgrade: Planner = {
     const text = `${primary} runs PostgreSQL ${spec.upgraded?.to ?? ''}. Rebuilding the planner's statistics`;
     const failure = pause.kind === 'ended' ? pause.problems.join('; ') : '';
     return {
-      ...step('analyse', text, { failure, orders: orders(world, 'analyse', [primary]) }),
+      ...step(world, 'analyse', text, { failure, orders: orders(world, 'analyse', [primary]) }),
       lines: waited,
     };
   },
@@ -119,7 +119,7 @@ export const upgrade: Planner = {
     const { primary, operation, spec } = world;
     if (primary === '') return waitAtMost(world, LONG, 'the cluster has a primary');
     if (operation.orders[0]?.member !== primary)
-      return step('analyse', '', { orders: orders(world, 'analyse', [primary]) });
+      return step(world, 'analyse', '', { orders: orders(world, 'analyse', [primary]) });
     const answer = answerOf(world, primary);
     if (answer === undefined) return wait('the statistics are complete');
     const { to = 0, from = 0, reserve = '' } = spec.upgraded ?? {};
@@ -143,7 +143,7 @@ export const upgrade: Planner = {
   undo(world) {
     if (world.primary === '' || answerOf(world, world.primary) === undefined)
       return waitAtMost(world, LONG, 'the old version accepts writes');
-    return step('undone', '');
+    return step(world, 'undone', '');
   },
 
   undone(world) {
@@ -160,21 +160,21 @@ export const upgrade: Planner = {
   },
 };
 
-function whyUndo({ operation, pause, record }: World): string | undefined {
+function whyUndo({ operation, pause, record }: WorldOf<'upgrade'>): string | undefined {
   if (operation.isCancelled) return 'an administrator has cancelled the upgrade';
   if (record !== undefined && (record.primary !== operation.from || record.claim !== undefined))
     return 'there was a failover';
   return pause.kind === 'ended' ? pause.problems.join('; ') || 'the pause has ended too early' : undefined;
 }
 
-function undo(world: World, failure: string): Next {
-  return step('undo', 'going back to the old version', {
+function undo(world: WorldOf<'upgrade'>, failure: string): Next {
+  return step(world, 'undo', 'going back to the old version', {
     failure,
     orders: orders(world, 'confirm', world.members),
   });
 }
 
-function commit(world: World, record: NonNullable<World['record']>): Next {
+function commit(world: WorldOf<'upgrade'>, record: NonNullable<World['record']>): Next {
   const { operation, spec, now } = world;
   const {
     system = '',
@@ -199,6 +199,7 @@ function commit(world: World, record: NonNullable<World['record']>): Next {
   const entitled = new Map(members.map((name) => [name, parsePosition(checkpoint) ?? 0n]));
   return {
     ...step(
+      world,
       'start',
       `starting PostgreSQL ${upgraded.to} on ${named(members)}`,
       {},

@@ -16,6 +16,7 @@ import type { SortOrder } from '../../domain/checks/sort-order.js';
 import { storedKeys, type StoredKeys } from './etcd-copy.js';
 import { noticeIn, signNotice } from './notices.js';
 import type { Sighting } from './verdict.js';
+import { kindName } from '../../domain/operations/operation.js';
 
 /** What the keys of the cluster say, whether they come from etcd or from this member's copy. */
 export interface ClusterKeys {
@@ -47,7 +48,7 @@ export function readKeys(all: StoredKeys, self: string): ClusterKeys {
     members: valuesOf(all, memberKeys.members, listedMember),
     sortOrder: valuesOf(all, careKeys.sortOrder, sortOrderRecord)[0],
     isInMaintenance: all.some(([key]) => key === memberKeys.maintenance) || memberIn(spec, self).maintenance,
-    operations: valuesOf(all, operationKeys.operations, operationRecord).map(({ kind }) => kind),
+    operations: valuesOf(all, operationKeys.operations, operationRecord).map(kindName),
     notice: notice === undefined ? undefined : noticeIn(notice),
   };
 }

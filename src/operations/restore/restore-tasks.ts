@@ -1,6 +1,5 @@
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { hasCode, PgcmError } from '../../domain/errors.js';
-import type { Operation } from '../../domain/operations/operation.js';
 import { targetFrom } from '../../domain/backup/restore-target.js';
 import type { DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
@@ -9,6 +8,7 @@ import { retry } from '../../util/time/retry.js';
 import { logicalLosses } from './logical.js';
 import type { MemberData } from './member-data.js';
 import type { OnProgress } from './recover.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
 
 /** With this target, a restore returns to the data that the operation with the following id has kept. */
 const UNDO = 'undo:';
@@ -27,23 +27,23 @@ export class RestoreTasks {
 
   /** @returns warnings */
   async prepare(
-    operation: Operation,
+    operation: OperationOf<'restore'>,
     onProgress: OnProgress,
     signal: AbortSignal,
   ): Promise<readonly string[]> {
-    const { id, target = '', flags } = operation;
-    const [data, isDry] = [this.#data, flags.includes('dry-run')];
+    const { id, action, target = '', isDryRun, isForced } = operation;
+    const data = this.#data;
     const { record } = requireRecord(await this.#store.read(signal));
-    const losses = await logicalLosses(this.#options, target.startsWith(UNDO), signal);
-    if (target.startsWith(UNDO)) {
+    const losses = await logicalLosses(this.#options, action === 'undo', signal);
+    if (action === 'undo') {
       const folder = await this.#source(operation);
-      await (isDry
+      await (isDryRun
         ? data.requireFitting(folder, record.system, signal)
         : data.prove(folder, record.system, signal));
       return losses;
     }
-    const restore = { id, target: targetFrom(target), record, isForced: flags.includes('force') };
-    if (!isDry) return [...new Set([...losses, ...(await data.prepare(restore, onProgress, signal))])];
+    const restore = { id, target: targetFrom(target), record, isForced };
+    if (!isDryRun) return [...new Set([...losses, ...(await data.prepare(restore, onProgress, signal))])];
     await data.examine(restore, signal);
     return losses;
   }
@@ -52,7 +52,7 @@ export class RestoreTasks {
    * The record comes first: from then on, only this member may be promoted, with whichever data it has. In the other
    * order, a member that is still entitled could have restored data, and so lack acknowledged commits.
    */
-  async swap(operation: Operation, signal: AbortSignal): Promise<void> {
+  async swap(operation: OperationOf<'restore'>, signal: AbortSignal): Promise<void> {
     const insist = <T>(work: () => Promise<T>): Promise<T> =>
       retry(work, { min: 100, max: 2_000 }, signal, (error) => !hasCode(error, 'refused'));
     const { record } = await insist(async () => requireRecord(await this.#store.read(signal)));
@@ -61,10 +61,14 @@ export class RestoreTasks {
     await this.#data.swap({ id: operation.id, record }, await this.#source(operation), commit, signal);
   }
 
-  async #commit({ target }: Operation, control: DataControlFile, signal: AbortSignal): Promise<void> {
+  async #commit(
+    { action }: OperationOf<'restore'>,
+    control: DataControlFile,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { member } = this.#options;
     const { record, revision } = requireRecord(await this.#store.read(signal));
-    const isUndo = target?.startsWith(UNDO) === true;
+    const isUndo = action === 'undo';
     if (!isUndo && record.highest > control.timeline) {
       throw new PgcmError('refused', 'the primary has changed too often during the restore. Try again');
     }
@@ -83,8 +87,8 @@ export class RestoreTasks {
     if (kind !== 'made') throw new PgcmError('conflict', 'etcd has not confirmed the new record');
   }
 
-  #source({ target = '' }: Operation): Promise<string> {
+  #source({ action, target = '' }: OperationOf<'restore'>): Promise<string> {
     const id = target.slice(UNDO.length).replace(/\W/g, '');
-    return sideFolder(this.#options, target.startsWith(UNDO) ? `kept-${id}` : 'restore');
+    return sideFolder(this.#options, action === 'undo' ? `kept-${id}` : 'restore');
   }
 }

@@ -1,10 +1,11 @@
-import { AFTER_MOVE, idInAttempt, type SwitchoverResult } from '../../domain/operations/operation.js';
+import { idInAttempt, type SwitchoverResult } from '../../domain/operations/operation.js';
 import type { HistoryStore, LockView } from '../../domain/stores.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
 import { exitStatus } from './outcome.js';
+import { AFTER_MOVE } from '../../domain/operations/progress.js';
 
 /**
  * The switchover of an operation outlives the planner that began it. The next planner asks for the same attempt, and

@@ -4,7 +4,7 @@ import type { Entitlement } from '../../domain/replication/entitlement.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
-import type { Operation, UpgradeTaskKind } from '../../domain/operations/operation.js';
+import type { UpgradeTaskKind, OperationOf } from '../../domain/operations/operation.js';
 import type { OldPrimary, Server } from '../../domain/server.js';
 import { configurationOf, EMPTY_SPEC } from '../../domain/operations/spec.js';
 import type { BundlePart } from '../../domain/operations/upgrade.js';
@@ -58,7 +58,7 @@ export class LocalUpgrade {
 
   async carryOut(
     kind: UpgradeTaskKind,
-    operation: Operation,
+    operation: OperationOf<'upgrade'>,
     known: Coordination,
     signal: AbortSignal,
   ): Promise<UpgradeFindings> {
@@ -126,7 +126,7 @@ export class LocalUpgrade {
 
   async #convert(
     tools: Tools,
-    { id, from, spared, upgrade }: Operation,
+    { id, from, spared, upgrade }: OperationOf<'upgrade'>,
     { members }: Coordination,
   ): Promise<UpgradeFindings> {
     const [{ member }, { server }] = [this.#options, this.#parts];

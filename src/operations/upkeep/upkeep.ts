@@ -131,7 +131,8 @@ export class Upkeep {
   }
 
   get #order(): string | undefined {
-    return this.#operation?.orders.find(
+    if (this.#operation?.kind !== 'restart') return undefined;
+    return this.#operation.orders.find(
       ({ kind, member }) => kind === 'restart-services' && member === this.#host.name,
     )?.id;
   }
@@ -139,7 +140,7 @@ export class Upkeep {
   async #obey(report: HostReport): Promise<HostReport> {
     const order = this.#order;
     if (order === undefined || order === report.answer?.order) return report;
-    const isForced = this.#operation?.flags.includes('force') === true;
+    const isForced = this.#operation?.isForced === true;
     const units = await oldUnits(this.#host.system);
     const problem = await this.#attempt(() => restartUnits(this.#host, units, isForced, TURN_WAIT));
     return this.#report({ ...report, answer: { order, problem } });

@@ -90,7 +90,7 @@ export async function fitSettings(
     need = `${name} has only ${describeSize(size)}, so it needs settings of its own: ${assignments(lowered).join(' ')}`;
     const own = operations.find(({ id }) => id === asked?.id);
     // A proposal ends with its revision, as when two small hosts join at once.
-    const isCurrent = own?.proposal?.revision === spec.revision;
+    const isCurrent = own?.kind === 'configure' && own.proposal?.revision === spec.revision;
     if (isCurrent && own.outcome !== undefined)
       throw new PgcmError(
         'refused',
@@ -116,7 +116,10 @@ function requestFor(spec: Spec, member: string, lowered: Values): Operation {
     requestedAt: new Date().toISOString(),
     at: undefined,
     members: [],
-    flags: [],
+    isDryRun: false,
+    isForced: false,
+    restartsFor: 'none',
+    switchoverOptions: {},
     proposal: withMember(spec, member, { settings: { ...memberIn(spec, member).settings, ...lowered } }),
   });
 }

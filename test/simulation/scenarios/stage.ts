@@ -107,7 +107,7 @@ export class Stage {
     return this.operate({
       kind: 'configure',
       summary: 'config set sync-mode=strict',
-      flags: ['for:'],
+      flags: [],
       change: (spec) => ({ ...spec, syncMode: 'strict' }),
     });
   }

@@ -7,7 +7,7 @@ import { silentLog } from '../../../../domain/log.js';
 import { detourOf, isImporting } from '../../../../domain/operations/import.js';
 import type { ImportAccess, ImportState } from '../../../../domain/operations/import.js';
 import type { ImportStore } from '../../../../domain/operations/import-store.js';
-import { unfinished, type Operation } from '../../../../domain/operations/operation.js';
+import { unfinished, type Operation, type OperationOf } from '../../../../domain/operations/operation.js';
 import type { ProxyRegistry } from '../../../../domain/stores.js';
 import type { Etcd } from '../../client/client.js';
 import type { Compare, KeyOperation } from '../../client/kv.js';
@@ -18,6 +18,7 @@ import { changeRecord, readRecord } from '../put-record.js';
 import { importRecord, importSource } from './import-records.js';
 import { jobGate } from './job-gate.js';
 import { operationRecord } from './operation-records.js';
+import { results } from '../../../../domain/operations/progress.js';
 
 const storedAccess = z.object({
   source: importSource,
@@ -48,9 +49,13 @@ export async function forgetAccess(etcd: Etcd, signal: AbortSignal): Promise<voi
     (await etcd.getPrefix(keys.coordination, signal)).kvs,
     silentLog,
   );
+  const open = unfinished(operations);
+  if (open.some(({ kind }) => kind === 'unknown')) return;
   const needed = [
     isImporting(imported) && imported?.access,
-    ...unfinished(operations).map(({ phase, target }) => ['', 'begin', 'work'].includes(phase) && target),
+    ...open.map(
+      (one) => one.kind === 'import' && !results.some((result) => result === one.phase) && one.target,
+    ),
   ];
   const then = kvs
     .filter(({ key }) => !needed.includes(key.slice(keys.repositories.length)))
@@ -102,10 +107,16 @@ export class EtcdImportStore implements ImportStore {
     }
   }
 
-  tell(id: string, change: (operation: Operation) => Partial<Operation>, signal: AbortSignal): Promise<void> {
+  tell(
+    id: string,
+    change: (operation: OperationOf<'import'>) => Partial<OperationOf<'import'>>,
+    signal: AbortSignal,
+  ): Promise<void> {
     const changed = (read: () => Operation | undefined): Operation | undefined => {
       const found = read();
-      return found === undefined || found.outcome !== undefined ? undefined : { ...found, ...change(found) };
+      return found?.kind !== 'import' || found.outcome !== undefined
+        ? undefined
+        : { ...found, ...change(found) };
     };
     const key = operationKeys.operations + id;
     return changeRecord(this.#parts.etcd, key, operationRecord, changed, signal, (on) => this.#asPrimary(on));

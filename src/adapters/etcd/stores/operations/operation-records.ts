@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
-import { orderKinds, results, switchoverEndings } from '../../../../domain/operations/operation.js';
+import { orderKinds } from '../../../../domain/operations/operation.js';
 import type { JournalEntry, Operation, SpecVersion } from '../../../../domain/operations/operation.js';
 import { SETTING_NAME } from '../../../../domain/operations/spec-rules.js';
 import { MAX_PRIORITY, type Spec } from '../../../../domain/operations/spec.js';
@@ -20,6 +20,8 @@ import {
 } from '../json-record.js';
 import { StoredRecord } from '../stored-record.js';
 import { upgraded, upgradePlan } from './upgrade-records.js';
+import { decodeOperation, encodeOperation } from './operation-format.js';
+import { results, switchoverEndings } from '../../../../domain/operations/progress.js';
 
 /** Every member reads the spec at each change in etcd, so it must stay small. */
 export const MAX_SPEC_BYTES = 100_000;
@@ -106,72 +108,64 @@ const outcome = object({
   message: text(4_000, 'The result in words.'),
 });
 
+const storedOperation = object({
+  id: id('The id of the operation.'),
+  kind: id('The kind of the operation, such as restart.'),
+  summary: text(500, 'The request in words.'),
+  by: text(200, 'Who asked for it, as USER@HOST.'),
+  requested_at: date('When it was requested.'),
+  at: date('When it should begin. Omitted for "at once".').optional(),
+  members: names('The members that the command has named.'),
+  // Unlike other lists, this one is never cut short: without one of its flags, an operation would do something else.
+  flags: z.array(id('')).readonly().meta({ description: 'The options of the command, such as dry-run.' }),
+  proposal: clusterSpec.schema.optional().meta({
+    description: 'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
+  }),
+  target: text(
+    200,
+    'Where a restore ends, or the record with the source of an import. Otherwise omitted.',
+  ).optional(),
+  upgrade: upgradePlan.optional().meta({ description: 'Only for a major upgrade.' }),
+  phase: text(64, 'Empty until the operation begins.'),
+  orders: list(
+    object({
+      id: id('The id of the order.'),
+      member: memberName,
+      kind: openChoice(orderKinds, 'What the member must do.'),
+    }),
+    100,
+    'The current orders.',
+  ),
+  todo: names('The members that the operation has yet to deal with.'),
+  trying: names('The members that use the proposal instead of the spec.'),
+  spared: nameOrNone('The standby that is about to be stopped.'),
+  from: nameOrNone('The primary that the operation moves away.'),
+  to: nameOrNone('Its successor.'),
+  lowers: flag('Whether the promotion lowers limits such as max_connections.'),
+  settings: settingNames('The settings that wait for a restart.'),
+  failure: text(4_000, 'Why the last switchover has failed.'),
+  ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
+  refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
+  obstacles: count('How many obstacles the checks of an upgrade have found. Otherwise omitted.').optional(),
+  steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
+  waits_for: text(500, 'What the operation waits for.'),
+  stuck: object({
+    step: count('The number of steps at that time. After another step, the operation is no longer stuck.'),
+    members: names('The members that it waits for.'),
+  })
+    .optional()
+    .meta({ description: 'Omitted unless the operation has stopped advancing.' }),
+  is_cancelled: flag('Set by `pgcm cancel`.'),
+  outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
+});
+
 export const operationRecord = new StoredRecord<Operation>(
   'operation',
   2 * MAX_SPEC_BYTES,
-  sparse(
-    object({
-      id: id('The id of the operation.'),
-      kind: id('The kind of the operation, such as restart.'),
-      summary: text(500, 'The request in words.'),
-      by: text(200, 'Who asked for it, as USER@HOST.'),
-      requested_at: date('When it was requested.'),
-      at: date('When it should begin. Omitted for "at once".').optional(),
-      members: names('The members that the command has named.'),
-      flags: list(id(''), 20, 'The options of the command, such as dry-run.'),
-      proposal: clusterSpec.schema.optional().meta({
-        description:
-          'The wanted spec, with the revision of the one that it replaces. Omitted if there is none.',
-      }),
-      target: text(
-        200,
-        'Where a restore ends, or the record with the source of an import. Otherwise omitted.',
-      ).optional(),
-      upgrade: upgradePlan.optional().meta({ description: 'Only for a major upgrade.' }),
-      phase: text(64, 'Empty until the operation begins.'),
-      orders: list(
-        object({
-          id: id('The id of the order.'),
-          member: memberName,
-          kind: openChoice(orderKinds, 'What the member must do.'),
-        }),
-        100,
-        'The current orders.',
-      ),
-      todo: names('The members that the operation has yet to deal with.'),
-      trying: names('The members that use the proposal instead of the spec.'),
-      spared: nameOrNone('The standby that is about to be stopped.'),
-      from: nameOrNone('The primary that the operation moves away.'),
-      to: nameOrNone('Its successor.'),
-      lowers: flag('Whether the promotion lowers limits such as max_connections.'),
-      settings: settingNames('The settings that wait for a restart.'),
-      failure: text(4_000, 'Why the last switchover has failed.'),
-      ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
-      refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
-      steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
-      waits_for: text(500, 'What the operation waits for.'),
-      stuck: object({
-        step: count(
-          'The number of steps at that time. After another step, the operation is no longer stuck.',
-        ),
-        members: names('The members that it waits for.'),
-      })
-        .optional()
-        .meta({ description: 'Omitted unless the operation has stopped advancing.' }),
-      is_cancelled: flag('Set by `pgcm cancel`.'),
-      outcome: outcome.optional().meta({ description: 'Omitted until the operation has ended.' }),
-    }),
-    'target',
-    'upgrade',
-    'ending',
-    'refusals',
-    'stuck',
-  ),
+  z.codec(storedOperation, z.custom<Operation>(), { decode: decodeOperation, encode: encodeOperation }),
 );
 
-export const journalEntry = new StoredRecord<JournalEntry>(
-  'entry of the history',
-  20_000,
+const storedEntry = sparse(
   object({
     id: id('The id of the entry.'),
     at: date('When it began.'),
@@ -180,7 +174,29 @@ export const journalEntry = new StoredRecord<JournalEntry>(
     text: text(2_000, 'What happened, and why.'),
     elapsed_ms: duration('How long it took. Omitted if not known.').optional(),
     outcome: outcome.optional().meta({ description: 'Only for an operation.' }),
+    primaries: object({ from: text(200, 'The old primary.'), to: text(200, 'The new primary.') })
+      .optional()
+      .meta({ description: 'Only for a failover, also a needless one.' }),
   }),
+  'primaries',
+);
+
+/** Releases up to 0.3.0 name the two primaries only in these sentences. */
+const RELEASED_TEXTS = new Map([
+  ['failover', /^(?<to>\S+) has replaced (?<from>\S*):/],
+  ['needless-failover', /^PostgreSQL on (?<from>\S+) kept running while (?<to>\S+) /],
+]);
+
+function withPrimaries(entry: JournalEntry): JournalEntry {
+  if (entry.primaries !== undefined) return entry;
+  const { from, to } = RELEASED_TEXTS.get(entry.kind)?.exec(entry.text)?.groups ?? {};
+  return from === undefined || to === undefined ? entry : { ...entry, primaries: { from, to } };
+}
+
+export const journalEntry = new StoredRecord<JournalEntry>(
+  'entry of the history',
+  20_000,
+  z.codec(storedEntry, z.custom<JournalEntry>(), { decode: withPrimaries, encode: (entry) => entry }),
 );
 
 export const specVersion = new StoredRecord<SpecVersion>(

@@ -11,6 +11,7 @@ import {
   problems,
   refuseAbsent,
   type WorldOf,
+  type StepChange,
 } from '../planning.js';
 import { occupied, step, successors, type Next, type Planner } from '../planning.js';
 import { pendingSettings, restartAdvice } from '../restart-needs.js';
@@ -69,7 +70,10 @@ export const configure: Planner<'configure'> = {
     if (problems(world) !== '') return end('undone', `${problems(world)}. All members keep their settings`);
     const revision = Math.max(spec.revision, ...answers(world).map((answer) => answer.revision)) + 1;
     const working = (operation.settings.length > 0 ? spec.working : undefined) ?? settingsPartOf(spec);
-    const change = { trying: [], orders: orders(world, 'look', present(world)) };
+    const change: StepChange<OperationOf<'configure'>> = {
+      trying: [],
+      orders: orders(world, 'look', present(world)),
+    };
     return step(world, 'apply', `storing revision ${revision}`, change, {
       ...proposalOf(world),
       revision,

@@ -12,8 +12,10 @@ import {
   reportOf,
   stoodStill,
   type WorldOf,
+  type StepChange,
 } from '../planning.js';
 import { step, streams, wait, waitAtMost, type Next, type Planner } from '../planning.js';
+import type { OperationOf } from '../../domain/operations/operation.js';
 
 const STOP_LIMIT: Milliseconds = 5 * 60_000;
 const START_LIMIT: Milliseconds = 15 * 60_000;
@@ -82,7 +84,9 @@ export const restore: Planner<'restore'> = {
     }
     const others = operation.orders.filter(({ member }) => member !== operation.to);
     const restored = { id: operation.id, at: now, keeper: lastPrimary, before: highest };
-    const change = { orders: [...others, ...orders(world, 'swap', [operation.to])] };
+    const change: StepChange<OperationOf<'restore'>> = {
+      orders: [...others, ...orders(world, 'swap', [operation.to])],
+    };
     return step(world, 'swap', `replacing the data of ${operation.to}`, change, {
       ...spec,
       restored,

@@ -16,6 +16,7 @@ import {
   wait,
   type WorldOf,
   type PlannedStep,
+  type StepChange,
 } from '../planning.js';
 import { waitAtMost, type Next, type Planner } from '../planning.js';
 import { formatSeconds } from '../../domain/spans.js';
@@ -40,7 +41,7 @@ export const checks: Pick<Planner<'upgrade'>, 'begin' | 'survey' | 'rehearse' | 
     if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
     const old = present(world).filter((name) => (reportOf(world, name)?.knowsFormat ?? 1) < NEWEST_FORMAT);
     if (old.length > 0) return end('refused', `pgcm on ${named(old)} is too old for this. Upgrade it first`);
-    const change = {
+    const change: StepChange<OperationOf<'upgrade'>> = {
       from: primary,
       // A spared standby stops being synchronous, which a dry run must not cause.
       spared: world.operation.isDryRun ? '' : reserveOf(world),

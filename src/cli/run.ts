@@ -1,7 +1,7 @@
 import { declaration, flagNames } from '../config/options.js';
 import { type CommandName, commandNames } from '../config/options/commands.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
-import { showConfig } from '../config/show.js';
+import { omittedSecrets, showConfig } from '../config/show.js';
 import type { Environment } from '../config/sources.js';
 import { conductOf } from '../daemons/identity/conduct.js';
 import { describeError, PgcmError } from '../domain/errors.js';
@@ -125,6 +125,7 @@ async function runCommand(
   const log = await startLog(loaded, streams.stderr, command);
   if (command === undefined) {
     streams.stdout.write(showConfig(loaded));
+    for (const warning of omittedSecrets(loaded)) log.warn(events.configWarning, {}, warning);
     return 0;
   }
   return await start(command, commands, loaded, {

@@ -3,6 +3,7 @@ import type { Loaded } from './load.js';
 import { declaration, optionNames, type OptionName } from './options.js';
 import { exampleBlock } from './output-blocks.js';
 import type { Origin } from './sources.js';
+import { UNSET_COMMENT } from './unset-lines.js';
 
 const COMMENT_WIDTH = 98;
 
@@ -22,7 +23,7 @@ export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins
       const comments = [
         ...wrap(explain, COMMENT_WIDTH),
         ...wrap(
-          `Default: ${defaultText(name)}. Used by ${usersText(name)}.${setBy(origins.get(name))}`,
+          `Default: ${defaultText(name)}. Used by ${usersText(name)}.${originText(origins.get(name))}`,
           COMMENT_WIDTH,
         ),
       ];
@@ -37,11 +38,19 @@ function assignment(name: OptionName, value: unknown, origins: Loaded['origins']
   if (onlyInFile === true) return kind.toToml(value) || exampleBlock();
   if (kind.secret) return `# ${name} = "..."`;
   const line = `${name} = ${kind.toToml(value)}`;
-  const unset = (follows !== undefined || obsolete !== undefined) && !origins.has(name);
-  return name === 'config-file' || unset ? `# ${line}` : line;
+  if (name === 'config-file') return `# ${line}`;
+  if (origins.has(name)) return line;
+  return follows !== undefined || obsolete !== undefined ? `# ${line}` : `${UNSET_COMMENT}\n${line}`;
 }
 
-function setBy(origin: Origin | undefined): string {
+/** Warns about each secret that would be lost if the output replaced the configuration file. */
+export function omittedSecrets({ config, origins }: Pick<Loaded, 'config' | 'origins'>): readonly string[] {
+  return optionNames
+    .filter((name) => declaration(name).kind.secret && origins.get(name) === 'file' && config[name] !== '')
+    .map((name) => `${name} is a secret, and is not shown. If you save this output, copy that line by hand`);
+}
+
+function originText(origin: Origin | undefined): string {
   if (origin === undefined) return '';
   return ` Set by ${origin === 'environment' ? 'the environment' : `a ${origin}`}.`;
 }

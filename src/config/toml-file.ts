@@ -3,6 +3,7 @@ import { editable } from '../util/files/editable-text.js';
 import { plainText, readUserBytes, SMALL_FILE } from '../util/files/user-file.js';
 import { declaration, isOptionName } from './options.js';
 import { linesOfKeys } from './toml-text.js';
+import { withoutUnset } from './unset-lines.js';
 
 /** The limits are far above real files: pgcm has fewer than 200 options, and they nest three levels deep. */
 const MAX_OPTIONS = 1_000;
@@ -11,6 +12,7 @@ const MAX_DEPTH = 20;
 
 export interface TomlFile {
   readonly path: string;
+  /** What the file sets. The lines that `pgcm show-config` has marked as not set are left out. */
   readonly table: Readonly<Record<string, unknown>>;
   /** The line number (1-based) of a top-level key. */
   lineOf(key: string): number;
@@ -37,7 +39,8 @@ export async function readTomlFile(path: string, signal: AbortSignal): Promise<T
   const excess = exceededLimit(table);
   if (excess !== undefined) throw new PgcmError('usage', `${path}: ${excess}, which is the limit`);
   const lines = linesOfKeys(text);
-  return { path, table, lineOf: (key) => lines.get(key) ?? 1 };
+  const lineOf = (key: string): number => lines.get(key) ?? 1;
+  return { path, table: withoutUnset(table, text, lineOf), lineOf };
 }
 
 /** Walks the table level by level, because a recursion could overflow the stack. */

@@ -34,8 +34,6 @@ probe-database = "postgres"
 
 bind-address = ":8080"
 api-token-file = "/etc/pgcm/api-token"
-# All hosts share the processors of one machine here: that a program takes long to start says nothing of the cluster.
-health-check-timeout = "10s"
 postgres-socket-dir = "/var/run/postgresql"
 postgres-port = 5432
 postgres-user = "pgcm"
@@ -50,6 +48,7 @@ cluster_manager_options() {
     pacemaker)
         cat <<END
 pacemaker-resource = "msPostgresql"
+# All hosts share the processors of one machine here: that a program takes long to start says nothing of the cluster.
 pacemaker-get-timeout = "4s"
 failover-api-endpoints = [$(member_names | listed '"&:8080"')]
 END

@@ -3,15 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import {
-  databaseHosts,
-  patiently,
-  primaryOf,
-  sql,
-  switchOver,
-  untilWell,
-  Writers,
-} from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { S3_ENDPOINT, S3_KEYS, startS3 } from './s3-server.js';
 import { addInstalledHost, bootReadmeCluster } from './readme-disks.js';
 
@@ -131,7 +123,7 @@ describe('backups of installed hosts in S3', () => {
     await mark();
     await asPostgres(await primaryOf(hosts), 'select pg_switch_wal()');
     const warns = async (): Promise<boolean> =>
-      (await hosts.run('pg01', `${patiently} pgcm status`)).stdout.includes('the WAL archive');
+      (await hosts.run('pg01', 'pgcm status')).stdout.includes('the WAL archive');
     await eventually(warns, { limit: 90_000, every: 2_000 });
     const names = async (): Promise<boolean> =>
       /Problem: .*pgBackRest/.test((await hosts.run('pg01', 'pgcm backup list')).stdout);

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { databaseHosts, patiently, switchOver, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const names = Object.keys(readmeHosts) as ReadmeHost[];
@@ -32,7 +32,7 @@ describe('the certificates of an installed cluster', () => {
   async function replaceCa(flags: string): Promise<string> {
     const output = hosts.check('pg02', `pgcm certificates replace-ca ${flags}`, patient);
     const hasBegun = async (): Promise<boolean> =>
-      (await hosts.run('app1', `${patiently} pgcm status`)).stdout.includes('the CA is being replaced');
+      (await hosts.run('app1', 'pgcm status')).stdout.includes('the CA is being replaced');
     await Promise.race([output, eventually(hasBegun, { limit: 60_000, every: 500 })]);
     // This stands for the timer.
     await onAll('systemctl start pgcm-upkeep');
@@ -76,7 +76,7 @@ describe('the certificates of an installed cluster', () => {
   });
 
   it('status and the metrics say that this CA ends soon', async () => {
-    const { stdout } = await hosts.run('app1', `${patiently} pgcm status`);
+    const { stdout } = await hosts.run('app1', 'pgcm status');
     assert.match(stdout, /the certificate of the CA expires on/);
     const metrics = String.raw`exec 3<>/dev/tcp/127.0.0.1/8632; printf 'GET /metrics HTTP/1.0\r\n\r\n' >&3; cat <&3`;
     const end = async (name: string): Promise<number> =>

@@ -9,7 +9,7 @@ import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../p
 import { CREATE_RULES_FUNCTION } from '../../src/setup/takeover/client-rules.js';
 import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
-import { databaseHosts, patiently, primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, switchOver, untilWell } from './installed-cluster.js';
 
 const example = (heading: string): string =>
   blocksIn(sectionOf('docs/containers.md', heading))[0] ?? assert.fail(heading);
@@ -26,8 +26,7 @@ const on = (host: ReadmeHost, command: string, input = ''): Promise<string> =>
   hosts.check(host, command, { timeoutMs: 300_000, input });
 const soon = (what: string, holds: () => Promise<boolean>): Promise<void> =>
   eventually(holds, { limit: 90_000, every: 200, what });
-const status = async (): Promise<string> =>
-  (await hosts.run('pg01', `${patiently} pgcm status --json`)).stdout;
+const status = async (): Promise<string> => (await hosts.run('pg01', 'pgcm status --json')).stdout;
 
 /** Whether each endpoint leads to a standby, or else its error. */
 async function viaEndpoints(connection: string, prefix = ''): Promise<string> {

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { createCluster, readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { shareDebian13, USE_DEBIAN_13 } from './next-debian.js';
 import { bootInstalledHosts } from './readme-disks.js';
 
@@ -12,10 +12,8 @@ const patient = { timeoutMs: 1_200_000 };
 describe('from Debian 12 to Debian 13, host by host, while clients write', () => {
   let hosts: Hosts;
   let writers: Writers;
-  const pgcm = (command: string): Promise<string> =>
-    hosts.check('pg01', `${patiently} pgcm ${command}`, patient);
-  const status = async (): Promise<string> =>
-    (await hosts.run('app1', `${patiently} pgcm status --json`)).stdout;
+  const pgcm = (command: string): Promise<string> => hosts.check('pg01', `pgcm ${command}`, patient);
+  const status = async (): Promise<string> => (await hosts.run('app1', 'pgcm status --json')).stdout;
   const says = (text: RegExp): Promise<unknown> =>
     eventually(async () => text.test(await status()), {
       limit: 120_000,

@@ -9,15 +9,7 @@ import { readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/i
 import { moveApart } from '../../playground/hosts/sites.js';
 import { events } from '../../src/domain/events.js';
 import { eventually } from '../support/eventually.js';
-import {
-  databaseHosts,
-  patiently,
-  primaryOf,
-  sql,
-  targetOf,
-  untilWell,
-  Writers,
-} from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { addInstalledHost, bootReadmeCluster } from './readme-disks.js';
 
 const ROUND_TRIP = 30;
@@ -89,7 +81,7 @@ describe('members that are 30 ms apart', () => {
 
   /** Runs `pgcm failover` on the primary. */
   async function switchOver(from: ReadmeHost): Promise<Report> {
-    const command = `${patiently} pgcm failover --json --resume-timeout 15s`;
+    const command = 'pgcm failover --json --resume-timeout 15s';
     const script = `${command} 2>>${FAILOVER_LOG} || { cat ${FAILOVER_LOG} >&2; false; }`;
     const report = JSON.parse(await hosts.check(from, script, { timeoutMs: 120_000 })) as Report;
     assert.notEqual(await primaryOf(hosts), from);
@@ -233,7 +225,7 @@ describe('members that are 30 ms apart', () => {
       await writers.untilAllWrite();
       assert.ok((await fastestCommit(t)) < ROUND_TRIP / 2);
       const isPossible = async (): Promise<boolean> =>
-        (await hosts.run(primary, `${patiently} pgcm failover --dry-run`)).status === 0;
+        (await hosts.run(primary, 'pgcm failover --dry-run')).status === 0;
       await eventually(isPossible, { limit: 60_000, every: 1_000, what: 'a switchover is possible' });
       await switchOver(primary);
       await requireNeverSynchronous(databaseHosts.filter((name) => name !== lost));

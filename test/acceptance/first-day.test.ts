@@ -6,7 +6,7 @@ import type { JsonRecord } from '../../src/adapters/etcd/stores/json-record.js';
 import { setupResult, tokenResult } from '../../src/cli/setup/results.js';
 import { eventually } from '../support/eventually.js';
 import { blocksIn, sectionOf } from '../support/manual.js';
-import { patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
+import { primaryOf, untilWell, Writers } from './installed-cluster.js';
 import { Command } from './playground-command.js';
 import { bootInstalledHosts } from './readme-disks.js';
 
@@ -33,7 +33,7 @@ describe('the first page of the manual, as it is written', () => {
   // Unlike a login shell, `hosts.check` ends the server that a restore leaves behind.
   const lasting = (command: string) => command.replace(/^pgcm restore/, 'systemd-run --scope --quiet $&');
   const run = (host: string, command: string, input = '') =>
-    hosts.check(host, `export ${patiently}; ${lasting(command)}`, { timeoutMs: 300_000, input });
+    hosts.check(host, lasting(command), { timeoutMs: 300_000, input });
 
   const ask = async <T, Json>(record: JsonRecord<T, Json>, host: string, command: string) =>
     record.parse(Buffer.from(await run(host, `${command} --json`)), command);

@@ -18,15 +18,12 @@ export async function sql(hosts: Hosts, host: ReadmeHost, statement: string): Pr
   ).trim();
 }
 
-/** Four hosts and their clients share the processors, so an answer can take longer than on real hosts. */
-export const patiently = 'PGCM_HEALTH_CHECK_TIMEOUT=15s';
-
 /** Waits until `pgcm status` on this host finds no problem. @returns its output */
 export async function untilWell(hosts: Hosts, host: ReadmeHost): Promise<string> {
   const [command = ''] = commandsOf('docs/operations.md', 'Check the cluster');
   let said = '';
   const isWell = async (): Promise<boolean> => {
-    const { status, stdout, stderr } = await hosts.run(host, `${patiently} ${command}`);
+    const { status, stdout, stderr } = await hosts.run(host, command);
     said = stdout + stderr;
     return status === 0 && stdout.includes('All is well.');
   };
@@ -57,7 +54,7 @@ export async function switchOver(hosts: Hosts, on: ReadmeHost, to?: ReadmeHost):
   const old = await primaryOf(hosts);
   const [failover = ''] = commandsOf('docs/operations.md', 'Move the primary');
   const target = to === undefined ? '' : `PGCM_TO=${to} `;
-  await hosts.check(on, `${target}${patiently} ${failover}`, { timeoutMs: 120_000 });
+  await hosts.check(on, `${target}${failover}`, { timeoutMs: 120_000 });
   assert.notEqual(await primaryOf(hosts), old);
 }
 

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { patiently, sql, Writers } from './installed-cluster.js';
+import { sql, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 import {
   AS_APP,
@@ -23,7 +23,7 @@ describe('hosts that return after pgcm recover', () => {
   before(async () => {
     hosts = await bootReadmeCluster('t-lost-hosts');
     await hosts.check('pg01', 'install -d -o postgres -g postgres /mnt/shared/backups');
-    await hosts.check('pg01', `${patiently} pgcm backup setup /mnt/shared/backups`, patient);
+    await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups', patient);
     await sql(hosts, 'app1', 'create table t (round text, n int)');
   });
   after(() => hosts.end());
@@ -80,7 +80,7 @@ describe('hosts that return after pgcm recover', () => {
     assert.equal((await hosts.run(primary, 'pgcm rejoin')).status, 3);
     await rejoin(hosts, lost);
     assert.equal(await direct(hosts, primary, 'select count(*) from t'), '0');
-    await hosts.check(survivor, `${patiently} pgcm failover`, patient);
+    await hosts.check(survivor, 'pgcm failover', patient);
     await writers.stopAndCheck();
   });
 

@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { databaseHosts, patiently, sql, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, sql, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 import { block, direct, insert, patient, rejoin, roles, untilStatus, untilWritten } from './recovery.js';
 
@@ -30,7 +30,7 @@ describe('a loss that leaves etcd its majority', () => {
   it('pgcm recover forces a promotion, and the old primary keeps its commits', async () => {
     const { primary, sync, survivor } = await roles(hosts);
     for (const name of [sync, survivor])
-      await hosts.check(primary, `${patiently} pgcm member set ${name} priority=0 --force`, patient);
+      await hosts.check(primary, `pgcm member set ${name} priority=0 --force`, patient);
     await eventually(async () => (await direct(hosts, primary, 'show synchronous_standby_names')) === '');
     // A rule blocks only what its host sends.
     await block(hosts, primary, 'add', [survivor], 'ipproto tcp sport 5432');
@@ -52,7 +52,7 @@ describe('a loss that leaves etcd its majority', () => {
     await block(hosts, primary, 'del', [sync, survivor], 'ipproto tcp sport 5432');
     await untilStatus(hosts, 'app1', new RegExp(`${primary} has 5 commits that the cluster lacks`));
     for (const name of [sync, survivor])
-      await hosts.check(sync, `${patiently} pgcm member set ${name} priority=50`, patient);
+      await hosts.check(sync, `pgcm member set ${name} priority=50`, patient);
     await rejoin(hosts, [primary]);
   });
 

@@ -4,15 +4,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf, inlineCommandOf } from '../support/manual.js';
-import {
-  databaseHosts,
-  patiently,
-  primaryOf,
-  sql,
-  targetOf,
-  untilWell,
-  Writers,
-} from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const operations = 'docs/operations.md';
@@ -34,7 +26,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
 
   /** Runs the commands as root in one shell, and fails if one of them fails. */
   const run = (host: ReadmeHost, commands: readonly string[]): Promise<string> =>
-    hosts.check(host, ['set -e', `export ${patiently}`, ...commands].join('\n'), { timeoutMs: 120_000 });
+    hosts.check(host, ['set -e', ...commands].join('\n'), { timeoutMs: 120_000 });
   const asPostgres = (command: string): string => `cd / && runuser -u postgres -- ${command}`;
   const ask = async (host: ReadmeHost, query: string): Promise<string> =>
     (await hosts.run(host, asPostgres(`psql -XAtc "${query}"`))).stdout.trim();
@@ -124,7 +116,7 @@ describe('the commands of the how-to pages, on the cluster of the README', () =>
     const inSession = (command: string): string =>
       command.replace('runuser', 'systemd-run --scope --quiet runuser');
     await run(primary, [inlineCommandOf(page, heading, /maintenance on/), ...restartPrimary.map(inSession)]);
-    const status = async (): Promise<string> => (await hosts.run(primary, `${patiently} pgcm status`)).stdout;
+    const status = async (): Promise<string> => (await hosts.run(primary, 'pgcm status')).stdout;
     await eventually(
       async () => (await status()).match(/^pg0\d +\S+ +(primary|standby .* streaming) /gm)?.length === 3,
       { limit: 60_000 },

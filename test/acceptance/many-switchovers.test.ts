@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const count = Number(process.env['PGCM_SWITCHOVERS'] ?? 6);
@@ -32,11 +32,7 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   it('cost clients no error and no commit', async () => {
     for (let number = 1; number <= count; number += 1) {
       const target = databaseHosts[number % databaseHosts.length] ?? '';
-      const { status, stdout, stderr } = await hosts.run(
-        'pg01',
-        `${patiently} pgcm failover --to ${target}`,
-        patient,
-      );
+      const { status, stdout, stderr } = await hosts.run('pg01', `pgcm failover --to ${target}`, patient);
       assert.equal(status, 0, `switchover ${number}: ${stdout}${stderr}`);
       assert.doesNotMatch(stderr, /preparation\.error/);
       assert.equal(await primaryOf(hosts), target);

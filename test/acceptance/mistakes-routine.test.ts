@@ -8,7 +8,7 @@ import { clusterStatus } from '../../src/cli/text/json.js';
 import { eventually } from '../support/eventually.js';
 import { textOf } from '../support/manual.js';
 import { Draw } from '../support/property.js';
-import { databaseHosts, patiently, untilWell } from './installed-cluster.js';
+import { databaseHosts, untilWell } from './installed-cluster.js';
 import { holds, routines, type Routine } from './mistakes-routines.js';
 import { equip, Site, type Running } from './mistakes-site.js';
 import { Administrator, startPlainServer } from './plain-server.js';
@@ -64,7 +64,7 @@ async function untilCalm(): Promise<void> {
 }
 
 async function problemsNow(): Promise<readonly string[]> {
-  const { stdout } = await hosts.run(members.sync.host, `${patiently} pgcm status --json`);
+  const { stdout } = await hosts.run(members.sync.host, 'pgcm status --json');
   const { well, findings } = clusterStatus.parse(Buffer.from(stdout), 'status');
   if (well) return ['all is well'];
   return findings.flatMap(({ level, kind, subject, text, wayOut }) =>
@@ -95,11 +95,7 @@ class Trial {
     const meanwhile = this.chosen.length === 1 ? this.chosen[0]?.meanwhile : undefined;
     if (meanwhile !== undefined) {
       await this.#compare(timeline);
-      const { status, stdout, stderr } = await hosts.run(
-        members.primary.host,
-        `export ${patiently}; ${meanwhile}`,
-        patient,
-      );
+      const { status, stdout, stderr } = await hosts.run(members.primary.host, meanwhile, patient);
       if (status !== 0) this.#fault('command', `${meanwhile}\n${stdout}${stderr}`);
     }
     await this.#finish();

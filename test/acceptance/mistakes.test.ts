@@ -5,7 +5,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { Draw } from '../support/property.js';
-import { databaseHosts, patiently, primaryOf, sql, targetOf, untilWell } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell } from './installed-cluster.js';
 import { mistakesFor, preparation, TABLESPACE, type Mistake, type Roles } from './mistakes.js';
 import { bootReadmeCluster } from './readme-disks.js';
 import { untilAllAgree } from './verdicts.js';
@@ -51,7 +51,7 @@ async function promisesFailover(
 ): Promise<{ isPromised: boolean; said: string }> {
   for (const end = performance.now() + NOTICED_WITHIN; ;) {
     const isLast = performance.now() > end;
-    const { status, stdout: said } = await hosts.run(on, `${patiently} pgcm status`);
+    const { status, stdout: said } = await hosts.run(on, 'pgcm status');
     if (says.test(said) || isLast) return { isPromised: status === 0 || !says.test(said), said };
     await sleep(2_000);
   }
@@ -101,7 +101,7 @@ it('a standby that the application cannot reach gives way to one that it can, an
   const roles = await rolesNow();
   const { make, undo } = mistakesFor(roles)[0] ?? assert.fail();
   for (const [host, command] of make) await hosts.check(host, command);
-  const refused = await hosts.run(roles.primary, `${patiently} pgcm failover --to ${roles.sync}`);
+  const refused = await hosts.run(roles.primary, `pgcm failover --to ${roles.sync}`);
   assert.equal(refused.status, 3, refused.stdout);
   assert.match(refused.stdout, /the clients of proxy app1 cannot connect to this member/);
   await eventually(async () => (await targetOf(hosts, 'app1')) === roles.other, { limit: 60_000 });
@@ -119,11 +119,9 @@ it('a switchover moves the primary back if the application cannot reach the new 
   const blocker = sql(hosts, 'app1', 'SELECT pg_sleep(600)').catch(() => undefined);
   const sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
   await eventually(async () => (await sql(hosts, 'app1', `SELECT count(*) ${sleeping}`)) === '1');
-  const moving = hosts.run(
-    roles.primary,
-    `${patiently} pgcm failover --to ${roles.sync} 2>/run/failover.log`,
-    { timeoutMs: 240_000 },
-  );
+  const moving = hosts.run(roles.primary, `pgcm failover --to ${roles.sync} 2>/run/failover.log`, {
+    timeoutMs: 240_000,
+  });
   const isPastChecks = async (): Promise<boolean> =>
     (await hosts.run(roles.primary, 'grep -q catch-up /run/failover.log')).status === 0;
   await eventually(isPastChecks, { limit: 30_000 });

@@ -5,7 +5,7 @@ import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { chooseRelease } from '../../playground/release.js';
 import { eventually } from '../support/eventually.js';
 import { commandsOf } from '../support/manual.js';
-import { databaseHosts, patiently, primaryOf, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, primaryOf, untilWell, Writers } from './installed-cluster.js';
 import { bootPatroniSite, ETCD, logsOf, untilPatroniRuns, type PatroniSite } from './patroni-hosts.js';
 
 const PAGE = 'docs/move-in.md';
@@ -65,7 +65,7 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
   }
 
   const run = (host: ReadmeHost, command: string): Promise<string> =>
-    hosts.check(host, `${patiently} ${command}`, { timeoutMs: 300_000 });
+    hosts.check(host, command, { timeoutMs: 300_000 });
   const psql = async (host: ReadmeHost, query: string): Promise<string> =>
     (await hosts.check(host, 'runuser -u postgres -- psql -XAtq', { input: query })).trim();
   const onAll = <T>(work: (host: ReadmeHost) => Promise<T>): Promise<T[]> =>
@@ -88,7 +88,7 @@ describe(`a Patroni cluster in the layout "${layout}" moves in and back, as the 
   }
 
   async function runAndKill(host: ReadmeHost, command: string, spared: readonly string[], delay: number) {
-    const words = [KILLER, `${patiently} exec ${command}`, String(delay), ...spared].map(
+    const words = [KILLER, `exec ${command}`, String(delay), ...spared].map(
       (word) => `'${word.replaceAll("'", `'\\''`)}'`,
     );
     const { stdout, stderr } = await hosts.run(host, `/usr/lib/pgcm/bin/node -e ${words.join(' ')}`, {

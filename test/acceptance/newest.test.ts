@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { createCluster, debianPackage, readmeHosts } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { patiently, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
+import { primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { bouncerUnits, checkEndpoints, restartPooled } from './installed-endpoints.js';
 import { installFromUnstable } from './next-debian.js';
 
@@ -61,7 +61,7 @@ describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debia
     for (const unit of ['pgcm-etcd', 'pgcm-supervise', 'pgcm-proxy', ...bouncerUnits])
       await hosts.check(other, `systemctl restart ${unit}`, patient);
     await untilWell(hosts, 'app1');
-    await hosts.check(lost, `${patiently} pgcm restart ${other}`, patient);
+    await hosts.check(lost, `pgcm restart ${other}`, patient);
     await untilWell(hosts, 'app1');
     await hosts.kill(lost);
     await eventually(async () => (await primaryOf(hosts).catch(() => lost)) !== lost, {
@@ -78,7 +78,7 @@ describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debia
     await sql(hosts, 'app1', 'create table orders as select generate_series(1, 100) as id');
     const time = await sql(hosts, 'app1', 'select now()');
     await sql(hosts, 'app1', 'drop table orders');
-    await hosts.check('pg01', `${patiently} pgcm restore --to '${time}' --yes`, patient);
+    await hosts.check('pg01', `pgcm restore --to '${time}' --yes`, patient);
     await untilWell(hosts, 'app1');
     assert.equal(await sql(hosts, 'app1', 'select count(*) from orders'), '100');
   });
@@ -91,7 +91,7 @@ describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debia
       printf '#!/bin/sh\\necho pgBackRest 9.1\\n' >later/usr/bin/pgbackrest; chmod 755 later/usr/bin/pgbackrest
       dpkg-deb --build later; dpkg --install later.deb`,
     );
-    const { stdout } = await hosts.run('app1', `${patiently} pgcm status --json`);
+    const { stdout } = await hosts.run('app1', 'pgcm status --json');
     assert.match(stdout, /pg02: pgcm is not tested with pgBackRest 9\.1/);
   });
 });

@@ -9,7 +9,7 @@ import {
   type ReadmeHost,
 } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { databaseHosts, patiently, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { restartPooled } from './installed-endpoints.js';
 import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { updatedPostgresql } from './updated-postgresql.js';
@@ -26,16 +26,14 @@ describe('updates of the operating system, on hosts that an earlier release has 
   let hosts: Hosts;
   const onAll = (some: readonly ReadmeHost[], command: string): Promise<string[]> =>
     Promise.all(some.map((name) => hosts.check(name, command, patient)));
-  const status = async (): Promise<string> =>
-    (await hosts.run('app1', `${patiently} pgcm status --json`)).stdout;
+  const status = async (): Promise<string> => (await hosts.run('app1', 'pgcm status --json')).stdout;
   const says = (text: RegExp): Promise<unknown> =>
     eventually(async () => text.test(await status()), {
       limit: 60_000,
       every: 500,
       what: `the status matches ${text}`,
     });
-  const restartPending = (): Promise<string> =>
-    hosts.check('pg01', `${patiently} pgcm restart --pending`, patient);
+  const restartPending = (): Promise<string> => hosts.check('pg01', 'pgcm restart --pending', patient);
   const servers = (): Promise<string[]> =>
     onAll(names, 'pidof pgbouncer etcd; head -qn 1 /var/lib/postgresql/*/pgcm/postmaster.pid; true');
 
@@ -155,7 +153,7 @@ describe('updates of the operating system, on hosts that an earlier release has 
     const kept = databaseHosts.filter((name) => name !== down);
     const pids = await onAll(kept, 'pidof etcd');
     await hosts.check(down, 'systemctl stop pgcm-etcd');
-    const { status: exit, stdout } = await hosts.run('pg01', `${patiently} pgcm restart --pending`, patient);
+    const { status: exit, stdout } = await hosts.run('pg01', 'pgcm restart --pending', patient);
     assert.notEqual(exit, 0);
     assert.match(
       stdout.replace(/\s+/g, ' '),

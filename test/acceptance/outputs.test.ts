@@ -75,8 +75,7 @@ it('a switchover updates HAProxy and does not interrupt read-only clients of PgB
   await soon(async () => (await at(6432, 'app_ro')).endsWith('|t'), 'app_ro points to a standby');
   const target = await cluster.sync();
   const reader = await Session.open(cluster.playground, 'app01', 'app_ro');
-  // Use a long timeout, because the machine may be busy, and this test is not about speed.
-  const run = await FailoverRun.start(cluster.playground, 'client01', '--health-check-timeout', '10s');
+  const run = await FailoverRun.start(cluster.playground, 'client01');
   const ended = new AbortController();
   const over = run.status().finally(() => ended.abort());
   let answers = 0;

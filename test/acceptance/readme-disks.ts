@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../playground/hosts/installed.js';
 import { chooseRelease } from '../../playground/release.js';
-import { patiently, primaryOf, untilWell } from './installed-cluster.js';
+import { primaryOf, untilWell } from './installed-cluster.js';
 
 /** Boots the README's four hosts with a running cluster, in which pg01 is the primary. */
 export function bootReadmeCluster(name: string): Promise<Hosts> {
@@ -20,7 +20,7 @@ export function bootReadmeCluster(name: string): Promise<Hosts> {
     await untilWell(hosts, 'app1');
     // After a power loss of all hosts, any member with all commits may become the primary.
     if ((await primaryOf(hosts)) === 'pg01') return;
-    await hosts.check('pg01', `${patiently} pgcm failover --to pg01`, { timeoutMs: 120_000 });
+    await hosts.check('pg01', 'pgcm failover --to pg01', { timeoutMs: 120_000 });
     await untilWell(hosts, 'app1');
   });
 }

@@ -3,7 +3,7 @@ import { after, before, describe, it, type TestContext } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../playground/hosts/installed.js';
 import { commandsOf } from '../support/manual.js';
-import { patiently, sql, untilWell, Writers } from './installed-cluster.js';
+import { sql, untilWell, Writers } from './installed-cluster.js';
 import { addInstalledHost, bootReadmeCluster } from './readme-disks.js';
 import { direct, patient, statusOn, untilCopied, untilWritten } from './recovery.js';
 
@@ -18,8 +18,8 @@ describe('pgcm recover on installed hosts', () => {
   before(async () => {
     hosts = await bootReadmeCluster('t-recover');
     await hosts.check('pg01', 'install -d -o postgres -g postgres /mnt/shared/backups');
-    await hosts.check('pg01', `${patiently} pgcm backup setup /mnt/shared/backups`, patient);
-    await hosts.check('pg01', `${patiently} pgcm config set work_mem=7MB`, patient);
+    await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups', patient);
+    await hosts.check('pg01', 'pgcm config set work_mem=7MB', patient);
   });
   after(() => hosts.end());
 
@@ -74,7 +74,7 @@ describe('pgcm recover on installed hosts', () => {
     await untilWell(hosts, 'app1');
     await sql(hosts, 'app1', 'drop table if exists written_on_app1');
     const writers = await Writers.start(hosts, ['app1']);
-    await hosts.check(on(survivor), `${patiently} pgcm failover`, patient);
+    await hosts.check(on(survivor), 'pgcm failover', patient);
     assert.notEqual(await untilWritten(hosts), addresses.get(on(survivor)));
     await writers.stopAndCheck();
     await sql(hosts, 'app1', 'drop table written_on_app1');
@@ -156,8 +156,8 @@ describe('pgcm recover on installed hosts', () => {
   it('on a fourth member of priority 0 that never ran etcd, with sync-mode=strict', async (t) => {
     const { primary } = await roles();
     await addHosts(primary, ['pg04']);
-    await hosts.check(on(primary), `${patiently} pgcm member set pg04 priority=0`, patient);
-    await hosts.check(on(primary), `${patiently} pgcm config set sync-mode=strict`, patient);
+    await hosts.check(on(primary), 'pgcm member set pg04 priority=0', patient);
+    await hosts.check(on(primary), 'pgcm config set sync-mode=strict', patient);
     await untilCopied(hosts, on('pg04'), 'strict');
     assert.notEqual((await hosts.run(on('pg04'), 'systemctl is-active pgcm-etcd')).status, 0);
     const writers = await Writers.start(hosts, ['app1']);

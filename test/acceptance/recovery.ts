@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { databaseHosts, patiently, primaryOf, targetOf, untilWell } from './installed-cluster.js';
+import { databaseHosts, primaryOf, targetOf, untilWell } from './installed-cluster.js';
 
 export const patient = { timeoutMs: 300_000 };
 
@@ -17,7 +17,7 @@ export async function direct(hosts: Hosts, host: string, statements: string): Pr
 }
 
 export async function statusOn(hosts: Hosts, host: string): Promise<string> {
-  const { stdout, stderr } = await hosts.run(host, `${patiently} pgcm status`);
+  const { stdout, stderr } = await hosts.run(host, 'pgcm status');
   return (stdout + stderr).replace(/\s+/g, ' ');
 }
 

@@ -4,7 +4,7 @@ import { Hosts } from '../../playground/hosts/hosts.js';
 import { debianPackage, readmeHosts, tokensIn } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { REVOKE_FROM_PUBLIC } from '../support/hardening.js';
-import { patiently, primaryOf, sql, untilWell } from './installed-cluster.js';
+import { primaryOf, sql, untilWell } from './installed-cluster.js';
 
 /** Mounts the temporary folders with noexec, now and at each boot. */
 const NOEXEC = `cat >/etc/systemd/system/noexec.service <<'END'
@@ -25,7 +25,7 @@ const OWN_FOLDERS = '/etc/pgcm /etc/pgcm/tls /etc/pgcm/join';
 describe('hosts with umask 077, noexec temporary folders, and no privileges for PUBLIC', () => {
   let hosts: Hosts;
   const run = async (host: string, script: string): Promise<string> => {
-    const input = `umask 077; export ${patiently}\n${script}`;
+    const input = `umask 077\n${script}`;
     return (await hosts.check(host, 'bash -es 2>&1', { input, timeoutMs: 180_000 })).trim();
   };
   const psql = (host: string, statements: string, flags = ''): Promise<string> =>

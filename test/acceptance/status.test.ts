@@ -21,7 +21,7 @@ describe('pgcm status and pgcm history on a real cluster', () => {
     readonly exit: number;
     readonly json: ReturnType<typeof clusterStatus.parse>;
   }> {
-    const ran = await pgcm('status', '--json', '--health-check-timeout', '10s');
+    const ran = await pgcm('status', '--json');
     return { exit: ran.status, json: clusterStatus.parse(Buffer.from(ran.stdout), 'stdout') };
   }
 
@@ -47,7 +47,7 @@ describe('pgcm status and pgcm history on a real cluster', () => {
       if (member.name !== primary) assert.equal(member.streaming, true);
     }
     assert.deepEqual(json.proxies?.map(({ id }) => id).sort(), [...cluster.bouncers].sort());
-    const { stdout } = await pgcm('status', '--health-check-timeout', '10s');
+    const { stdout } = await pgcm('status');
     // Debian 12's own PgBouncer gets a note, and so does a cluster without backups.
     // So does the first server of the playground, because pg_ctl has started it.
     // A note stays on one line, so that it can be searched for.

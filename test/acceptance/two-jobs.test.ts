@@ -5,15 +5,7 @@ import type { Hosts } from '../../playground/hosts/hosts.js';
 import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { seededShare } from '../support/share.js';
-import {
-  databaseHosts,
-  patiently,
-  primaryOf,
-  sql,
-  targetOf,
-  untilWell,
-  Writers,
-} from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, targetOf, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const patient = { timeoutMs: 240_000 };
@@ -28,8 +20,7 @@ const onEach = (command: string): Promise<string[]> =>
   Promise.all(on.map((name) => hosts.check(name, command)));
 const ask = (name: ReadmeHost, statement: string): Promise<string> =>
   hosts.check(name, 'runuser -u postgres -- psql -XAt 2>/dev/null', { input: statement });
-const status = async (): Promise<string> =>
-  (await hosts.run('app1', `${patiently} pgcm status`, patient)).stdout;
+const status = async (): Promise<string> => (await hosts.run('app1', 'pgcm status', patient)).stdout;
 
 async function untilSays(read: () => Promise<string>, wanted: RegExp): Promise<void> {
   let said = '';
@@ -40,7 +31,7 @@ async function untilSays(read: () => Promise<string>, wanted: RegExp): Promise<v
 
 /** A command must either work, or be refused because of the other job. @returns its output if it has worked */
 async function pgcm(name: ReadmeHost, words: string): Promise<string | undefined> {
-  const { status: code, stdout, stderr } = await hosts.run(name, `${patiently} pgcm ${words}`, patient);
+  const { status: code, stdout, stderr } = await hosts.run(name, `pgcm ${words}`, patient);
   note(`pgcm ${words}: status ${String(code)}\n${stdout}`);
   if (code === 0) return stdout;
   assert.equal(code, 3, stdout + stderr);

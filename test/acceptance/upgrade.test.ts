@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { addEmptyHost, type ReadmeHost } from '../../playground/hosts/installed.js';
-import { databaseHosts, patiently, sql, untilWell } from './installed-cluster.js';
+import { databaseHosts, sql, untilWell } from './installed-cluster.js';
 import { bouncerPids, checkEndpoints } from './installed-endpoints.js';
 import { checksum, rollingUpgrade, type Release, type Upgraded } from './rolling-upgrade.js';
 
@@ -23,7 +23,7 @@ function backupTests({ cluster }: Upgraded): void {
   it('the release makes an encrypted backup and a recovery kit', async () => {
     const run = (command: string): Promise<string> => cluster().check('pg01', command, patient);
     await run('install -d -o postgres -g postgres /mnt/shared/backups');
-    await run(`${patiently} pgcm backup setup /mnt/shared/backups --encrypt`);
+    await run('pgcm backup setup /mnt/shared/backups --encrypt');
     await run('pgcm backup now');
     await sql(cluster(), 'app1', "create table marks as select 'old'::text as build");
     saved = {
@@ -79,12 +79,12 @@ function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
   it('pgcm restart --pending works as the last step of the update, and for a new setting', async (t) => {
     const pgcm = async (words: string): Promise<string> => {
       await untilWell(cluster(), 'pg01');
-      return cluster().check('pg01', `${patiently} pgcm ${words}`, patient);
+      return cluster().check('pg01', `pgcm ${words}`, patient);
     };
     await sql(cluster(), 'app1', "insert into marks values ('new')");
     t.diagnostic(await pgcm('restart --pending'));
     await pgcm('config set max_locks_per_transaction=70');
-    t.diagnostic(await cluster().check('pg01', `${patiently} pgcm restart --pending`, patient));
+    t.diagnostic(await cluster().check('pg01', 'pgcm restart --pending', patient));
     const show = "cd / && runuser -u postgres -- psql -XAtc 'show max_locks_per_transaction'";
     for (const host of databaseHosts) assert.equal(await cluster().check(host, show), '70\n', host);
   });

@@ -5,7 +5,6 @@ import type { ReadmeHost } from '../../playground/hosts/installed.js';
 import { clusterStatus } from '../../src/cli/text/json.js';
 import type { PageAnswer } from '../../src/web/view.js';
 import { eventually } from '../support/eventually.js';
-import { patiently } from './installed-cluster.js';
 
 /** Waits until `pgcm status`, the web page and the metrics of this host have the same problems. Each looks at its own pace. */
 export async function untilAllAgree(hosts: Hosts, on: ReadmeHost): Promise<void> {
@@ -15,7 +14,7 @@ export async function untilAllAgree(hosts: Hosts, on: ReadmeHost): Promise<void>
     });
   let [actual, expected]: object[] = [];
   const agree = async (): Promise<boolean> => {
-    const { stdout } = await hosts.run(on, `${patiently} pgcm status --json`);
+    const { stdout } = await hosts.run(on, 'pgcm status --json');
     const { well, wrong, unknown, findings } = clusterStatus.parse(Buffer.from(stdout), 'status');
     const [{ view }, metrics] = [JSON.parse(await get('page/state')) as PageAnswer, await get('metrics')];
     const samples = [

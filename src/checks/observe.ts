@@ -18,9 +18,8 @@ import type {
 } from '../domain/stores.js';
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/cluster/switchover.js';
-import type { Milliseconds } from '../domain/time.js';
+import type { Limit, Milliseconds } from '../domain/time.js';
 import { manyListeners, runWithDeadline, withEither } from '../util/time/deadline.js';
-import { growsWith, type Limit } from '../util/time/limits.js';
 import { askPresentNodes, type Absence, type Attendance, type AbsenceLookout } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { NodeAnswer, NodeFacts } from './node-facts.js';
@@ -88,12 +87,12 @@ export interface Sources {
 }
 
 export interface Timeouts {
-  readonly etcd: Milliseconds;
-  readonly inspection: Milliseconds;
+  readonly etcd: Limit;
+  readonly inspection: Limit;
   /** How much longer a node may take while its host is up. By default, no longer. */
   readonly patience?: Milliseconds | undefined;
   /** If undefined, the health checks are skipped. */
-  readonly health?: Milliseconds;
+  readonly health?: Limit;
   /** How old the results of the members' rehearsals may be. If undefined, they are not asked for. */
   readonly rehearsalAge?: Milliseconds | undefined;
 }
@@ -251,12 +250,11 @@ export function askPatiently<T>(
 export async function ask<T>(
   work: ((signal: AbortSignal) => Promise<T>) | undefined,
   whom: string,
-  timeout: Milliseconds,
+  timeout: Limit,
   signal: AbortSignal,
 ): Promise<NodeAnswer<T>> {
   if (work === undefined) return { kind: 'not-asked' };
-  const limit: Limit = growsWith(timeout, whom === 'etcd' ? 'etcd-timeout' : 'health-check-timeout');
-  return answerOf(runWithDeadline(whom, limit, signal, work), signal);
+  return answerOf(runWithDeadline(whom, timeout, signal, work), signal);
 }
 
 async function answerOf<T>(asked: Promise<T>, signal: AbortSignal): Promise<NodeAnswer<T>> {

@@ -9,7 +9,7 @@ import { pausedHostFindings } from './findings/paused-hosts.js';
 import type { JournalEntry } from '../domain/operations/operation.js';
 import { vanishedProxies } from './findings/proxies.js';
 import { QUICK_REHEARSAL } from '../domain/checks/rehearsal.js';
-import type { Milliseconds } from '../domain/time.js';
+import type { Limit, Milliseconds } from '../domain/time.js';
 import { monotonic } from '../util/time/clock.js';
 import { sleep } from '../util/time/deadline.js';
 import { membersOf, type MemberStatus } from './members.js';
@@ -120,7 +120,7 @@ async function observeUntilSettled(
 async function withLateProxies(
   facts: Facts,
   { proxies: registry }: Sources,
-  timeout: Milliseconds,
+  timeout: Limit,
   signal: AbortSignal,
 ): Promise<Facts> {
   const [listing, published] = [valueOf(facts.proxies), routeOf(facts)];

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import type { Config } from '../config/options.js';
 import { hasCode } from '../domain/errors.js';
 import type { NodeApi } from '../domain/cluster/node-api.js';
-import type { Milliseconds } from '../domain/time.js';
+import type { Limit } from '../domain/time.js';
 import { isAppIdentity } from '../setup/join/app-names.js';
 import { readPemFile } from '../util/crypto/pem.js';
 
@@ -25,11 +25,7 @@ export const isAppEtcdUser = (config: Pick<Config, 'etcd-tls-cert'>): Promise<bo
  * Whether the failover API lets this host move the primary. An administrator may have added an application host to
  * api-operators. A probe changes nothing, but needs the same right. The first node that answers decides.
  */
-export function isOperator(
-  apis: readonly NodeApi[],
-  timeout: Milliseconds,
-  signal: AbortSignal,
-): Promise<boolean> {
+export function isOperator(apis: readonly NodeApi[], timeout: Limit, signal: AbortSignal): Promise<boolean> {
   const ask = async (api: NodeApi): Promise<boolean> => {
     try {
       await api.probe(0, timeout, signal);

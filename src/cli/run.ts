@@ -1,4 +1,3 @@
-import { declaration, flagNames } from '../config/options.js';
 import { type CommandName, commandNames } from '../config/options/commands.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
 import { omittedSecrets, showConfig } from '../config/show.js';
@@ -15,7 +14,6 @@ import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
 import { buildId, version } from '../util/version.js';
-import { nameLimitsOf } from '../util/time/limits.js';
 
 export interface Streams {
   readonly stdout: CommandOutput;
@@ -150,11 +148,9 @@ interface Surroundings {
 async function start(
   name: CommandName,
   commands: Commands,
-  { config, origins }: Loaded,
+  { config }: Loaded,
   { log, env, streams, signal, flags, words }: Surroundings,
 ): Promise<number> {
-  const own = flagNames.filter((option) => declaration(option).commands.includes(name));
-  nameLimitsOf(new Map(own.map((option) => [option, config[option]])), origins.keys());
   const command = await commands[name]();
   const context = {
     config,

@@ -1,4 +1,4 @@
-import { declaration, type OptionName } from './options.js';
+import { declaration, type Config, type OptionName } from './options.js';
 import { commandNames } from './options/commands.js';
 
 /** Formats the default of an option for help texts, for example `5s`, `none`, `the value of pause-expiry`. */
@@ -6,6 +6,12 @@ export function defaultText(name: OptionName): string {
   const { kind, default: value, follows } = declaration(name);
   if (follows !== undefined) return `the value of ${follows}`;
   return kind.toText(value) || 'none';
+}
+
+/** Formats the value of an option as it is written on a command line. */
+export function optionText(config: Partial<Config>, name: OptionName): string {
+  const value = config[name];
+  return declaration(name).kind.toText(typeof value === 'object' && 'span' in value ? value.span : value);
 }
 
 /** Names the commands that use an option, for example `all commands except init and join` or `supervise and proxy`. */

@@ -1,10 +1,19 @@
 import { lstat } from 'node:fs/promises';
 import { namespaceOf } from '../domain/cluster/cluster-name.js';
 import { hasCode, PgcmError } from '../domain/errors.js';
-import { type Config, declaration, type OptionName, optionNames, options } from './options.js';
+import {
+  type Config,
+  declaration,
+  isOptionName,
+  type OptionName,
+  optionNames,
+  options,
+  type PlainConfig,
+} from './options.js';
 import type { CommandName } from './options/commands.js';
 import { doubtsAbout } from './doubts.js';
 import { worldReadableWarning, hashOf, isWorldReadable, rank, readTomlFile, useFiles } from './files.js';
+import { withLimits } from './limits.js';
 import { settlePaths } from './paths.js';
 import { unusualSettings, relations } from './relations.js';
 import {
@@ -44,6 +53,8 @@ export interface LoadRequest {
 
 export interface Loaded {
   readonly config: Config;
+  /** The same options with plain durations, for printing. */
+  readonly plain: PlainConfig;
   readonly origins: ReadonlyMap<OptionName, Origin>;
   readonly file: { readonly path: string; readonly hash: string } | undefined;
   readonly warnings: readonly string[];
@@ -71,11 +82,11 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
 
   const suspect = new Set(wrong.map(({ name }) => name));
   problems.push(...bothGiven(values, origins), ...settleNamespace(values, origins));
-  const config = values as Config;
+  const plain = values as PlainConfig;
   const violationsOf = (relation: (typeof relations)[number]): string[] => {
     if (relation.between.some((name) => suspect.has(name) || !uses(command, name))) return [];
     if (relation.onlyToRun === true && command === undefined) return [];
-    const why = relation.check(config);
+    const why = relation.check(plain);
     return why === undefined ? [] : [why];
   };
   problems.push(...relations.flatMap(violationsOf));
@@ -88,7 +99,7 @@ export async function loadConfig(request: LoadRequest): Promise<Loaded> {
     warnings.push(...found.warnings);
   }
   if (problems.length > 0) throw new UsageError(problems);
-  return { config, origins, file: file.read, warnings };
+  return { config: withLimits(plain, origins), plain, origins, file: file.read, warnings };
 }
 
 interface Merged {
@@ -133,8 +144,9 @@ function bothGiven(
   origins: ReadonlyMap<OptionName, Origin>,
 ): readonly string[] {
   return optionNames.flatMap((name) => {
-    const direct = optionNames.find((candidate) => candidate === declaration(name).secretFor);
-    if (direct === undefined || values[name] === '' || values[direct] === '') return [];
+    const direct = declaration(name).secretFor;
+    if (direct === undefined || !isOptionName(direct)) return [];
+    if (values[name] === '' || values[direct] === '') return [];
     const same = rank(origins.get(name)) === rank(origins.get(direct));
     return same ? [`${direct} and ${name} are both set: remove one of them`] : [];
   });
@@ -145,7 +157,7 @@ function settleNamespace(
   values: Record<string, unknown>,
   origins: ReadonlyMap<OptionName, Origin>,
 ): readonly string[] {
-  const { cluster, 'etcd-namespace': given } = values as Config;
+  const { cluster, 'etcd-namespace': given } = values as PlainConfig;
   if (cluster === '' || given === namespaceOf(cluster)) return [];
   const lead = rank(origins.get('cluster')) - rank(origins.get('etcd-namespace'));
   if (lead < 0) values['cluster'] = '';

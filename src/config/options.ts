@@ -12,6 +12,7 @@ import { switchoverOptions } from './options/switchover.js';
 import type { CommandName } from './options/commands.js';
 import { option, type Option } from './options/declare.js';
 import { outputBlocks } from './output-blocks.js';
+import type { OptionLimit } from '../domain/time.js';
 
 /** All options of all commands, in the order of help texts and documentation. */
 export const options = {
@@ -48,7 +49,14 @@ type ValueOf<O> = O extends Option<infer T> ? T : never;
 type CommandsOf<O> = O extends { readonly commands: readonly (infer C)[] } ? C : never;
 
 /** The values of all options. Durations are in milliseconds. An empty string means "not set". */
-export type Config = { readonly [K in OptionName]: ValueOf<(typeof options)[K]> };
+export type PlainConfig = { readonly [K in OptionName]: ValueOf<(typeof options)[K]> };
+
+type AsLimit<T> = T extends number ? OptionLimit : T;
+
+/** The options as a command gets them. The duration of each option whose name ends in `-timeout` is a limit. */
+export type Config = {
+  readonly [K in OptionName]: K extends `${string}-timeout` ? AsLimit<PlainConfig[K]> : PlainConfig[K];
+};
 
 /** The options that the command `C` may read: those whose `commands` field contains `C`. */
 export type ConfigOf<C extends CommandName> = Pick<

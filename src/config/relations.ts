@@ -1,6 +1,6 @@
 import { isLoopback } from '../domain/address.js';
 import { formatDuration } from '../domain/spans.js';
-import type { Config, OptionName } from './options.js';
+import type { PlainConfig, OptionName } from './options.js';
 import { isSameFile } from './paths.js';
 
 /**
@@ -15,7 +15,7 @@ interface Relation {
    */
   readonly onlyToRun?: boolean;
   /** @returns the problem, if there is one */
-  check(config: Config): string | undefined;
+  check(config: PlainConfig): string | undefined;
 }
 
 /** Builds a check: if the option `given` is set, at least one of `others` must be set, too. */
@@ -271,7 +271,7 @@ export interface PgbouncerSocket {
  * startup.
  */
 export function pgbouncerSockets(
-  config: Pick<Config, 'pgbouncer-socket-dir' | 'pgbouncer-port'>,
+  config: Pick<PlainConfig, 'pgbouncer-socket-dir' | 'pgbouncer-port'>,
 ): readonly PgbouncerSocket[] | undefined {
   const dirs = config['pgbouncer-socket-dir'];
   const ports = config['pgbouncer-port'];

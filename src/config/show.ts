@@ -16,7 +16,7 @@ const COMMENT_WIDTH = 98;
  * - unset options whose default is the value of another option. For example, promote-timeout defaults to
  *   pause-expiry. An active line would pin promote-timeout to its current value, even if pause-expiry changes later.
  */
-export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins'>): string {
+export function showConfig({ plain, origins }: Pick<Loaded, 'plain' | 'origins'>): string {
   return optionNames
     .map((name) => {
       const { explain } = declaration(name);
@@ -27,7 +27,7 @@ export function showConfig({ config, origins }: Pick<Loaded, 'config' | 'origins
           COMMENT_WIDTH,
         ),
       ];
-      return [...comments.map((line) => `# ${line}`), assignment(name, config[name], origins)].join('\n');
+      return [...comments.map((line) => `# ${line}`), assignment(name, plain[name], origins)].join('\n');
     })
     .map((block) => `${block}\n`)
     .join('\n');
@@ -44,9 +44,9 @@ function assignment(name: OptionName, value: unknown, origins: Loaded['origins']
 }
 
 /** Warns about each secret that would be lost if the output replaced the configuration file. */
-export function omittedSecrets({ config, origins }: Pick<Loaded, 'config' | 'origins'>): readonly string[] {
+export function omittedSecrets({ plain, origins }: Pick<Loaded, 'plain' | 'origins'>): readonly string[] {
   return optionNames
-    .filter((name) => declaration(name).kind.secret && origins.get(name) === 'file' && config[name] !== '')
+    .filter((name) => declaration(name).kind.secret && origins.get(name) === 'file' && plain[name] !== '')
     .map((name) => `${name} is a secret, and is not shown. If you save this output, copy that line by hand`);
 }
 

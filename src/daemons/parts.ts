@@ -43,7 +43,7 @@ export function etcdOptions(
     timeout: config['etcd-timeout'],
     dialTimeout: config['etcd-dial-timeout'],
     keepAliveTime: config['etcd-keep-alive-time'],
-    keepAliveTimeout: config['etcd-keep-alive-timeout'],
+    keepAliveTimeout: config['etcd-keep-alive-timeout'].span,
     tls,
     auth:
       config['etcd-user'] === ''

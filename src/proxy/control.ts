@@ -2,10 +2,9 @@ import type { Address } from '../domain/address.js';
 import type { Bouncer } from '../domain/routing/bouncer.js';
 import { describeError } from '../domain/errors.js';
 import type { NodeHealth, NodeService, PauseOrder } from '../domain/cluster/node-api.js';
-import type { Milliseconds } from '../domain/time.js';
+import type { Limit, Milliseconds } from '../domain/time.js';
 import type { PauseManager } from '../adapters/pgbouncer/pausing/pause-manager.js';
 import { runWithDeadline } from '../util/time/deadline.js';
-import { setBy } from '../util/time/limits.js';
 
 export interface ControlOptions {
   /** The value of the option `proxy-id`. */
@@ -14,7 +13,7 @@ export interface ControlOptions {
   readonly pauses: Pick<PauseManager, 'pause' | 'resume'>;
   readonly primary: () => Address | undefined;
   /** How long a health check waits for each PgBouncer. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
 }
 
 /**
@@ -33,12 +32,7 @@ export class ProxyControl implements Pick<NodeService, 'healthCheck' | 'pause' |
     const { id, bouncers, timeout } = this.#options;
     const asked = await Promise.allSettled(
       bouncers.map((bouncer) =>
-        runWithDeadline(
-          `SHOW DATABASES on ${bouncer.name}`,
-          setBy(timeout, 'pgbouncer-timeout'),
-          signal,
-          (on) => bouncer.databases(on),
-        ),
+        runWithDeadline(`SHOW DATABASES on ${bouncer.name}`, timeout, signal, (on) => bouncer.databases(on)),
       ),
     );
     const problems = asked.flatMap((one) => (one.status === 'rejected' ? [describeError(one.reason)] : []));

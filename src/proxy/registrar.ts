@@ -6,7 +6,7 @@ import type { HoldState } from '../domain/routing/hold.js';
 import type { Registration } from '../domain/stores.js';
 import type { ProxyHold, ProxyPause, ProxyState, ProxyWaits } from '../domain/cluster/switchover.js';
 import type { PooledTool } from '../domain/routing/session-use.js';
-import type { Milliseconds } from '../domain/time.js';
+import type { Limit, Milliseconds } from '../domain/time.js';
 import { inspectBouncer, type InspectedBouncer } from '../adapters/pgbouncer/pausing/inspect-bouncer.js';
 import type { PauseStatus } from '../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic } from '../util/time/clock.js';
@@ -52,7 +52,7 @@ export interface RegistrarOptions {
   readonly listen?: (() => Promise<ProxyState['listen']>) | undefined;
   readonly certificateExpires?: (() => Date | undefined) | undefined;
   /** The time limit for inspecting (reading the status of) one PgBouncer. Comes from pgbouncer-timeout. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The time between two inspections; by default 10 s. */
   readonly lookInterval?: Milliseconds;
   /** While clients are paused, state changes are batched for this long before they are published. Default: 400 ms. */

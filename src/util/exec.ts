@@ -5,8 +5,8 @@ import { PgcmError } from '../domain/errors.js';
 import { effortOf, familyOf } from './effort.js';
 import { watchProgress, type Advancing, type Gauge } from './time/advancing.js';
 import { abortError } from './time/deadline.js';
-import { describeLimit, spanOf, type Limit } from './time/limits.js';
-import type { Milliseconds } from '../domain/time.js';
+import { describeLimit, spanOf } from './time/limits.js';
+import type { Limit, Milliseconds } from '../domain/time.js';
 import { startTimer } from './time/clock.js';
 import { makeOrdinary } from './service-children.js';
 

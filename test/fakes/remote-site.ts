@@ -12,6 +12,7 @@ import { FakePatroni } from './patroni.js';
 import { FakeCluster } from './switchover.js';
 import { run } from './switchover-run.js';
 import { FakeTopologies } from './topologies.js';
+import { spanOf } from '../../src/util/time/limits.js';
 
 /**
  * Simulates a `pgcm supervise` that talks to Patroni remotely, from an application host. The simulation runs in the
@@ -123,18 +124,21 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
     inspect: (_timeout, signal) => call('inspect', signal),
     unloggedTables: (_timeout, signal) => call('unloggedTables', signal),
     recordSeen: (_timeout, signal) => call('recordSeen', signal),
-    pause: (order, mandate, signal) => call('pause', order, mandate, signal),
-    resume: (target, timeout, mandate, signal) => call('resume', target, timeout, mandate, signal),
+    pause: (order, mandate, signal) =>
+      call('pause', { ...order, timeout: spanOf(order.timeout) }, mandate, signal),
+    resume: (target, timeout, mandate, signal) => call('resume', target, spanOf(timeout), mandate, signal),
     migrate: (member, mandate, timeout, signal) =>
       runWithDeadline(endpoint, timeout, signal, (on) => call('migrate', member, mandate, on)),
     unmigrate: (mandate, timeout, signal) =>
       runWithDeadline(endpoint, timeout, signal, (on) => call('unmigrate', mandate, on)),
     probe: (wait, _timeout, signal) => call('probe', wait, signal),
     checkpoint: (mandate, _timeout, signal) => call('checkpoint', mandate, signal),
-    prepareTarget: (order, mandate, signal) => call('prepareTarget', order, mandate, signal),
+    prepareTarget: (order, mandate, signal) =>
+      call('prepareTarget', { ...order, timeout: spanOf(order.timeout) }, mandate, signal),
     terminate: (order, mandate, _timeout, signal) => call('terminate', order, mandate, signal),
     endSessions: (order, mandate, signal) => call('endSessions', order, mandate, signal),
-    rejoin: (order, mandate, signal) => call('rejoin', order, mandate, signal),
+    rejoin: (order, mandate, signal) =>
+      call('rejoin', { ...order, timeout: spanOf(order.timeout) }, mandate, signal),
     on: (member) => apiOf(endpoint, node.on?.(member) ?? {}, dead),
     close: () => undefined,
   };

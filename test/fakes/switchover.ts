@@ -25,6 +25,7 @@ import { FakePauseRequests } from './pause-requests.js';
 import { FakeProxyRegistry, proxyOf } from './proxies.js';
 import { FakeRoutes } from './routes.js';
 import type { Failure } from '../../src/domain/checks/rehearsal.js';
+import type { Limit } from '../../src/domain/time.js';
 
 /**
  * One action that the fake cluster has recorded. There are two kinds:
@@ -326,7 +327,7 @@ export class FakeCluster {
   /** @param via - The host whose `pgcm supervise` answers the calls. */
   #api(name: string, via = name): NodeApi {
     const act = (what: string, signal: AbortSignal): Promise<void> => this.#do(what, signal);
-    const within = (what: string, timeout: number, signal: AbortSignal): Promise<void> =>
+    const within = (what: string, timeout: Limit, signal: AbortSignal): Promise<void> =>
       runWithDeadline(what, timeout, signal, (on) => act(what, on));
     return {
       endpoint: `${name}:8080`,

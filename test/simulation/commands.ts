@@ -55,7 +55,7 @@ export async function create(
   { config, process, etcd, log, signal }: Started,
   own: Installation,
 ): Promise<void> {
-  const login = { world: process.world, address: own.host.address, timeout: config['postgres-timeout'] };
+  const login = { world: process.world, address: own.host.address, timeout: config['postgres-timeout'].span };
   const options = {
     ...{ member: own.host.name, dataDirectory: '/data', server: new FakeServer(own, login) },
     store: entitlementStore(etcd, config, log),

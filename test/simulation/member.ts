@@ -41,14 +41,14 @@ export async function runSupervise(site: MemberSite, process: Process, signal: A
   const { world, host } = process;
   const log = managerLog(logOf(process), () => 'native');
   const etcd = connectEtcd(world, etcdOptions(config, undefined), log);
-  const login = { world, address: host.address, timeout: config['postgres-timeout'] };
+  const login = { world, address: host.address, timeout: config['postgres-timeout'].span };
   const vitals = new Vitals();
   const options = nativeOptions(site, { etcd, login, vitals, log });
   const postgres: Postgres = localPostgres(login, () => daemon.monitor.now());
   const { daemon, registration } = wireSupervise(config, {
     ...{ etcd, log, vitals, postgres, version: 'simulated' },
     deciders: { member: new Member(options) },
-    bouncers: site.hasBouncer ? [bouncerConsole(world, host, config['pgbouncer-timeout'])] : [],
+    bouncers: site.hasBouncer ? [bouncerConsole(world, host, config['pgbouncer-timeout'].span)] : [],
     proxy: nodeApi(world, `${host.address}:${PROXY_PORT}`),
     recordSeen: (on) => options.memory.read(on),
     replication: replicationControl(login),

@@ -25,7 +25,7 @@ export async function runProxy(
   const onHangUp = (address: Address): void => daemon.hold.onHangUp(address);
   const { daemon, choosing } = wireProxy(config, {
     ...{ etcd, vitals, log, version: 'simulated' },
-    bouncers: [bouncerConsole(world, host, config['pgbouncer-timeout'])],
+    bouncers: [bouncerConsole(world, host, config['pgbouncer-timeout'].span)],
     config: pooler.config,
     outputs: [],
     routeProbe: (timeout) => routeProbe(world, timeout),

@@ -19,10 +19,10 @@ describe('the sources of an option', () => {
     const { config, origins } = await load({ toml, env, flags: { 'pause-timeout': '3s' } });
     assert.deepEqual(
       [
-        config['health-check-timeout'],
-        config['etcd-timeout'],
-        config['lock-timeout'],
-        config['pause-timeout'],
+        config['health-check-timeout'].span,
+        config['etcd-timeout'].span,
+        config['lock-timeout'].span,
+        config['pause-timeout'].span,
       ],
       [2_000, 1_000, 2_000, 3_000],
     );
@@ -38,9 +38,9 @@ describe('the sources of an option', () => {
     const one = temporaryFile('etcd-timeout = "1s"');
     const two = temporaryFile('etcd-timeout = "2s"');
     const env = { PGCM_CONFIG_FILE: one };
-    assert.equal((await load({ env })).config['etcd-timeout'], 1_000);
+    assert.equal((await load({ env })).config['etcd-timeout'].span, 1_000);
     const { config, file } = await load({ env, flags: { 'config-file': two } });
-    assert.equal(config['etcd-timeout'], 2_000);
+    assert.equal(config['etcd-timeout'].span, 2_000);
     assert.equal(file?.path, two);
   });
 
@@ -48,18 +48,18 @@ describe('the sources of an option', () => {
     const { config } = await load({
       flags: { 'etcd-timeout': ['1s', '2s'], 'failover-api-endpoints': ['a:1', 'b:2,c:3'] },
     });
-    assert.equal(config['etcd-timeout'], 2_000);
+    assert.equal(config['etcd-timeout'].span, 2_000);
     assert.deepEqual(config['failover-api-endpoints'], ['a:1', 'b:2', 'c:3']);
   });
 
   it('an empty environment variable counts as not set', async () => {
     const { config } = await load({ env: { PGCM_ETCD_TIMEOUT: '', PGCM_PGBOUNCER_USER: '' } });
-    assert.deepEqual([config['etcd-timeout'], config['pgbouncer-user']], [3_000, 'pgbouncer']);
+    assert.deepEqual([config['etcd-timeout'].span, config['pgbouncer-user']], [3_000, 'pgbouncer']);
   });
 
   it('promote-timeout defaults to pause-expiry, unless pause-expiry is 0', async () => {
     const promote = async (flags: Record<string, string>): Promise<number> =>
-      (await load({ flags })).config['promote-timeout'];
+      (await load({ flags })).config['promote-timeout'].span;
     assert.equal(await promote({}), 25_000);
     assert.equal(await promote({ 'pause-expiry': '40s' }), 40_000);
     assert.equal(await promote({ 'pause-expiry': '40s', 'promote-timeout': '7s' }), 7_000);

@@ -270,14 +270,14 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
 
 describe('the options', () => {
   it('include the options of pgsql-cluster-manager with the same defaults', async () => {
-    const { config } = await load();
-    const chosen = Object.keys(inherited).map((name) => [name, config[name as keyof Config]]);
+    const { plain } = await load();
+    const chosen = Object.keys(inherited).map((name) => [name, plain[name as keyof Config]]);
     assert.deepEqual(Object.fromEntries(chosen), inherited);
   });
 
   it('get their TypeScript types from their declaration', async () => {
     const { config } = await load();
-    const timeout: number = config['etcd-timeout'];
+    const timeout: number = config['etcd-timeout'].span;
     const endpoints: readonly string[] = config['etcd-endpoints'];
     const ports: readonly number[] = config['pgbouncer-port'];
     const format: 'auto' | 'logfmt' | 'json' = config['log-format'];
@@ -285,7 +285,7 @@ describe('the options', () => {
     const forProxy: ConfigOf<'proxy'> = config;
     // @ts-expect-error: a command sees only the options that are declared for it.
     const foreign: unknown = forProxy['lock-timeout'];
-    assert.equal(typeof foreign, 'number');
+    assert.equal(foreign, config['lock-timeout']);
     assert.deepEqual(
       [timeout, endpoints.length, ports.length, format, endless],
       [3_000, 1, 1, 'auto', false],
@@ -367,7 +367,7 @@ describe('show-config', () => {
     const later = await load({
       flags: { 'config-file': temporaryFile(showConfig(shown)), 'pause-expiry': '40s' },
     });
-    assert.equal(later.config['promote-timeout'], 40_000);
+    assert.equal(later.config['promote-timeout'].span, 40_000);
   });
 
   it('never shows a password or a token', async () => {

@@ -19,6 +19,7 @@ import { FakeNode, inspection, mandate } from '../fakes/node.js';
 import { eventually } from '../support/eventually.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { spanOf } from '../../src/util/time/limits.js';
 
 useVirtualTime();
 
@@ -129,8 +130,8 @@ describe('supervise as the server of the failover API', () => {
     const bouncers = new LocalBouncers({
       proxy: {
         healthCheck: () => reach(() => proxy.healthCheck()),
-        pause: (order) => reach(() => proxy.pause(order, undefined)),
-        resume: (target, timeout) => reach(() => proxy.resume(target, timeout, undefined)),
+        pause: (order) => reach(() => proxy.pause({ ...order, timeout: spanOf(order.timeout) }, undefined)),
+        resume: (target, timeout) => reach(() => proxy.resume(target, spanOf(timeout), undefined)),
       },
       keeper,
       bouncers: [
@@ -170,7 +171,7 @@ describe('supervise as the server of the failover API', () => {
 
   const order = { timeout: 100, expiry: 1_000 };
   const acts: Record<string, (on: Mandate) => Promise<unknown>> = {
-    pause: (on) => node.pause(order, on, never),
+    pause: (on) => node.pause({ ...order, timeout: spanOf(order.timeout) }, on, never),
     resume: (on) => node.resume(undefined, 100, on, never),
     migrate: (on) => node.migrate(undefined, on, never),
     unmigrate: (on) => node.unmigrate(on, never),
@@ -223,7 +224,7 @@ describe('supervise as the server of the failover API', () => {
   // predecessor, pgsql-cluster-manager, never sends an id.
   it('requires a switchover id in pause and move requests, except while pgsql-cluster-manager holds the lock', async () => {
     const [pause, migrate] = [
-      () => node.pause(order, undefined, never),
+      () => node.pause({ ...order, timeout: spanOf(order.timeout) }, undefined, never),
       () => node.migrate(undefined, undefined, never),
     ];
     for (const owner of [undefined, mandate]) {

@@ -13,6 +13,7 @@ import { options } from '../../src/config/options.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
+import { limitOfOption } from '../support/limits.js';
 
 export const needsRealTime = 'the tests run daemons that talk through real sockets';
 
@@ -92,7 +93,13 @@ describe('every option has an effect', () => {
     );
     assert.deepEqual(
       [keepAliveTime, keepAliveTimeout, timeout, dialTimeout, namespace],
-      [41_000, 42_000, 43_000, 44_000, '/site'],
+      [
+        41_000,
+        42_000,
+        limitOfOption('etcd-timeout', 43_000, 'set'),
+        limitOfOption('etcd-dial-timeout', 44_000, 'set'),
+        '/site',
+      ],
     );
   });
 

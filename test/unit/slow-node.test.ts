@@ -6,6 +6,7 @@ import { allCommands, run } from '../../src/cli/run.js';
 import { switchoverArguments, switchoverFlags } from '../../src/cli/switchover/switchover-flags.js';
 import { sleep, untilAborted } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import type { Limit } from '../../src/domain/time.js';
 
 useVirtualTime();
 const never = new AbortController().signal;
@@ -15,8 +16,8 @@ describe('a question to a node', () => {
     endpoint: 'pg01:8080',
     isUp: () => Promise.resolve((probes -= 1) >= 0),
   });
-  const slow = { timeout: 20, patience: 600_000, ask: (_: number, on: AbortSignal) => sleep(100, on) };
-  const hung = { ...slow, ask: (_: number, on: AbortSignal) => untilAborted(on) };
+  const slow = { timeout: 20, patience: 600_000, ask: (_: Limit, on: AbortSignal) => sleep(100, on) };
+  const hung = { ...slow, ask: (_: Limit, on: AbortSignal) => untilAborted(on) };
 
   it('outlasts its timeout while the host is up', async () => {
     assert.equal(await askWhileUp(upFor(Infinity), slow, never), 'elapsed');
@@ -39,7 +40,7 @@ describe('a question to a node', () => {
   it('is also repeated within a limit that is not extended, if there is time', async () => {
     const answerOf = (...durations: number[]) => {
       let asked = 0;
-      const ask = (_: number, on: AbortSignal) => sleep(durations[asked++] ?? 0, on).then(() => asked);
+      const ask = (_: Limit, on: AbortSignal) => sleep(durations[asked++] ?? 0, on).then(() => asked);
       return askWhileUp(upFor(0), { timeout: 20_000, patience: 0, ask, isPartial: () => true }, never);
     };
     assert.equal(await answerOf(2_000, 100), 2);
@@ -52,7 +53,10 @@ describe('health-check-timeout', () => {
   async function seenByUpgrade(env: Record<string, string>): Promise<unknown> {
     let seen: unknown;
     const upgrade: Command<'upgrade'> = ({ config, flags }) => {
-      seen = [patienceOf('command') > 0, switchoverArguments(switchoverFlags(config, flags))];
+      seen = [
+        patienceOf(config['health-check-timeout'], 'command') > 0,
+        switchoverArguments(switchoverFlags(config, flags)),
+      ];
       return Promise.resolve(0);
     };
     const output = { write: () => undefined, isTerminal: false };

@@ -9,6 +9,7 @@ import { describeChanges } from '../../src/domain/operations/spec-changes.js';
 import { mistakesIn } from '../../src/domain/operations/spec-rules.js';
 import { EMPTY_SPEC, END_OF_OWN_RULES, withMember } from '../../src/domain/operations/spec.js';
 import { withRules } from '../../src/adapters/postgres/settings/spec-files.js';
+import { limitOfOption } from '../support/limits.js';
 
 describe('what an administrator types about the spec', () => {
   it('survives the way through the editor', () => {
@@ -99,7 +100,12 @@ describe('--at', () => {
   });
 
   it('keeps the options of the switchover, and no others', () => {
-    const config = { 'quiet-timeout': 90_000, force: true, 'etcd-password': 'secret', to: 'pg02' };
+    const config = {
+      'quiet-timeout': limitOfOption('quiet-timeout', 90_000, 'set'),
+      force: true,
+      'etcd-password': 'secret',
+      to: 'pg02',
+    };
     const flags = [...switchoverFlags(config, Object.keys(config)), 'failover:config-file:x'];
     assert.deepEqual([...switchoverArguments(flags)].sort(), ['--force=true', '--quiet-timeout=1m30s']);
   });

@@ -1,24 +1,33 @@
 import assert from 'node:assert/strict';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import type { NodeApi } from '../../src/domain/cluster/node-api.js';
 import { TEST_FLUSHES } from '../../src/domain/cluster/preparation.js';
 import type { SwitchoverContext, SwitchoverOptions } from '../../src/operations/switchover/context.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { sleep } from '../../src/util/time/deadline.js';
-import { nameLimitsOf } from '../../src/util/time/limits.js';
 import { checkupWith, MEGABYTE, memberReport } from '../fakes/checkup.js';
 import { leftovers, nothing, order, run } from '../fakes/switchover-run.js';
 import { fail, FakeCluster, hang } from '../fakes/switchover.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import type { Limit } from '../../src/domain/time.js';
+import { limitOfOption } from '../support/limits.js';
 
 useVirtualTime({ limit: 300_000 });
 
 const LIMIT = 4_000;
 
-function administratorSets(...chosen: string[]): void {
-  const names = ['checkpoint', 'catch-up', 'rejoin', 'handover'];
-  nameLimitsOf(new Map(names.map((name) => [`${name}-timeout`, LIMIT])), chosen);
+let setOption: string | undefined;
+
+function administratorSets(option?: string): void {
+  setOption = option;
+}
+
+function configured(
+  option: `${'checkpoint' | 'catch-up' | 'rejoin' | 'handover'}-timeout`,
+  span = LIMIT,
+): Limit {
+  return limitOfOption(option, span, option === setOption ? 'set' : 'default');
 }
 
 describe('a switchover with slow disks or much data', () => {
@@ -36,10 +45,14 @@ describe('a switchover with slow disks or much data', () => {
       }));
     }
   });
-  afterEach(() => nameLimitsOf(new Map()));
 
   function switchOver(options: Partial<SwitchoverOptions> = {}, more: Partial<SwitchoverContext> = {}) {
-    const limits = { checkpointTimeout: LIMIT, catchUpTimeout: LIMIT, rejoinTimeout: LIMIT };
+    const limits = {
+      checkpointTimeout: configured('checkpoint-timeout'),
+      catchUpTimeout: configured('catch-up-timeout'),
+      rejoinTimeout: configured('rejoin-timeout'),
+      handoverTimeout: configured('handover-timeout', 1_000),
+    };
     const context = cluster.context({ ...limits, pauseExpiry: 25_000, promoteTimeout: 25_000, ...options });
     const apis = context.apis.map((api, index): NodeApi => ({
       ...api,

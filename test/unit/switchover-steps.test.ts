@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import type { NodeInspection } from '../../src/domain/checks/inspection.js';
 import type { Failure } from '../../src/domain/checks/rehearsal.js';
 import { PgcmError } from '../../src/domain/errors.js';
@@ -16,20 +16,32 @@ import { release } from '../../src/operations/switchover/steps/release.js';
 import { verify } from '../../src/operations/switchover/steps/verify.js';
 import { monotonic } from '../../src/util/time/clock.js';
 import { untilAborted } from '../../src/util/time/deadline.js';
-import { nameLimitsOf } from '../../src/util/time/limits.js';
+import { spanOf } from '../../src/util/time/limits.js';
 import { checkupWith, MEGABYTE, memberReport } from '../fakes/checkup.js';
 import { limits, mandate, Stage } from '../fakes/switchover-stage.js';
 import { topologyOf } from '../fakes/topologies.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { finding, notice } from '../../src/domain/checks/finding.js';
+import { limitOfOption } from '../support/limits.js';
 
 useVirtualTime({ limit: 120_000 });
 
 let stage: Stage;
 beforeEach(() => void (stage = new Stage()));
-afterEach(() => nameLimitsOf(new Map()));
 
-const leaveAtDefault = (option: string): void => nameLimitsOf(new Map([[option, 0]]));
+const FIELDS = {
+  'lock-timeout': 'lockTimeout',
+  'etcd-timeout': 'etcdTimeout',
+  'checkpoint-timeout': 'checkpointTimeout',
+  'catch-up-timeout': 'catchUpTimeout',
+  'rejoin-timeout': 'rejoinTimeout',
+} as const;
+
+function leaveAtDefault(option: keyof typeof FIELDS): void {
+  const field = FIELDS[option];
+  const options = { ...stage.state.options, [field]: limitOfOption(option, limits[field]) };
+  stage.state = { ...stage.state, options };
+}
 
 function inspectAs(name: string, change: (found: NodeInspection) => Partial<NodeInspection>): void {
   const before = stage.inspections.get(name) ?? ((found) => found);
@@ -129,7 +141,7 @@ describe('the step `lock`', () => {
   it('has more time to unlock with slow disks', () => {
     leaveAtDefault('etcd-timeout');
     stage.state.pace = { flush: 20, slowest: 'pg01', checkpoint: 0 };
-    assert.equal(lock.undo?.timeout(stage.state), limits.etcdTimeout + 200);
+    assert.equal(spanOf(lock.undo?.timeout(stage.state) ?? 0), limits.etcdTimeout + 200);
   });
 });
 

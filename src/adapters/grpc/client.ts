@@ -1,12 +1,12 @@
 import * as grpc from '@grpc/grpc-js';
 import type { z } from 'zod';
 import { parseAddress, type Address } from '../../domain/address.js';
-import type { NodeApi, PauseOrder } from '../../domain/cluster/node-api.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { NodeApi, PauseOrder, WithLimit } from '../../domain/cluster/node-api.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { growsWith, type TimeoutOption } from '../../util/time/limits.js';
+import { extendedBy, spanOf } from '../../util/time/limits.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import { tlsHost } from '../../util/net/tls-host.js';
 import { rehearseRequest, rehearseResponse, unloggedTablesResponse } from './checkup.js';
@@ -56,26 +56,11 @@ const CHANNEL_OPTIONS = {
   'grpc.use_local_subchannel_pool': 1,
 } as const;
 
-/** The option of `pgcm failover` or `pgcm status` that changes the time limit of each call. */
-const OPTIONS: Readonly<Record<string, TimeoutOption>> = {
-  health_check: 'health-check-timeout',
-  inspect: 'health-check-timeout',
-  unlogged_tables: 'health-check-timeout',
-  terminate: 'health-check-timeout',
-  checkpoint: 'checkpoint-timeout',
-  prepare_target: 'catch-up-timeout',
-  pause: 'pause-timeout',
-  migrate: 'pacemaker-timeout',
-  unmigrate: 'pacemaker-timeout',
-  resume: 'resume-timeout',
-  rejoin: 'rejoin-timeout',
-};
-
 type Call = <S extends z.ZodType>(
   rpc: string,
   request: object,
   schema: S,
-  timeout: Milliseconds,
+  timeout: Limit,
   signal: AbortSignal,
 ) => Promise<z.output<S>>;
 
@@ -121,10 +106,10 @@ function caller(
 ): Call {
   return async (rpc, request, schema, timeout, signal) => {
     const what = member === undefined ? `${rpc} on ${endpoint}` : `${rpc} for ${member} on ${endpoint}`;
-    const metadata = timeoutMetadata(timeout);
+    const metadata = timeoutMetadata(spanOf(timeout));
     if (token !== undefined) setToken(metadata, token);
     if (member !== undefined) metadata.set(MEMBER, encodeURIComponent(member));
-    const response = await runWithDeadline(what, growsWith(timeout, OPTIONS[rpc]), signal, (on) =>
+    const response = await runWithDeadline(what, timeout, signal, (on) =>
       unary(client, service, rpc, { request, metadata }, on, what),
     );
     return parseMessage(schema, response, `${what}: the answer is not valid`);
@@ -176,7 +161,7 @@ function observers(call: Call): Pick<NodeApi, Observer> {
       return exists ? data : undefined;
     },
     async probe(wait, timeout, signal) {
-      const answer = await call('probe', { wait_ms: wait }, probeResponse, wait + timeout, signal);
+      const answer = await call('probe', { wait_ms: wait }, probeResponse, extendedBy(timeout, wait), signal);
       return { inRecovery: answer.in_recovery, timeline: answer.timeline, takesWrites: answer.takes_writes };
     },
   };
@@ -187,11 +172,11 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
   return {
     async pause(order, mandate, signal) {
       const request = { ...pauseMessage(order), ...mandateMessage(mandate) };
-      await call('pause', request, anyMessage, order.timeout + ANSWER_GRACE, signal);
+      await call('pause', request, anyMessage, extendedBy(order.timeout, ANSWER_GRACE), signal);
     },
     async resume(target, timeout, mandate, signal) {
       const request = { address: target ?? '', timeout_ms: span(timeout), ...mandateMessage(mandate) };
-      await call('resume', request, anyMessage, timeout + ANSWER_GRACE, signal);
+      await call('resume', request, anyMessage, extendedBy(timeout, ANSWER_GRACE), signal);
     },
     async migrate(member, mandate, timeout, signal) {
       const request = { member: member ?? '', ...mandateMessage(mandate) };
@@ -206,11 +191,18 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
     },
     async prepareTarget({ member, timeout }, mandate, signal) {
       const request = { member, timeout_ms: span(timeout), ...mandateMessage(mandate) };
-      return (await call('prepare_target', request, prepareTargetResponse, timeout + UNHURRIED_GRACE, signal))
-        .state;
+      return (
+        await call(
+          'prepare_target',
+          request,
+          prepareTargetResponse,
+          extendedBy(timeout, UNHURRIED_GRACE),
+          signal,
+        )
+      ).state;
     },
     async prepareMove(work, mandate, timeout, signal) {
-      const end = monotonic() + timeout;
+      const end = monotonic() + spanOf(timeout);
       const answers = [];
       for (const [at, cached] of cacheBatches(work.cached).entries()) {
         const left = at === 0 ? timeout : Math.max(1, Math.round(end - monotonic()));
@@ -226,7 +218,9 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
     },
     async endSessions({ pids, idleFor, timeout }, mandate, signal) {
       const request = { pids, idle_for_ms: idleFor, timeout_ms: timeout, ...mandateMessage(mandate) };
-      return (await call('end_sessions', request, endSessionsResponse, timeout + ANSWER_GRACE, signal)).pids;
+      return (
+        await call('end_sessions', request, endSessionsResponse, extendedBy(timeout, ANSWER_GRACE), signal)
+      ).pids;
     },
     async rejoin({ primary, timeout, timeline = 0 }, mandate, signal) {
       const request = {
@@ -236,7 +230,7 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
         timeout_ms: span(timeout),
         ...mandateMessage(mandate),
       };
-      const answer = await call('rejoin', request, rejoinResponse, timeout + ANSWER_GRACE, signal);
+      const answer = await call('rejoin', request, rejoinResponse, extendedBy(timeout, ANSWER_GRACE), signal);
       return answer.streaming
         ? { kind: 'streaming', already: answer.already, ...(answer.was_clean && { wasClean: true }) }
         : { kind: 'refused', why: answer.why, commands: answer.commands };
@@ -244,12 +238,12 @@ function changers(call: Call): Omit<NodeApi, 'endpoint' | 'on' | 'close' | Obser
   };
 }
 
-function pauseMessage({ timeout, expiry }: PauseOrder): object {
+function pauseMessage({ timeout, expiry }: WithLimit<PauseOrder>): object {
   const expiryMs = expiry === 'never' ? 0 : expiry;
   return {
     // Older servers read only `timeout` and `expiry`, which are in whole seconds. On these servers, the pause fails at
     // once if `timeout` is 0, and never ends if `expiry` is 0. So round up: a fraction of a second must not become 0.
-    timeout: Math.ceil(timeout / 1_000),
+    timeout: Math.ceil(spanOf(timeout) / 1_000),
     expiry: Math.ceil(expiryMs / 1_000),
     timeout_ms: span(timeout),
     expiry_ms: span(expiryMs),
@@ -258,8 +252,8 @@ function pauseMessage({ timeout, expiry }: PauseOrder): object {
 }
 
 /** Rounds up to whole milliseconds. Rounding down could give 0, which the server treats as a missing value. */
-function span(ms: Milliseconds): string {
-  return String(Math.ceil(ms));
+function span(limit: Limit): string {
+  return String(Math.ceil(spanOf(limit)));
 }
 
 function unary(

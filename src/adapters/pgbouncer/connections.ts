@@ -1,7 +1,6 @@
 import type { ServerConnection, ServerConnections } from '../../domain/routing/endpoints.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import {
   ALREADY_PAUSED,
   errorContains,
@@ -22,9 +21,9 @@ export interface ClientConnection {
 export class PgBouncerConnections implements ServerConnections {
   readonly #console: ConsoleClient;
   readonly #adminDatabase: string;
-  readonly #timeout: Milliseconds;
+  readonly #timeout: Limit;
 
-  constructor(console: ConsoleClient, adminDatabase: string, timeout: Milliseconds) {
+  constructor(console: ConsoleClient, adminDatabase: string, timeout: Limit) {
     this.#console = console;
     this.#adminDatabase = adminDatabase;
     this.#timeout = timeout;
@@ -87,9 +86,7 @@ export class PgBouncerConnections implements ServerConnections {
       if ((await sleep(ANSWERED_WITHIN, done.signal)) === 'elapsed') await pause(on);
     };
     try {
-      await runWithDeadline('PAUSE', setBy(this.#timeout, 'pgbouncer-timeout'), signal, (on) =>
-        Promise.race([pause(on), again(on)]),
-      );
+      await runWithDeadline('PAUSE', this.#timeout, signal, (on) => Promise.race([pause(on), again(on)]));
     } finally {
       done.abort();
     }

@@ -4,9 +4,8 @@ import { Client } from 'pg';
 import { describeError, PgcmError, type ErrorCode, hasCode } from '../../domain/errors.js';
 import { BOUNCER_GONE } from '../../domain/checks/inspection.js';
 import type { Log } from '../../domain/log.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { untilBeat } from '../../util/time/beat.js';
 
 export interface ConsoleOptions {
@@ -24,7 +23,7 @@ export interface ConsoleOptions {
    * The option pgbouncer-timeout: the time limit for logging in to the console and running one command. For PAUSE, the
    * limit applies only to the login.
    */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /**
    * PAUSE would interrupt PgBouncer's logins to PostgreSQL, so pgcm first waits for them to finish. This is the time
    * limit for that wait. The default is 250 ms.
@@ -77,9 +76,7 @@ export class ConsoleConnection {
     const onAbort = (): void => void socket.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
-      await runWithDeadline(`${where}: connecting`, setBy(options.timeout, 'pgbouncer-timeout'), signal, () =>
-        client.connect(),
-      );
+      await runWithDeadline(`${where}: connecting`, options.timeout, signal, () => client.connect());
       return new ConsoleConnection(options, client, socket, socketFile);
     } catch (error) {
       socket.destroy();
@@ -233,7 +230,7 @@ export class ConsoleClient {
    */
   ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const what = `PgBouncer at ${socketPath(this.#options)}: ${command}`;
-    return runWithDeadline(what, setBy(this.#options.timeout, 'pgbouncer-timeout'), signal, (within) => {
+    return runWithDeadline(what, this.#options.timeout, signal, (within) => {
       const asking = this.#lastAsk.then(() => {
         within.throwIfAborted();
         return this.askPatiently(command, within, () => undefined);

@@ -2,7 +2,7 @@ import type { PauseScope } from '../../domain/routing/bouncer.js';
 import type { BouncerConfig, PrimaryDatabases, WrittenConfig } from '../../domain/routing/bouncer-config.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { RouteView } from '../../domain/routing/route-view.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import type { Template } from '../templates/template.js';
 import { TemplateFile } from '../templates/template-file.js';
 import { sampleView, sampleViews } from '../templates/template-names.js';
@@ -23,7 +23,7 @@ export interface PgBouncerIniOptions {
   /** The path from the option `pgbouncer-config-template-file`. */
   readonly templateFile: string;
   /** The time limit for reading the template, and for writing pgbouncer.ini. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly abilities?: Pick<BouncerAbilities, 'preparedStatements'>;
   /** The PgBouncers that read the file. If this is set, a template is invalid unless they can load its result. */
   readonly readers?: readonly Speaker[];

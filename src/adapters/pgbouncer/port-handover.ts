@@ -3,7 +3,6 @@ import { kill } from 'node:process';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { until } from '../../util/time/until.js';
@@ -35,9 +34,7 @@ export async function handOverPort(
 ): Promise<void> {
   const admin = await ConsoleConnection.open(options, 'handing over the port', signal);
   const ask = (command: string): Promise<readonly ConsoleRow[]> =>
-    runWithDeadline(command, setBy(options.timeout, 'pgbouncer-timeout'), signal, (on) =>
-      admin.ask(command, on),
-    );
+    runWithDeadline(command, options.timeout, signal, (on) => admin.ask(command, on));
   const wait = (holds: () => boolean | Promise<boolean>, limit: Milliseconds): Promise<boolean> =>
     until(holds, { what: 'handing over the port', every: INTERVAL, limit }, signal);
   try {

@@ -63,7 +63,7 @@ import { unsafeSettings } from './settings/unsafe-settings.js';
 import { ProgramWatch } from './process/program-watch.js';
 import { watchWork } from './process/work-watch.js';
 import { labelledStart } from './wal/needed-wal.js';
-import { patient } from './data/patience.js';
+import { forLongWork } from './data/patience.js';
 import type { ReplacePermit } from '../../domain/permits/member-data.js';
 import type { ServerProcess } from '../../domain/checks/server-access.js';
 import { readServerProcess, statusIn } from './process/process-table.js';
@@ -311,7 +311,7 @@ export class PostgresServer implements Server {
     await forgetNew(this.#options);
     const isRepaired = from !== undefined && (await labelledStart(dataDirectory)) !== undefined;
     const starting = this.archive.during(() =>
-      start(patient(this.#options), from, this.#log, signal, isSealed),
+      start(forLongWork(this.#options), from, this.#log, signal, isSealed),
     );
     const acceptsConnections = await (isRepaired ? fetchingWal(this.#options, from, starting) : starting);
     // After a slow start, `keepSettings` does this.

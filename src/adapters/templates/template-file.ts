@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { compileTemplate, type Template } from './template.js';
 import { templateText } from './template-text.js';
@@ -8,7 +8,7 @@ import { templateText } from './template-text.js';
 export interface TemplateFileOptions {
   readonly path: string;
   /** The time limit for reading the file. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The name of the option that `path` came from. Used in error messages. */
   readonly option: string;
   /** Validates the template after it has been compiled. @throws PgcmError `bad-template` */

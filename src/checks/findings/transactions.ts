@@ -1,16 +1,17 @@
 import type { OpenTransaction, PostgresInspection } from '../../domain/checks/inspection.js';
 import { quoteStatement } from '../../domain/checks/statements.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
 import { formatSize } from '../../util/text/sizes.js';
 import { primaryNode, valueOf, type Facts } from '../observe.js';
 import { sessionPids } from './endpoints.js';
 import { finding, notice, type Finding } from '../../domain/checks/finding.js';
+import { spanOf } from '../../util/time/limits.js';
 
 export interface BlockerOptions {
   /** How long pgcm waits for long transactions to end before it pauses the clients. */
   readonly quietTimeout: Milliseconds;
-  readonly pauseTimeout: Milliseconds;
+  readonly pauseTimeout: Limit;
   /**
    * Before it pauses the clients, pgcm terminates transactions that are at least this old. If this option is undefined,
    * pgcm terminates none.
@@ -89,16 +90,17 @@ export function blockersAmong(
     if (terminateBlockers !== undefined && age >= terminateBlockers) {
       return [notice('blocker', node, `${what}: pgcm will end this transaction before the pause`, '')];
     }
-    const idle = state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, pauseTimeout);
-    if (!idle && age < pauseTimeout) return [];
+    const idle =
+      state.startsWith('idle in transaction') && age >= Math.min(MAX_IDLE_AGE, spanOf(pauseTimeout));
+    if (!idle && age < spanOf(pauseTimeout)) return [];
     if (sessions.has(pid)) {
       const text = `${what}: the switchover will wait at most ${formatDuration(quietTimeout)} for this session, and then abort its transaction`;
       return [notice('blocker', node, text, 'to wait longer, raise --quiet-timeout')];
     }
-    if (age < Math.max(quietTimeout, pauseTimeout)) {
+    if (age < Math.max(quietTimeout, spanOf(pauseTimeout))) {
       return [notice('blocker', node, `${what}: the switchover will wait for this transaction`, '')];
     }
-    const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(pauseTimeout)})`;
+    const text = `${what}: the pause would wait for this transaction, for at most pause-timeout (${formatDuration(spanOf(pauseTimeout))})`;
     const wayOut = `wait until the transaction ends, or end it with pg_terminate_backend(${pid}), or use --terminate-blockers`;
     return [finding('blocker', node, text, wayOut)];
   });

@@ -88,11 +88,11 @@ load: ${load.join(' ')}
 }
 
 /** Only the options that are set. An [[output]] block has shell commands, so only its name is shown. */
-function optionsText({ config, origins }: Loaded): string {
+function optionsText({ plain, origins }: Loaded): string {
   const lines = [...origins.keys()].map((name) => {
     const { kind } = declaration(name);
-    if (name === 'output') return `# outputs: ${config.output.map((block) => block.name).join(', ')}`;
-    return kind.secret ? `# ${name} is set` : `${name} = ${kind.toToml(config[name])}`;
+    if (name === 'output') return `# outputs: ${plain.output.map((block) => block.name).join(', ')}`;
+    return kind.secret ? `# ${name} is set` : `${name} = ${kind.toToml(plain[name])}`;
   });
   return lines.map((line) => `${line}\n`).join('');
 }

@@ -37,7 +37,7 @@ export const run: Command<'adopt'> = async ({ config, log, signal, stdout, stder
         node: config.node,
         manager,
         isNative,
-        listens: (address, on) => listens(address, config['postgres-port'], timeout, on),
+        listens: (address, on) => listens(address, config['postgres-port'], timeout.span, on),
         store: entitlementStore(etcd, config, log),
         topologies: topologyStore(etcd, config, log),
         ownData: (on) => ownData(config, manager, on),

@@ -8,6 +8,7 @@ import { findNamespaces } from '../../adapters/etcd/stores/namespaces.js';
 import { observe, silentInEtcd } from '../../checks/observe.js';
 import { statusSources } from '../../daemons/status-sources.js';
 import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
+import { multipliedBy } from '../../util/time/limits.js';
 
 /** Reads what `pgcm status --all` shows. */
 
@@ -46,7 +47,7 @@ export async function listClusters(
     const sources = { apis: [], topology, entitlements, coordination, proxies, routes };
     const facts = await observe(
       sources,
-      { etcd: MOST_STRETCH * config['etcd-timeout'], inspection: 0 },
+      { etcd: multipliedBy(config['etcd-timeout'], MOST_STRETCH), inspection: 0 },
       signal,
     );
     const silent = silentInEtcd(facts);

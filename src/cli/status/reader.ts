@@ -10,6 +10,7 @@ import { apiEndpoints } from '../../daemons/parts.js';
 import { eventsOf, type ClusterEvent } from './events.js';
 import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 import { statusSources } from '../../daemons/status-sources.js';
+import { multipliedBy } from '../../util/time/limits.js';
 
 export type StatusConfig = Pick<ConfigOf<'status'>, keyof ConfigOf<'status'> & keyof ConfigOf<'report'>>;
 
@@ -46,8 +47,8 @@ export class StatusReader {
     // Later looks use the members of the previous one, so that a lost etcd costs one timeout instead of two.
     const listing = apiEndpoints(this.#config, this.#etcd, this.#log, signal, this.#endpoints);
     const { 'etcd-timeout': timeout, 'health-check-timeout': inspection } = this.#config;
-    const patience = patienceOf(settle > 0 ? 'command' : 'view');
-    const timeouts = { etcd: MOST_STRETCH * timeout, inspection, settle, patience };
+    const patience = patienceOf(inspection, settle > 0 ? 'command' : 'view');
+    const timeouts = { etcd: multipliedBy(timeout, MOST_STRETCH), inspection, settle, patience };
     // The etcd role of an earlier release may not read the journal. That is no problem of the cluster.
     const entries = ask((on) => this.#sources.journal.entries(on), 'etcd', timeout, signal).then(valueOf);
     const looking = Promise.resolve(this.#endpoints ?? listing).then((known) =>

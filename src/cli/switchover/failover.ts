@@ -80,7 +80,7 @@ export async function runFailover(
     stdout.write(config.json ? `${switchoverReport.serialise(report)}\n` : describeReport(report));
     // Not every cluster runs `pgcm upkeep`, which does this too. If it fails, the next switchover tries again.
     if (report.status === 0)
-      await scrubHistory(etcd, withTimeout(signal, config['etcd-timeout'])).catch(() => undefined);
+      await scrubHistory(etcd, withTimeout(signal, config['etcd-timeout'].span)).catch(() => undefined);
     return report.status;
   } finally {
     for (const api of apis) api.close();

@@ -1,5 +1,5 @@
-import { declaration, flagNames, type Config, type OptionName } from '../../config/options.js';
-import { isChosenLimit } from '../../util/time/limits.js';
+import { optionText } from '../../config/describe.js';
+import { declaration, flagNames, type Config } from '../../config/options.js';
 
 /** An operation passes options on to its switchover as flags of the form `failover:NAME:VALUE`. */
 
@@ -22,9 +22,10 @@ const passed = flagNames.filter((name) => {
 /** @param given the options on the command line */
 export function switchoverFlags(config: Partial<Config>, given: Iterable<string> = []): readonly string[] {
   // The checks run in another process, which has neither the environment nor the file of this command.
-  const chosen = [...given, ...(isChosenLimit('health-check-timeout') ? ['health-check-timeout'] : [])];
+  const isPinned = config['health-check-timeout']?.adapts === false;
+  const chosen = [...given, ...(isPinned ? ['health-check-timeout'] : [])];
   const names = passed.filter((name) => chosen.includes(name));
-  return names.map((name: OptionName) => `${PREFIX}${name}:${declaration(name).kind.toText(config[name])}`);
+  return names.map((name) => `${PREFIX}${name}:${optionText(config, name)}`);
 }
 
 /** The arguments for `pgcm failover`. */

@@ -71,14 +71,14 @@ export function wireSwitchover(
   return context;
 }
 
-function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
+export function switchoverOptions(config: ConfigOf<'failover'>): SwitchoverOptions {
   const expiry = config['pause-expiry'];
   return {
     healthCheckTimeout: config['health-check-timeout'],
-    patience: patienceOf('command'),
+    patience: patienceOf(config['health-check-timeout'], 'command'),
     lockTimeout: config['lock-timeout'],
     checkpointTimeout: config['no-checkpoint'] ? 'skip' : config['checkpoint-timeout'],
-    quietTimeout: config['quiet-timeout'],
+    quietTimeout: config['quiet-timeout'].span,
     catchUpTimeout: config['catch-up-timeout'],
     handoverTimeout: config['handover-timeout'],
     pauseTimeout: config['pause-timeout'],

@@ -10,6 +10,8 @@ export interface Option<T, C extends CommandName = CommandName> {
    * option. Exception: if that value is 0, pgcm uses `default`.
    */
   readonly follows?: string;
+  /** Only for a timeout: pgcm may wait longer for a slow host or disk, unless the administrator has set the option. */
+  readonly adaptsUnlessSet?: true;
   readonly commands: readonly C[];
   /** The description for administrators. For a timeout, it also describes the effect on database clients. */
   readonly explain: string;

@@ -30,6 +30,7 @@ export const etcdOptions = {
   'etcd-timeout': option({
     kind: duration(),
     default: 3_000,
+    adaptsUnlessSet: true,
     commands: usingEtcd,
     explain:
       'How long a request to etcd may take. While etcd answers slowly, a request gets up to four times as long. ' +

@@ -41,6 +41,7 @@ export const switchoverOptions = {
   'health-check-timeout': option({
     kind: duration(),
     default: 2_000,
+    adaptsUnlessSet: true,
     commands: ['supervise', ...moving, 'import', ...looking],
     explain:
       'How long each node may take to answer the checks of a switchover, an upgrade, pgcm status or the web page. Clients are not ' +
@@ -50,6 +51,7 @@ export const switchoverOptions = {
   'lock-timeout': option({
     kind: duration(),
     default: 5_000,
+    adaptsUnlessSet: true,
     commands: ['failover', 'cleanup'],
     explain:
       'How long to wait for the lock that prevents concurrent switchovers. This wait does not affect clients. ' +
@@ -106,6 +108,7 @@ export const switchoverOptions = {
   'checkpoint-timeout': option({
     kind: duration(),
     default: 60_000,
+    adaptsUnlessSet: true,
     commands: ['failover'],
     explain:
       'Before the pause, pgcm runs two checkpoints on the old primary to speed up its shutdown. Clients are ' +
@@ -123,6 +126,7 @@ export const switchoverOptions = {
   'catch-up-timeout': option({
     kind: duration(),
     default: 30_000,
+    adaptsUnlessSet: true,
     commands: ['failover'],
     explain:
       'Only in a native cluster: how long to wait until the target is synchronous and has replayed its WAL. ' +
@@ -132,6 +136,7 @@ export const switchoverOptions = {
   'handover-timeout': option({
     kind: duration(),
     default: DEFAULT_HANDOVER_TIMEOUT,
+    adaptsUnlessSet: true,
     commands: ['failover'],
     explain:
       'Only in a native cluster: how long the clean shutdown of the old primary may take. Clients wait ' +
@@ -142,6 +147,7 @@ export const switchoverOptions = {
   'rejoin-timeout': option({
     kind: duration(),
     default: 60_000,
+    adaptsUnlessSet: true,
     commands: ['failover'],
     explain:
       'How long the old primary may take to become a streaming standby. This does not delay clients, ' +

@@ -10,7 +10,7 @@ import type { Output } from '../../domain/routing/output.js';
 import type { PrimaryProbe, RouteProbe } from '../../domain/routing/route-probe.js';
 import type { PauseRequests, Registration, RouteStore, TopologyStore } from '../../domain/stores.js';
 import type { ProxyState } from '../../domain/cluster/switchover.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { sleep } from '../../util/time/deadline.js';
 import type { Latest } from '../../util/tasks/latest.js';
@@ -78,7 +78,7 @@ export interface ProxyParts {
   readonly isRestarting?: (() => boolean) | undefined;
   readonly log: Log;
   /** The option pgbouncer-timeout. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The option pgbouncer-retry-interval. */
   readonly retryInterval: Milliseconds;
   /**

@@ -13,11 +13,11 @@ import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { DetourFeed } from '../../proxy/routing/detour-feed.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy, type Limit } from '../../util/time/limits.js';
+import type { Limit } from '../../domain/time.js';
 
 export function detourFeed(config: ConfigOf<'proxy'>, etcd: Etcd, ini: PgBouncerIni): DetourFeed {
   const allowed = config['route-allow'];
-  const limit: Limit = setBy(config['pgbouncer-timeout'], 'pgbouncer-timeout');
+  const limit: Limit = config['pgbouncer-timeout'];
   return new DetourFeed({
     read: (signal) =>
       readRecord(etcd, importKeys.state, importRecord, signal).catch((error: unknown) => {

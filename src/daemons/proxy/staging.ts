@@ -1,5 +1,5 @@
 import type { Log } from '../../domain/log.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import type { PgBouncer } from '../../adapters/pgbouncer/console.js';
 import { StagedFile } from '../../adapters/pgbouncer/loading/staged-file.js';
 import { runtimeFolder } from './runtime.js';
@@ -11,7 +11,7 @@ export interface StagedFiles {
 }
 
 /** @param folder gets the copies */
-export function stagedFiles(timeout: Milliseconds, log: Log, folder = runtimeFolder()): StagedFiles {
+export function stagedFiles(timeout: Limit, log: Log, folder = runtimeFolder()): StagedFiles {
   const services: StagedFile[] = [];
   return {
     services,

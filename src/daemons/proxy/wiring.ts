@@ -102,15 +102,15 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
       probe: patient,
       isHostSilent: (address, on, within) => patient.isHostSilent(address, on, within),
       interval: config['probe-interval'],
-      timeout: config['hold-timeout'],
+      timeout: config['hold-timeout'] === 'auto' ? 'auto' : config['hold-timeout'].span,
       cut,
     },
     log,
     timeout: config['pgbouncer-timeout'],
     retryInterval: config['pgbouncer-retry-interval'],
-    firstReadTimeout: config['etcd-get-timeout'],
+    firstReadTimeout: config['etcd-get-timeout'].span,
     lookInterval: config['http-address'] === 'off' ? undefined : HEALTH_POLL_INTERVAL,
-    onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout']),
+    onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout'].span),
   });
   return { daemon, choosing: choosingEtcdMember(etcd, daemon), silence };
 }

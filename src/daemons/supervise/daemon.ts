@@ -8,7 +8,7 @@ import type { Log } from '../../domain/log.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import type { HistoryStore, LockView, RouteStore, TopologyStore } from '../../domain/stores.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { awaitRejoin } from '../../member/api/await-rejoin.js';
 import { Janitor } from '../../member/api/janitor.js';
 import { LocalBouncers, type LocalBouncersOptions } from '../../member/api/local-bouncers.js';
@@ -30,6 +30,7 @@ import { NativeControl } from '../../member/view/native-control.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
 import { observedPostgres } from '../../member/api/observed-postgres.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /** Who decides which member is the primary. With pgcm's own resource agent, the manager directs the member. */
 export type Deciders =
@@ -62,9 +63,9 @@ export interface SuperviseAdapters {
   /** The option `host-key-update-retry-interval`. */
   readonly retryInterval: Milliseconds;
   /** The longest time of a request, also while etcd is slow. */
-  readonly etcdTimeout: Milliseconds;
-  readonly postgresTimeout: Milliseconds;
-  readonly bouncerTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
+  readonly postgresTimeout: Limit;
+  readonly bouncerTimeout: Limit;
 }
 
 export interface SuperviseDaemon extends Publishing {
@@ -225,7 +226,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     onLost: () => {
       if (native?.acting.handover.isUnderWay !== true) topologies.onLost();
     },
-    onTurn: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * postgresTimeout),
+    onTurn: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * spanOf(postgresTimeout)),
   });
   const topologies = new TopologyPublisher({
     routes,
@@ -260,7 +261,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     onConfirmed: () => publisher.hurry(),
     onTurn: vitals.watch(
       'managing the standbys',
-      STUCK_AFTER + LONG_CHECKPOINT + 20 * postgresTimeout + 2 * etcdTimeout,
+      STUCK_AFTER + LONG_CHECKPOINT + 20 * spanOf(postgresTimeout) + 2 * spanOf(etcdTimeout),
     ),
   });
   const publisher: Publisher = new Publisher({
@@ -272,7 +273,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     manager: control,
     writer: topologies,
     promotion: manager && watchedPromotion(monitor, replication),
-    onTurn: vitals.watch('publishing', STUCK_AFTER + control.maxSilence + 10 * etcdTimeout),
+    onTurn: vitals.watch('publishing', STUCK_AFTER + control.maxSilence + 10 * spanOf(etcdTimeout)),
   });
   return { cluster, monitor, publisher, topologies, replication };
 }

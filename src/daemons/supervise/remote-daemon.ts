@@ -27,6 +27,7 @@ import { STUCK_AFTER } from '../../util/tasks/vitals.js';
 import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, sleep } from '../../util/time/deadline.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /** The options and dependencies of a `pgcm supervise` whose PostgreSQL servers are on other hosts. */
 export interface RemoteDaemonParts extends Pick<
@@ -86,7 +87,7 @@ export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
     retryInterval,
     etcdTimeout,
     writer: topologies,
-    onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * etcdTimeout),
+    onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * spanOf(etcdTimeout)),
   });
   const janitor = new Janitor({ manager, lock: outside.lock, log, etcdTimeout });
   const node = new RemoteNodes(outside, cluster);

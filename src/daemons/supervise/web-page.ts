@@ -25,7 +25,7 @@ export interface CollectorInput {
 
 export function collectorInput(config: ConfigOf<'supervise'>, asker: 'view' | 'command'): CollectorInput {
   const hasEndpoints = config['failover-api-endpoints'] !== options['failover-api-endpoints'].default;
-  return { config, patience: patienceOf(asker), hasEndpoints };
+  return { config, patience: patienceOf(config['health-check-timeout'], asker), hasEndpoints };
 }
 
 /** The web page of `pgcm supervise`. web-collector.ts collects its data. */

@@ -11,6 +11,7 @@ import type { Log } from '../../domain/log.js';
 import type { Vitals } from '../../util/tasks/vitals.js';
 import { MOST_STRETCH } from '../../adapters/etcd/client/pace.js';
 import type { Service } from '../../util/tasks/service-group.js';
+import { multipliedBy } from '../../util/time/limits.js';
 
 type Common = Omit<RemoteDaemonParts, 'manager' | 'members' | 'sql' | 'doctor'>;
 
@@ -32,7 +33,7 @@ export function commonParts(config: ConfigOf<'supervise'>, { etcd, vitals, log }
     vitals,
     allows: allowedBy(config['route-allow']),
     retryInterval: config['host-key-update-retry-interval'],
-    etcdTimeout: MOST_STRETCH * config['etcd-timeout'],
+    etcdTimeout: multipliedBy(config['etcd-timeout'], MOST_STRETCH),
   };
 }
 

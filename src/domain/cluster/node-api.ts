@@ -4,7 +4,7 @@ import type { Located } from './topology.js';
 import type { SeenRecord } from '../replication/entitlement.js';
 import type { NodeInspection } from '../checks/inspection.js';
 import type { Mandate } from './mandate.js';
-import type { Milliseconds } from '../time.js';
+import type { Limit, Milliseconds } from '../time.js';
 import type { BundlePart } from '../operations/upgrade.js';
 import type { MemberRehearsal } from '../checks/rehearsal.js';
 import type { CachedRelation, Preparation } from './preparation.js';
@@ -31,6 +31,9 @@ export interface Probe {
   /** Whether PostgreSQL accepts writes. */
   readonly takesWrites: boolean;
 }
+
+/** An order as its sender has it. The node receives only the span of the limit. */
+export type WithLimit<Order> = Omit<Order, 'timeout'> & { readonly timeout: Limit };
 
 export interface PauseOrder {
   /** How long to wait for open transactions. */
@@ -166,53 +169,49 @@ export interface NodeApi {
   readonly isShared?: true;
   /** Whether the endpoint accepts a TCP connection, as it does even on a very busy host. Never throws. */
   readonly isUp?: (within: Milliseconds, signal: AbortSignal) => Promise<boolean>;
-  healthCheck(timeout: Milliseconds, signal: AbortSignal): Promise<NodeHealth>;
-  inspect(timeout: Milliseconds, signal: AbortSignal): Promise<NodeInspection>;
-  unloggedTables(timeout: Milliseconds, signal: AbortSignal): Promise<UnloggedTables>;
-  recordSeen(timeout: Milliseconds, signal: AbortSignal): Promise<SeenRecord | undefined>;
-  recovery?(notice: string, timeout: Milliseconds, signal: AbortSignal): Promise<string>;
-  upgradeFile?(part: BundlePart, timeout: Milliseconds, signal: AbortSignal): Promise<Buffer | undefined>;
-  readonly rehearse?: (
-    maxAge: Milliseconds,
-    timeout: Milliseconds,
-    signal: AbortSignal,
-  ) => Promise<MemberRehearsal>;
+  healthCheck(timeout: Limit, signal: AbortSignal): Promise<NodeHealth>;
+  inspect(timeout: Limit, signal: AbortSignal): Promise<NodeInspection>;
+  unloggedTables(timeout: Limit, signal: AbortSignal): Promise<UnloggedTables>;
+  recordSeen(timeout: Limit, signal: AbortSignal): Promise<SeenRecord | undefined>;
+  recovery?(notice: string, timeout: Limit, signal: AbortSignal): Promise<string>;
+  upgradeFile?(part: BundlePart, timeout: Limit, signal: AbortSignal): Promise<Buffer | undefined>;
+  readonly rehearse?: (maxAge: Milliseconds, timeout: Limit, signal: AbortSignal) => Promise<MemberRehearsal>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
-  pause(order: PauseOrder, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
+  pause(order: WithLimit<PauseOrder>, mandate: Mandate | undefined, signal: AbortSignal): Promise<void>;
   resume(
     target: Address | undefined,
-    timeout: Milliseconds,
+    timeout: Limit,
     mandate: Mandate | undefined,
     signal: AbortSignal,
   ): Promise<void>;
   migrate(
     member: string | undefined,
     mandate: Mandate | undefined,
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<Located>;
-  unmigrate(mandate: Mandate | undefined, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
+  unmigrate(mandate: Mandate | undefined, timeout: Limit, signal: AbortSignal): Promise<void>;
   /** Takes at most `wait` plus `timeout`. */
-  probe(wait: Milliseconds, timeout: Milliseconds, signal: AbortSignal): Promise<Probe>;
-  checkpoint(mandate: Mandate, timeout: Milliseconds, signal: AbortSignal): Promise<void>;
+  probe(wait: Milliseconds, timeout: Limit, signal: AbortSignal): Promise<Probe>;
+  checkpoint(mandate: Mandate, timeout: Limit, signal: AbortSignal): Promise<void>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
-  prepareTarget(order: TargetOrder, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
+  prepareTarget(order: WithLimit<TargetOrder>, mandate: Mandate, signal: AbortSignal): Promise<TargetState>;
   prepareMove?(
     work: Preparation,
     mandate: Mandate,
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<readonly CachedRelation[]>;
   terminate(
     order: TerminateOrder,
     mandate: Mandate,
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<readonly Terminated[]>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
   endSessions(order: SessionsOrder, mandate: Mandate, signal: AbortSignal): Promise<readonly number[]>;
   /** Waits at most `order.timeout`, plus a short time for the node's answer to arrive. */
-  rejoin(order: RejoinOrder, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
+  rejoin(order: WithLimit<RejoinOrder>, mandate: Mandate, signal: AbortSignal): Promise<RejoinOutcome>;
   /**
    * Returns a client for `member`, which runs on another host. The calls still go to this node, which acts on that
    * member's behalf. See NodeInspection.members.

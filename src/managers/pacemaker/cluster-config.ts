@@ -3,10 +3,11 @@ import { readFile } from 'node:fs/promises';
 import { quote } from '../../domain/address.js';
 import { slotOf } from '../../domain/replication/entitlement.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { packageFile } from '../../util/files/package-root.js';
 import { parameterOf, type AgentSettings } from './parameters.js';
+import { spanOf } from '../../util/time/limits.js';
 
 const PATH = [/^\/[A-Za-z0-9._/+@-]*$/, 'use an absolute path with letters, digits and . _ / + @ -'] as const;
 const WORD = [/^\w[\w.-]*$/, 'use letters, digits and . _ -'] as const;
@@ -40,7 +41,7 @@ export interface ClusterConfig extends Pick<AgentSettings, Pinned> {
   readonly 'postgres-data-dir': string;
   readonly 'agent-socket': string;
   readonly 'agent-rebuild': boolean;
-  readonly 'agent-start-timeout': Milliseconds;
+  readonly 'agent-start-timeout': Limit;
   readonly 'no-fencing': boolean;
 }
 
@@ -71,7 +72,7 @@ export async function renderClusterConfig(
     Primitive: clone === 'pgsql' ? 'pgsql-member' : 'pgsql',
     MemberCount: String(config['cluster-members'].length),
     Parameters: parameters.map(({ name, value }) => ({ Name: name, Value: value })),
-    StartTimeout: `${Math.ceil(config['agent-start-timeout'] / 1_000)}s`,
+    StartTimeout: `${Math.ceil(spanOf(config['agent-start-timeout']) / 1_000)}s`,
     Fencing: !config['no-fencing'],
   });
 }

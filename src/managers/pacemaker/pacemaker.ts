@@ -2,7 +2,7 @@ import { parseAddress, type Address } from '../../domain/address.js';
 import type { ManagerInspection } from '../../domain/checks/inspection.js';
 import type { ClusterHint, ClusterManager, ClusterView, ViewAttempt } from '../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { Addresses } from '../addresses.js';
 import { Agent } from './agent.js';
 import { PacemakerPoller } from './cluster-poller.js';
@@ -13,13 +13,14 @@ import { IDLE, PacemakerTools, settledState } from './tools.js';
 import { remembered } from '../../util/tasks/remembered.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /** The options of pgcm that this cluster manager needs. */
 export interface PacemakerConfig {
   /** The id of the promotable clone that manages PostgreSQL. */
   readonly 'pacemaker-resource': string;
   /** The timeout for one read-only command, such as crm_mon. */
-  readonly 'pacemaker-get-timeout': Milliseconds;
+  readonly 'pacemaker-get-timeout': Limit;
   /** The time between two polls of Pacemaker. Only `pgcm supervise` has this option. */
   readonly 'pacemaker-poll-interval'?: Milliseconds;
   /** The resource agent that runs PostgreSQL. */
@@ -67,7 +68,7 @@ export class Pacemaker implements ClusterManager {
         `pacemaker-resource: ${JSON.stringify(resource)} is not the id of a resource`,
       );
     }
-    this.maxSilence = 2 * pollInterval + 10 * getTimeout;
+    this.maxSilence = 2 * pollInterval + 10 * spanOf(getTimeout);
     this.#resource = resource;
     this.#tools = new PacemakerTools({ getTimeout, changeTimeout: CHANGE_TIMEOUT });
     this.#moves = new Moves(this.#tools, resource);

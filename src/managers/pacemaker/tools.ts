@@ -1,9 +1,8 @@
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { sleep } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { exec, execOk, type ExecResult } from '../../util/exec.js';
 
 /** The state of Pacemaker's controller when it has nothing to do. */
@@ -17,7 +16,7 @@ const EXISTS = 108;
 
 export interface PacemakerToolOptions {
   /** The timeout for a read-only command such as crm_mon (the option pacemaker-get-timeout). */
-  readonly getTimeout: Milliseconds;
+  readonly getTimeout: Limit;
   /** How long Pacemaker may take to accept a change. */
   readonly changeTimeout: Milliseconds;
 }
@@ -34,7 +33,7 @@ export class PacemakerTools {
   async get(file: string, args: readonly string[], signal: AbortSignal): Promise<string> {
     const { stdout } = await execOk(file, args, {
       signal,
-      timeout: setBy(this.#options.getTimeout, 'pacemaker-get-timeout'),
+      timeout: this.#options.getTimeout,
     });
     return stdout;
   }
@@ -61,7 +60,7 @@ export class PacemakerTools {
   async getOptional(file: string, args: readonly string[], signal: AbortSignal): Promise<string | undefined> {
     const result = await exec(file, args, {
       signal,
-      timeout: setBy(this.#options.getTimeout, 'pacemaker-get-timeout'),
+      timeout: this.#options.getTimeout,
     });
     if (result.status === 0) return result.stdout;
     if (result.status === NO_SUCH) return undefined;

@@ -6,7 +6,7 @@ import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep, untilAborted, withEither } from '../../util/time/deadline.js';
-import { growsWith } from '../../util/time/limits.js';
+import { multipliedBy, spanOf } from '../../util/time/limits.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import { Addresses } from '../addresses.js';
 import {
@@ -122,7 +122,7 @@ export class PatroniMembers {
   async ask(member: string, signal: AbortSignal): Promise<MemberAnswer> {
     const last = this.#answers.get(member);
     const isHanging = last?.kind === 'silent' && hasCode(last.error, 'timed-out');
-    return isHanging && monotonic() - last.began < 3 * this.#rest.timeout
+    return isHanging && monotonic() - last.began < 3 * spanOf(this.#rest.timeout)
       ? last
       : await this.askAnew(member, signal);
   }
@@ -134,7 +134,7 @@ export class PatroniMembers {
       // short-lived signal `on`. The caller's `signal` may live as long as the daemon, and would pile up listeners.
       return await runWithDeadline(
         `asking Patroni on ${member}`,
-        growsWith(2 * this.#rest.timeout, 'patroni-timeout'),
+        multipliedBy(this.#rest.timeout, 2),
         signal,
         (on) => this.#questions.ask(member, on, (shared) => this.#ask(member, shared)),
       );

@@ -11,7 +11,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { ManagerInspection, WalSender } from '../../domain/checks/inspection.js';
 import type { Log } from '../../domain/log.js';
 import type { Probe } from '../../domain/cluster/node-api.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { Certificates } from '../../util/crypto/certificates.js';
 import { remembered } from '../../util/tasks/remembered.js';
 import { runServices } from '../../util/tasks/service-group.js';
@@ -23,6 +23,7 @@ import { obstaclesOf } from './obstacles.js';
 import { isHttps, Rest } from './rest.js';
 import { Switchovers } from './switchovers.js';
 import { isPrimary, lagOf, statusOf, topologyOf, type MemberAnswer } from './view.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /** The options that tell pgcm how to talk to Patroni. */
 export interface PatroniConfig {
@@ -33,7 +34,7 @@ export interface PatroniConfig {
   readonly 'patroni-tls-cert': string;
   readonly 'patroni-tls-key': string;
   readonly 'patroni-poll-interval': Milliseconds;
-  readonly 'patroni-timeout': Milliseconds;
+  readonly 'patroni-timeout': Limit;
 }
 
 /**
@@ -78,7 +79,7 @@ export class Patroni implements ClusterManager {
     const { config, members } = shared;
     this.#shared = shared;
     this.#member = member;
-    this.maxSilence = 2 * config['patroni-poll-interval'] + config['patroni-timeout'];
+    this.maxSilence = 2 * config['patroni-poll-interval'] + spanOf(config['patroni-timeout']);
     this.remote = {
       get names() {
         return members.names;

@@ -1,9 +1,8 @@
 import { request as requestOverHttps, type RequestOptions } from 'node:https';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import type { Pem } from '../../util/crypto/certificates.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { http } from '../../util/net/node-http.js';
 
 export interface RestOptions {
@@ -16,7 +15,7 @@ export interface RestOptions {
   readonly isEncrypted: boolean;
   readonly tls: (signal: AbortSignal) => Promise<Pem | undefined>;
   /** The timeout for one request (patroni-timeout). */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
 }
 
 export interface RestAnswer {
@@ -43,7 +42,7 @@ export class Rest {
     this.#options = options;
   }
 
-  get timeout(): Milliseconds {
+  get timeout(): Limit {
     return this.#options.timeout;
   }
 
@@ -61,7 +60,7 @@ export class Rest {
     method: 'POST' | 'DELETE',
     url: string,
     body: object | undefined,
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<RestAnswer> {
     const { login, isEncrypted } = this.#options;
@@ -84,11 +83,11 @@ export class Rest {
     url: string,
     options: RequestOptions,
     body: string | undefined,
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<RestAnswer> {
     const what = `${options.method ?? ''} ${url}`;
-    return await runWithDeadline(what, setBy(timeout, 'patroni-timeout'), signal, async (on) => {
+    return await runWithDeadline(what, timeout, signal, async (on) => {
       const tls = await this.#options.tls(on);
       try {
         return await exchange(url, { ...options, ...pemOf(tls), signal: on }, body);

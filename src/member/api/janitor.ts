@@ -2,11 +2,10 @@ import type { ClusterControl } from '../../domain/cluster/cluster.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { LockView } from '../../domain/stores.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
@@ -22,7 +21,7 @@ export interface JanitorOptions {
   readonly lock: Pick<LockView, 'owner'>;
   readonly log: Log;
   /** The timeout for one request to etcd. */
-  readonly etcdTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
   /** How often to check for move requests that dead switchovers have left behind. The default is 15 s. */
   readonly interval?: Milliseconds;
 }
@@ -75,11 +74,8 @@ export class Janitor implements Service {
       this.#orphansBefore = new Set();
       return;
     }
-    const owner = await runWithDeadline(
-      'reading the failover lock',
-      setBy(etcdTimeout, 'etcd-timeout'),
-      signal,
-      (on) => lock.owner(on),
+    const owner = await runWithDeadline('reading the failover lock', etcdTimeout, signal, (on) =>
+      lock.owner(on),
     );
     const orphans = moves.filter((id) => id !== (owner?.holder?.id ?? (owner && UNNAMED)));
     // All requests without a switchover id get the same id, UNNAMED. Requests are withdrawn by id, so withdrawing

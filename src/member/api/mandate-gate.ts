@@ -1,8 +1,7 @@
 import type { MandateCheck, OnBehalfOf } from '../../domain/cluster/mandate.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 
 /** How long a check of the failover lock stays valid, measured from the start of the etcd read. */
 const CHECK_VALID_FOR: Milliseconds = 1_000;
@@ -24,9 +23,9 @@ export interface Granted {
 export class MandateGate {
   readonly #check: MandateCheck;
   /** The timeout for one read. */
-  readonly #timeout: Milliseconds;
+  readonly #timeout: Limit;
 
-  constructor(check: MandateCheck, timeout: Milliseconds) {
+  constructor(check: MandateCheck, timeout: Limit) {
     this.#check = check;
     this.#timeout = timeout;
   }
@@ -62,7 +61,7 @@ export class MandateGate {
     const began = monotonic();
     await runWithDeadline(
       'reading the failover lock to check whether this request is allowed',
-      setBy(this.#timeout, 'etcd-timeout'),
+      this.#timeout,
       signal,
       (on) => this.#check.verify(whom, on),
     );

@@ -5,10 +5,9 @@ import type { RejoinOrder, RejoinOutcome } from '../../domain/cluster/node-api.j
 import type { Postgres } from '../../domain/postgres.js';
 import type { HistoryStore, LockView } from '../../domain/stores.js';
 import { reportedSteps, type SwitchoverReport } from '../../domain/cluster/switchover.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
@@ -28,7 +27,7 @@ export interface OrphanRejoinOptions {
   readonly cluster: Pick<ClusterWatch, 'recent' | 'addressOf'>;
   readonly log: Log;
   /** The timeout for one request to etcd. */
-  readonly etcdTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
   /** How often to check whether the old primary needs to be started. By default every 5 s. */
   readonly interval?: Milliseconds;
 }
@@ -93,7 +92,7 @@ export class OrphanRejoin implements Service {
   async #check(served: TrackedSwitchover, signal: AbortSignal): Promise<boolean> {
     const { lock, history, etcdTimeout } = this.#options;
     const bounded = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
-      runWithDeadline(what, setBy(etcdTimeout, 'etcd-timeout'), signal, work);
+      runWithDeadline(what, etcdTimeout, signal, work);
     // While a switchover holds the lock, that switchover decides what happens to the old primary.
     if ((await bounded('reading the failover lock', (on) => lock.owner(on))) !== undefined) return false;
     served.lockLostAt ??= monotonic();

@@ -1,9 +1,8 @@
 import type { Bouncer } from '../../domain/routing/bouncer.js';
 import { describeError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
@@ -12,7 +11,7 @@ import { onBeat } from '../../util/time/beat.js';
 export interface BouncerWatchOptions {
   readonly bouncers: readonly Bouncer[];
   /** How long to wait for each PgBouncer to answer (the pgbouncer-timeout option). */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
 }
 
 export type BouncerReading =
@@ -54,9 +53,7 @@ export class BouncerWatch implements Service {
   async #ask(bouncer: Bouncer, signal: AbortSignal): Promise<string | undefined> {
     const { timeout } = this.#options;
     try {
-      await runWithDeadline(bouncer.name, setBy(timeout, 'pgbouncer-timeout'), signal, (on) =>
-        bouncer.databases(on),
-      );
+      await runWithDeadline(bouncer.name, timeout, signal, (on) => bouncer.databases(on));
       return undefined;
     } catch (error) {
       return describeError(error);

@@ -8,7 +8,7 @@ import {
 } from '../../domain/checks/checkup.js';
 import type { MemberReport } from '../../domain/cluster/coordination.js';
 import { gauge, gaugeBy, type Metric } from '../../domain/metrics.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
@@ -21,7 +21,7 @@ import { superviseRounds } from '../../util/tasks/rounds.js';
 export interface CheckupWatchOptions {
   readonly alarms: EtcdAlarms;
   readonly voters?: (signal: AbortSignal) => Promise<readonly Voter[] | undefined>;
-  readonly etcdTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
   readonly hosts?: HostReports | undefined;
   /** Undefined on a host without PostgreSQL. */
   readonly local?: {

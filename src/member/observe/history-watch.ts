@@ -3,10 +3,9 @@ import type { Log } from '../../domain/log.js';
 import type { Revision } from '../../domain/routing/route.js';
 import type { HistoryFeed } from '../../domain/stores.js';
 import { switchoverOutcomes, type SwitchoverReport } from '../../domain/cluster/switchover.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
@@ -17,7 +16,7 @@ export interface HistoryWatchOptions {
   readonly history: HistoryFeed;
   readonly log: Log;
   /** The timeout for reading the switchover history from etcd (the option etcd-timeout). */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The time between two reads. By default 15 s. */
   readonly interval?: Milliseconds;
   /** If nobody scrapes the metrics for this long, supervise stops reading the history. By default 10 min. */
@@ -77,11 +76,8 @@ export class HistoryWatch implements Service {
   async #read(signal: AbortSignal): Promise<void> {
     const { history, timeout, log } = this.#options;
     const read = async (): Promise<void> => {
-      const { reports, revision } = await runWithDeadline(
-        'reading the history',
-        setBy(timeout, 'etcd-timeout'),
-        signal,
-        (on) => history.since(this.#lastRevision, on),
+      const { reports, revision } = await runWithDeadline('reading the history', timeout, signal, (on) =>
+        history.since(this.#lastRevision, on),
       );
       if (this.#lastRevision !== undefined && revision >= this.#lastRevision)
         for (const report of reports) this.#count(report);

@@ -11,7 +11,7 @@ import {
   type RouteStore,
   type TopologyOutcome,
 } from '../../domain/stores.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import type { ClusterWatch } from '../observe/cluster-watch.js';
 import { PRIMARY_HEAD_START, wantedPrimary, type RouteDecision, type WatchedPromotion } from './decision.js';
 import { Latest } from '../../util/tasks/latest.js';
@@ -21,7 +21,6 @@ import { WakeUp } from '../../util/tasks/wake-up.js';
 import { formatDuration } from '../../domain/spans.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 
 /**
  * Writes the route (the published address of the primary) to etcd, together with the view on which the route is based.
@@ -44,7 +43,7 @@ export interface PublisherOptions {
   /** The wait after a failed write to etcd (host-key-update-retry-interval). */
   readonly retryInterval: Milliseconds;
   /** The timeout for one request to etcd. */
-  readonly etcdTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
   /** Called after each attempt to publish, even if the attempt failed. */
   readonly onTurn?: () => void;
 }
@@ -274,11 +273,8 @@ export class Publisher implements Service {
     const wrongFor = this.#wrongFor(name, expected);
     if (!this.#mayWrite(name, wrongFor)) return false;
     const age = Math.round(monotonic() - began);
-    const outcome = await runWithDeadline(
-      `writing ${routes.key}`,
-      setBy(etcdTimeout, 'etcd-timeout'),
-      signal,
-      (on) => writer.write({ address, expected }, decision, on),
+    const outcome = await runWithDeadline(`writing ${routes.key}`, etcdTimeout, signal, (on) =>
+      writer.write({ address, expected }, decision, on),
     );
     if (outcome.kind === 'refused' && wrongFor >= VIEW_MAY_LAG) {
       throw new PgcmError(
@@ -305,11 +301,8 @@ export class Publisher implements Service {
 
   async #readAgain(before: RouteReading | undefined, signal: AbortSignal): Promise<void> {
     const { routes, etcdTimeout } = this.#options;
-    const reading = await runWithDeadline(
-      `reading ${routes.key}`,
-      setBy(etcdTimeout, 'etcd-timeout'),
-      signal,
-      (on) => routes.read(on),
+    const reading = await runWithDeadline(`reading ${routes.key}`, etcdTimeout, signal, (on) =>
+      routes.read(on),
     );
     this.#rememberUnlessChanged(reading, before);
   }

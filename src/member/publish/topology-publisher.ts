@@ -5,10 +5,9 @@ import type { Log } from '../../domain/log.js';
 import type { Postgres } from '../../domain/postgres.js';
 import type { RouteChange, RouteStore, TopologyOutcome, TopologyStore } from '../../domain/stores.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { runServices, type Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
@@ -29,7 +28,7 @@ export interface TopologyPublisherOptions {
   readonly local: { readonly systemIdentifier: string | undefined; readonly timeline: number | undefined };
   readonly log: Log;
   /** The timeout for one request to etcd. */
-  readonly etcdTimeout: Milliseconds;
+  readonly etcdTimeout: Limit;
 }
 
 /**
@@ -193,11 +192,8 @@ export class TopologyPublisher implements Service, RouteWriter {
     signal: AbortSignal,
   ): Promise<string | undefined> {
     const { topologies, etcdTimeout } = this.#options;
-    const outcome = await runWithDeadline(
-      'writing the topology',
-      setBy(etcdTimeout, 'etcd-timeout'),
-      signal,
-      (on) => topologies.publish(view, undefined, on),
+    const outcome = await runWithDeadline('writing the topology', etcdTimeout, signal, (on) =>
+      topologies.publish(view, undefined, on),
     );
     if (outcome.kind === 'published') this.#written(view, log);
     return outcome.kind === 'refused' ? outcome.why : undefined;

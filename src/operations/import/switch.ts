@@ -3,9 +3,8 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import type { ImportedDatabase, ImportSide, ImportState } from '../../domain/operations/import.js';
 import { isDryRun } from '../../domain/operations/operation.js';
 import { formatSeconds } from '../../domain/spans.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
-import type { Limit } from '../../util/time/limits.js';
 import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './addresses.js';
 import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './admission.js';
@@ -225,7 +224,9 @@ async function whilePaused(
   if (pause.kind === 'ended') throw new PgcmError('refused', pause.problems.join('; '));
   const left: Limit = {
     span: Math.max(1, pauseLimit(operation) - pause.elapsed),
-    source: 'depends on max-pause',
+    option: 'max-pause',
+    adapts: false,
+    isDerived: true,
   };
   await runWithDeadline('handing over the last changes', left, signal, (on) =>
     Promise.all(prepared.map((one) => handOver(one, manyListeners(on)))),

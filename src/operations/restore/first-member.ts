@@ -24,7 +24,7 @@ import type { OnProgress } from './recover.js';
 import { findRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
 import { parseSite, SITE_RECORD, type Site } from '../backup/site-record.js';
-import { STALL_LIMIT } from '../../util/time/advancing.js';
+import { atLeastStallLimit } from '../../util/time/advancing.js';
 import { assignments, loweredFor } from '../../domain/operations/sizing.js';
 import { describeSize, hostSize } from '../../adapters/postgres/settings/host-size.js';
 import { mayCreateData } from '../../domain/permits/old-data.js';
@@ -52,7 +52,7 @@ export async function restoreFirstMember(
 ): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
   const { dataDirectory, stateDirectory, binDir, local } = options;
   const controlOf = (data: string): Promise<DataControlFile> =>
-    readControlFile(data, { binDir, timeout: Math.max(local.timeout, STALL_LIMIT) }, signal);
+    readControlFile(data, { binDir, timeout: atLeastStallLimit(local.timeout) }, signal);
   if (state.kind !== 'stopped' || state.isNew !== true) {
     const permit = mayCreateData(state.kind === 'empty', await unfinishedWork(options));
     if (permit === undefined)

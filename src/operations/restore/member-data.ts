@@ -39,7 +39,7 @@ import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
 import { statePath } from '../../util/files/state-paths.js';
-import { patient } from '../../adapters/postgres/data/patience.js';
+import { forLongWork } from '../../adapters/postgres/data/patience.js';
 import type { ReplacePermit } from '../../domain/permits/member-data.js';
 import { mayDropEarly, type CreatePermit, type EarlyPermit } from '../../domain/permits/old-data.js';
 import { mustKeep } from '../../domain/permits/kept-data.js';
@@ -82,7 +82,7 @@ export class MemberData {
   #isSwapping = false;
 
   constructor(options: ServerOptions, tool: PgBackRest) {
-    this.#options = patient(options);
+    this.#options = forLongWork(options);
     this.#tool = tool;
   }
 

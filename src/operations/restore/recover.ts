@@ -30,7 +30,7 @@ import { type PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbac
 import { replay } from './replay.js';
 import type { RestoreRoute } from './route.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
-import { patient } from '../../adapters/postgres/data/patience.js';
+import { forLongWork } from '../../adapters/postgres/data/patience.js';
 
 export type OnProgress = (step: string, percent: number) => void;
 
@@ -68,7 +68,7 @@ export async function recover(recovery: RestoreRecovery, signal: AbortSignal): P
   await requireSandbox(options, signal);
   try {
     for (const backup of route.backups) {
-      if (await recoverFrom({ ...recovery, options: patient(options) }, backup, signal)) return backup;
+      if (await recoverFrom({ ...recovery, options: forLongWork(options) }, backup, signal)) return backup;
     }
     const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
     const hint =

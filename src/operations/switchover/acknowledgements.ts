@@ -3,11 +3,11 @@ import { events } from '../../domain/events.js';
 import type { Revision } from '../../domain/routing/route.js';
 import type { ProxyListing } from '../../domain/stores.js';
 import type { ProxyPause, ProxyState } from '../../domain/cluster/switchover.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { runUntil } from '../../util/time/deadline.js';
-import { describeLimit, growsWith, type Limit } from '../../util/time/limits.js';
+import { describeLimit, extendedBy } from '../../util/time/limits.js';
 import { attemptOf, planOf, type SwitchoverContext } from './context.js';
-import { slackOf } from './pausing/pace.js';
+import { exchangeDelay } from './pausing/pace.js';
 
 /**
  * Each proxy has a timeout for pausing or resuming its clients. `pgcm failover` waits for that timeout plus this
@@ -57,7 +57,7 @@ export async function untilProxiesPaused(
   await untilNoneMissing(
     context,
     missing,
-    growsWith(context.options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
+    extendedBy(context.options.pauseTimeout, GRACE + exchangeDelay(context)),
     signal,
     {
       what: 'that they had paused their clients',
@@ -120,7 +120,7 @@ export async function untilProxiesRun(
   await untilNoneMissing(
     context,
     missing,
-    growsWith(context.options.resumeTimeout + GRACE + slackOf(context), 'resume-timeout'),
+    extendedBy(context.options.resumeTimeout, GRACE + exchangeDelay(context)),
     signal,
     {
       what: 'that they had resumed their clients',

@@ -18,32 +18,32 @@ import type {
   RouteStore,
   TopologyStore,
 } from '../../domain/stores.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import type { CheckOptions } from '../../checks/findings/all.js';
 import { primaryNode, valueOf, type Facts, type Sources } from '../../checks/observe.js';
 import { Watched } from './watched.js';
 import type { Finding } from '../../domain/checks/finding.js';
 
 export interface SwitchoverOptions extends CheckOptions {
-  readonly healthCheckTimeout: Milliseconds;
+  readonly healthCheckTimeout: Limit;
   /** How much longer the checks wait for a node whose host is up. */
   readonly patience?: Milliseconds;
-  readonly lockTimeout: Milliseconds;
+  readonly lockTimeout: Limit;
   /** With `skip`, pgcm does not run a checkpoint. */
-  readonly checkpointTimeout: Milliseconds | 'skip';
-  readonly catchUpTimeout: Milliseconds;
-  readonly handoverTimeout: Milliseconds;
-  readonly resumeTimeout: Milliseconds;
+  readonly checkpointTimeout: Limit | 'skip';
+  readonly catchUpTimeout: Limit;
+  readonly handoverTimeout: Limit;
+  readonly resumeTimeout: Limit;
   /**
    * How long the cluster manager may take to accept a request to move the primary. After the move, pgcm asks the
    * cluster manager to remove the request. That call has the same time limit.
    */
-  readonly moveTimeout: Milliseconds;
+  readonly moveTimeout: Limit;
   /** How long the chosen standby (the target) may take to be promoted and accept writes. */
-  readonly promoteTimeout: Milliseconds;
+  readonly promoteTimeout: Limit;
   /** With `skip`, pgcm does not bring the old primary back as a standby. */
-  readonly rejoinTimeout: Milliseconds | 'skip';
-  readonly etcdTimeout: Milliseconds;
+  readonly rejoinTimeout: Limit | 'skip';
+  readonly etcdTimeout: Limit;
 }
 
 export interface SwitchoverPorts extends Pick<Sources, 'coordination' | 'alarms'> {

@@ -1,7 +1,7 @@
 import { parseAddress } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { isOnLostHost } from '../../checks/findings/absent.js';
 import { blockingFindings, switchoverFindings } from '../../checks/findings/all.js';
 import { unloggedFindings } from '../../checks/findings/losses.js';
@@ -22,14 +22,15 @@ import type { PlannedMove, SwitchoverContext, SwitchoverOptions } from './contex
 import { rehearsalKinds } from '../../checks/findings/rehearsal.js';
 import { findingKinds, rowOf, type KindRow } from '../../domain/checks/finding-kinds.js';
 import { describeFinding, type Finding } from '../../domain/checks/finding.js';
+import { extendedBy, spanOf, withSpan } from '../../util/time/limits.js';
 
 /**
  * The time limit for inspecting a node. An inspection gets more time than a health check, because it also waits for
  * each standby to reply to the primary. This wait can take about 2 s. Inspections normally run before clients are
  * paused, so clients do not notice the delay.
  */
-export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Milliseconds {
-  return healthCheckTimeout + 3_000;
+export function inspectionTimeout({ healthCheckTimeout }: SwitchoverOptions): Limit {
+  return extendedBy(healthCheckTimeout, 3_000);
 }
 
 /** If the proxies take this much longer than the members, the members are asked again. */
@@ -76,7 +77,8 @@ export async function examine(
   // Without a role, pgcm cannot look for tables. The finding `no-role` says so.
   if (primary !== undefined && valueOf(primary.inspection)?.postgres?.withoutRole === undefined) {
     const { api, name } = primary;
-    const [timeout, { patience = 0 }] = [inspectionTimeout(options), options];
+    const timeout = inspectionTimeout(options);
+    const { patience = 0 } = options;
     context.unlogged ??= unloggedFindings(
       await askPatiently(
         api,
@@ -129,12 +131,13 @@ function patienceFor({ kind, subject }: Finding, { facts, held }: SwitchoverCont
 const INTERVAL: Milliseconds = 300;
 
 /** The longest time that `examineUntilSettled` takes. */
-export function settleTimeout(options: SwitchoverOptions): Milliseconds {
-  return (
+export function settleTimeout(options: SwitchoverOptions): Limit {
+  return withSpan(
+    options.healthCheckTimeout,
     Math.max(...Object.values<KindRow>(findingKinds).map(({ wait = 0 }) => wait)) +
-    3 * (inspectionTimeout(options) + (options.patience ?? 0)) +
-    REHEARSAL_TIMEOUT +
-    2 * options.etcdTimeout
+      3 * (spanOf(inspectionTimeout(options)) + (options.patience ?? 0)) +
+      REHEARSAL_TIMEOUT +
+      2 * spanOf(options.etcdTimeout),
   );
 }
 

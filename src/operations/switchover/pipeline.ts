@@ -2,10 +2,9 @@ import { describeError, PgcmError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { StepReport } from '../../domain/cluster/switchover.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
-import { growsWith, type TimeoutOption } from '../../util/time/limits.js';
 
 /** Undoes a step. The step may have done nothing, a part of its work, or all of it. */
 export interface Undo<C> {
@@ -13,9 +12,7 @@ export interface Undo<C> {
   /** What --dry-run prints about this undo. */
   readonly describe: (context: C) => string;
   /** The time limit for the undo. It is separate from the step's limit, because the step may have timed out. */
-  readonly timeout: (context: C) => Milliseconds;
-  /** The option that changes `timeout`. */
-  readonly option?: TimeoutOption;
+  readonly timeout: (context: C) => Limit;
   /** True if this undo resumes paused clients. It then runs before every other undo. */
   readonly clientsFirst?: true;
   run(context: C, signal: AbortSignal): Promise<void>;
@@ -50,9 +47,7 @@ export interface SwitchoverStep<C> {
    * The maximum duration of the step. Every step that can still run after Ctrl-C needs a timeout. pgcm uses these
    * timeouts to tell the user how long the remaining steps may take.
    */
-  readonly timeout?: (context: C) => Milliseconds;
-  /** The option that changes `timeout`. */
-  readonly option?: TimeoutOption | undefined;
+  readonly timeout?: (context: C) => Limit;
   /**
    * @param signal is aborted if the user presses Ctrl-C or pgcm loses the failover lock. The signal of a clean-up step
    * (see `cleanup`) is never aborted.
@@ -75,9 +70,7 @@ export function withStepTimeout<C>(
   return {
     ...step,
     run: (context, signal) =>
-      runWithDeadline(step.name, growsWith(step.timeout(context), step.option), signal, (on) =>
-        step.run(context, on),
-      ),
+      runWithDeadline(step.name, step.timeout(context), signal, (on) => step.run(context, on)),
   };
 }
 
@@ -93,7 +86,6 @@ export function undoing<C>({ name, undo }: SwitchoverStep<C>): SwitchoverStep<C>
     undoes: undo.name,
     cleanup: true,
     timeout: undo.timeout,
-    option: undo.option,
     run: (context, signal) => undo.run(context, signal),
   });
 }
@@ -133,11 +125,8 @@ export async function runPipeline<C>(
   const undos = [...registered.filter((u) => u.clientsFirst), ...registered.filter((u) => !u.clientsFirst)];
   for (const undo of undos) {
     const work = (): Promise<void> =>
-      runWithDeadline(
-        undo.name,
-        growsWith(undo.timeout(context), undo.option),
-        new AbortController().signal,
-        (on) => undo.run(context, on),
+      runWithDeadline(undo.name, undo.timeout(context), new AbortController().signal, (on) =>
+        undo.run(context, on),
       );
     const failed = await timed(undo.name, reports, work, log, undoEvents);
     if (failed !== undefined) cleanupFailures.push({ name: undo.name, error: failed.error });

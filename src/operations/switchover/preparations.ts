@@ -5,7 +5,7 @@ import { events } from '../../domain/events.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { handsOver, planOf, type SwitchoverContext } from './context.js';
 import { apiOf, mandateOf } from './nodes.js';
-import { slackOf } from './pausing/pace.js';
+import { exchangeDelay } from './pausing/pace.js';
 import { notice } from '../../domain/checks/finding.js';
 
 interface Task {
@@ -49,7 +49,7 @@ export async function prepareFor(
       (await apiOf(context, node).prepareMove?.(
         { task, cached },
         mandateOf(context),
-        limit + FILL_EXCHANGES * slackOf(context),
+        limit + FILL_EXCHANGES * exchangeDelay(context),
         signal,
       )) ?? []
     );

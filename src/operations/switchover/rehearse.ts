@@ -7,13 +7,14 @@ import { valueOf } from '../../checks/observe.js';
 import { runUntil } from '../../util/time/deadline.js';
 import { attemptOf, openWatches, type SwitchoverContext } from './context.js';
 import { retryRequest } from './nodes.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /** A proxy may have to end a regular round first, and tries a silent member twice in each. */
 const ANSWER_LIMIT: Milliseconds = 12_000;
 
 export function proxiesLimit({ facts, options }: SwitchoverContext): Milliseconds {
   const proxies = (facts && valueOf(facts.proxies))?.proxies.length ?? 0;
-  return options.etcdTimeout + ANSWER_LIMIT + proxyPace(proxies).asked;
+  return spanOf(options.etcdTimeout) + ANSWER_LIMIT + proxyPace(proxies).asked;
 }
 
 /**
@@ -37,7 +38,7 @@ export async function rehearseAtProxies(
     id: holder.id,
     next: undefined,
     duration: options.pauseExpiry,
-    timeout: options.pauseTimeout,
+    timeout: spanOf(options.pauseTimeout),
     ...(isAfter
       ? { phase: 'release', release: move.route.revision, attempt: attemptOf(context) }
       : { phase: 'abort', release: undefined, attempt: 0 }),

@@ -1,15 +1,16 @@
 import { hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import { formatDuration } from '../../domain/spans.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import { watchProgress, type Gauge } from '../../util/time/advancing.js';
-import { isDefaultLimit, type TimeoutOption } from '../../util/time/limits.js';
+import { adapts, spanOf } from '../../util/time/limits.js';
 import type { SwitchoverContext } from './context.js';
 import type { SwitchoverStep } from './pipeline.js';
 
 interface SlowWork<T> {
   readonly step: string;
-  readonly option: TimeoutOption;
+  /** The limit of one wait. */
+  readonly limit: Limit;
   /** Its marks are texts for the log. */
   readonly gauge: Gauge;
   /** Whether this result means that the time was up. The error `timed-out` always does. */
@@ -17,16 +18,17 @@ interface SlowWork<T> {
 }
 
 /**
- * Repeats a wait that has run out of time, if the work has advanced meanwhile, and nobody has set `option`. Members of all
+ * Repeats a wait that has run out of time, if the work has advanced meanwhile, and the limit adapts. Members of all
  * releases understand such a wait, and its end says what is missing.
  */
-export async function waitWhileAdvancing<T>(
+export async function repeatWhileAdvancing<T>(
   { log }: SwitchoverContext,
-  { step, option, gauge, isLate }: SlowWork<T>,
+  { step, limit, gauge, isLate }: SlowWork<T>,
   wait: () => Promise<T>,
 ): Promise<T> {
-  if (!isDefaultLimit(option)) return wait();
-  let [advances, text] = [0, ''];
+  if (!adapts(limit)) return wait();
+  let advances = 0;
+  let text = '';
   const noting: Gauge = async (signal) => {
     const mark = await gauge(signal);
     text = String(mark);
@@ -60,13 +62,15 @@ export function whileMembersAdvance(
   return {
     ...step,
     run(context, signal) {
+      const limit = context.options.rejoinTimeout;
+      if (limit === 'skip') return step.run(context, signal);
       const gauge: Gauge = async (on) =>
         (await context.coordination?.read(on))?.reports
           .flatMap(({ name, progress }) =>
             progress !== undefined && isAwaited(context, name) ? `${name}: ${progress}` : [],
           )
           .join('; ') || undefined;
-      return waitWhileAdvancing(context, { step: step.name, option: 'rejoin-timeout', gauge }, () =>
+      return repeatWhileAdvancing(context, { step: step.name, limit, gauge }, () =>
         step.run(context, signal),
       );
     },
@@ -74,5 +78,5 @@ export function whileMembersAdvance(
 }
 
 /** For the dry run. */
-export const describePatience = (limit: Milliseconds, option: TimeoutOption): string =>
-  `${formatDuration(limit)}${isDefaultLimit(option) ? ' (longer while it advances)' : ''}`;
+export const describePatience = (limit: Limit): string =>
+  `${formatDuration(spanOf(limit))}${adapts(limit) ? ' (longer while it advances)' : ''}`;

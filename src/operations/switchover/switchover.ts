@@ -3,7 +3,6 @@ import { events } from '../../domain/events.js';
 import type { SwitchoverReport } from '../../domain/cluster/switchover.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { growsWith } from '../../util/time/limits.js';
 import { formatDuration } from '../../domain/spans.js';
 import type { SwitchoverContext } from './context.js';
 import { exitStatus, outcomeOf, type Interrupt } from './outcome.js';
@@ -19,7 +18,8 @@ import { pause } from './steps/pause.js';
 import { protect } from './steps/protect.js';
 import { rejoin } from './steps/rejoin.js';
 import { verify } from './steps/verify.js';
-import { slackOf } from './pausing/pace.js';
+import { etcdWriteLimit } from './pausing/pace.js';
+import { spanOf } from '../../util/time/limits.js';
 
 /**
  * The steps of a switchover, in order. To add a step, write a file in steps/ and add a line here.
@@ -97,7 +97,10 @@ function warnIfSwitchoverContinues(
   const { move, log, options } = context;
   if (move.kind === 'not-begun') return;
   // Add up the timeouts of the unfinished steps, plus one etcd-timeout for storing the report at the end.
-  const most = unfinished.reduce((sum, { timeout }) => sum + (timeout?.(context) ?? 0), options.etcdTimeout);
+  const most = unfinished.reduce(
+    (sum, { timeout }) => sum + spanOf(timeout?.(context) ?? 0),
+    spanOf(options.etcdTimeout),
+  );
   const names = unfinished.map(({ name }) => name).join(', ');
   const what =
     move.kind === 'done'
@@ -116,14 +119,11 @@ function warnIfSwitchoverContinues(
 /** Adds the report to the history. A run that never held the lock has changed nothing, so its report is not stored. */
 async function store(context: SwitchoverContext, report: SwitchoverReport): Promise<SwitchoverReport> {
   if (context.held === undefined) return report;
-  const { history, options, log } = context;
+  const { history, log } = context;
   const what = 'writing the report to the history in etcd';
   try {
-    await runWithDeadline(
-      what,
-      growsWith(options.etcdTimeout + slackOf(context, 'etcd-timeout'), 'etcd-timeout'),
-      new AbortController().signal,
-      (on) => history.add(report, on),
+    await runWithDeadline(what, etcdWriteLimit(context), new AbortController().signal, (on) =>
+      history.add(report, on),
     );
     return report;
   } catch (error) {

@@ -1,6 +1,5 @@
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit } from '../../domain/time.js';
 import { abortError, runWithDeadline } from '../../util/time/deadline.js';
-import { setBy } from '../../util/time/limits.js';
 import { Latest } from '../../util/tasks/latest.js';
 
 /**
@@ -24,8 +23,8 @@ export class Watched<T> {
    * Returns the newest value. If none has arrived yet, waits for the first one.
    * @throws PgcmError `timed-out` if there was no value in time
    */
-  async first(timeout: Milliseconds, signal: AbortSignal): Promise<T> {
-    return await runWithDeadline(`reading ${this.#what}`, setBy(timeout, 'etcd-timeout'), signal, (on) =>
+  async first(timeout: Limit, signal: AbortSignal): Promise<T> {
+    return await runWithDeadline(`reading ${this.#what}`, timeout, signal, (on) =>
       this.until((value) => ({ value }), on).then(({ value }) => value),
     );
   }

@@ -4,7 +4,7 @@ import type { HostProbe } from '../../domain/cluster/host-probe.js';
 import type { PrimaryProbe, ProbeFinding } from '../../domain/routing/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError, sleep, withEither } from '../../util/time/deadline.js';
-import { describeLimit, setBy } from '../../util/time/limits.js';
+import { describeLimit } from '../../util/time/limits.js';
 
 /** How long a PostgreSQL whose port still answers may take for a probe. After this time, it hangs. */
 export const SLOWEST_ANSWER: Milliseconds = 10_000;
@@ -60,7 +60,7 @@ export class PatientProbe implements PrimaryProbe {
       )
         return {
           kind: 'silent',
-          why: `${what}: no answer within ${describeLimit(limit > SILENCE ? setBy(limit, 'silence-timeout') : limit)}`,
+          why: `${what}: no answer within ${describeLimit(limit > SILENCE ? { span: limit, option: 'silence-timeout', adapts: false } : limit)}`,
         };
       if (signal.aborted) throw abortError(signal, what);
     }

@@ -3,12 +3,11 @@ import { basename, dirname, join } from 'node:path';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { AppliedOutput, Output, OutputSettings } from '../../domain/routing/output.js';
 import type { RouteView } from '../../domain/routing/route-view.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { writeConfigFile, type Attributes } from '../../adapters/templates/replace-file.js';
 import type { Template } from '../../adapters/templates/template.js';
 import { TemplateFile } from '../../adapters/templates/template-file.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
-import { type Limit } from '../../util/time/limits.js';
 import { exec, execOk } from '../../util/exec.js';
 import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
@@ -111,7 +110,9 @@ async function runCommand(
 
 const limitOf = (span: Milliseconds): Limit => ({
   span,
-  source: 'depends on the key timeout of this output',
+  option: 'the key timeout of this output',
+  adapts: false,
+  isDerived: true,
 });
 
 /**

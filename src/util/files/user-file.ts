@@ -1,6 +1,6 @@
 import { open, stat } from 'node:fs/promises';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { SharedQuestions } from '../tasks/shared-questions.js';
 import { runWithDeadline } from '../time/deadline.js';
 import { editable, FOREIGN_BYTE } from './editable-text.js';
@@ -25,7 +25,7 @@ export interface ReadLimits {
   /** SMALL_FILE or LARGE_FILE. */
   readonly limit: number;
   readonly signal?: AbortSignal;
-  readonly timeout?: Milliseconds;
+  readonly timeout?: Limit;
 }
 
 /**

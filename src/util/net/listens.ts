@@ -2,7 +2,7 @@ import { Socket } from 'node:net';
 import type { Address } from '../../domain/address.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { abortError } from '../time/deadline.js';
-import { patientTimer } from '../time/patience.js';
+import { startAwakeTimer } from '../time/awake-timer.js';
 
 /** Whether anything accepts connections on this port. A timeout counts as not listening. */
 export async function listens(...given: Parameters<typeof tryPort>): Promise<boolean> {
@@ -28,8 +28,8 @@ export async function tryPort(
     const onAbort = (): void =>
       end(() => reject(abortError(signal, `connecting to ${address}, port ${port}`)));
     // If this process stalls, a plain timer could fire before the `connect` event is handled. An open port would then
-    // be reported as silent. patientTimer prevents this: it lets Node.js handle socket events first.
-    const dropTimer = patientTimer(within, () => end(() => resolve('silent')));
+    // be reported as silent. startAwakeTimer prevents this: it lets Node.js handle socket events first.
+    const dropTimer = startAwakeTimer(within, () => end(() => resolve('silent'))).cancel;
     signal.addEventListener('abort', onAbort, { once: true });
     socket.once('connect', () => end(() => resolve('open')));
     socket.on('error', () => end(() => resolve('closed')));

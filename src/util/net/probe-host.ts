@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
 import type { HostAnswer, HostPorts } from '../../domain/cluster/host-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { patientTimer } from '../time/patience.js';
+import { startAwakeTimer } from '../time/awake-timer.js';
 
 /** Attempts overlap, so that a lost packet does not make the host look dead. */
 const INTERVAL: Milliseconds = 50;
@@ -38,7 +38,7 @@ export function probeHost(
       socket.connect({ host, port: ports[sockets.length % ports.length] ?? 0 });
       sockets.push(socket);
     };
-    const dropTimer = patientTimer(within, () => end('silent'));
+    const dropTimer = startAwakeTimer(within, () => end('silent')).cancel;
     const attempts = setInterval(attempt, Math.max(INTERVAL, within / MOST_ATTEMPTS));
     signal.addEventListener('abort', onAbort, { once: true });
     attempt();

@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { formatDuration } from '../../domain/spans.js';
-import { patientTimer } from '../time/patience.js';
+import { startAwakeTimer } from '../time/awake-timer.js';
 
 /** Long enough for the kernel to repeat a lost packet. */
 const CONNECT_LIMIT: Milliseconds = 2_000;
@@ -29,9 +29,9 @@ const REASONS: Readonly<Record<string, string>> = {
  */
 export async function openSocket(host: string, port: number, signal: AbortSignal): Promise<Socket> {
   const socket = connect({ host, port, noDelay: true }).on('error', () => undefined);
-  const dropTimer = patientTimer(CONNECT_LIMIT, () =>
+  const dropTimer = startAwakeTimer(CONNECT_LIMIT, () =>
     socket.destroy(new Error(`no answer within ${formatDuration(CONNECT_LIMIT)}`)),
-  );
+  ).cancel;
   try {
     await once(socket, 'connect', { signal });
     return socket;

@@ -1,10 +1,16 @@
 import { PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { runWithDeadline, withEither } from './deadline.js';
-import { describeLimit, spanOf, type Limit } from './limits.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
+import { startAwakeTimer } from './awake-timer.js';
+import { runWatched } from './deadline.js';
+import { describeLimit, spanOf } from './limits.js';
 
 /** Work that has stood still for this long hangs. Storage and virtual machines can stall for a minute and recover. */
 export const STALL_LIMIT: Milliseconds = 120_000;
+
+/** The limit for a query in the middle of long work, where a timeout would discard all that is done. */
+export function atLeastStallLimit(limit: Limit): Limit {
+  return spanOf(limit) >= STALL_LIMIT ? limit : STALL_LIMIT;
+}
 
 /** Work that ends sooner is never measured, so that waiting costs a quick switchover nothing. */
 const INTERVAL: Milliseconds = 1_000;
@@ -38,20 +44,12 @@ export class Stalled extends PgcmError {
  *
  * @throws Stalled, or PgcmError `aborted`. Errors from `work` are rethrown.
  */
-export async function whileAdvancing<T>(
+export function whileAdvancing<T>(
   advancing: Advancing,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const stalled = new AbortController();
-  const end = watchProgress(advancing, (error) => stalled.abort(error));
-  try {
-    return await withEither(signal, stalled.signal, (on) =>
-      runWithDeadline(advancing.what, Infinity, on, work),
-    );
-  } finally {
-    end();
-  }
+  return runWatched(advancing.what, (giveUp) => watchProgress(advancing, giveUp), signal, work);
 }
 
 /**
@@ -62,36 +60,37 @@ export function watchProgress(
   { what, gauge, stall = STALL_LIMIT, onAdvance }: Advancing,
   onStall: (error: Stalled) => void,
 ): () => void {
-  const every = Math.min(INTERVAL, spanOf(stall) / 4);
+  const step = Math.min(INTERVAL, spanOf(stall) / 4);
+  // The work has stalled at the first step beyond the limit. Until then, each step reads the gauge.
+  const span = (Math.floor(spanOf(stall) / step) + 1) * step;
   const reading = new AbortController();
-  let [still, isReading, isOver] = [0, false, false];
+  let isReading = false;
+  let isOver = false;
   let last: Mark;
   const read = async (): Promise<void> => {
     const mark = await gauge(reading.signal);
     if (isOver || mark === undefined || mark === last) return;
     const hasMoved = last !== undefined;
-    [last, still] = [mark, 0];
+    last = mark;
+    timer.restart();
     if (hasMoved) onAdvance?.();
+  };
+  const onStep = (): void => {
+    if (isReading) return;
+    isReading = true;
+    void read()
+      .catch(() => undefined)
+      .finally(() => (isReading = false));
   };
   const end = (): void => {
     isOver = true;
-    clearTimeout(timer);
+    timer.cancel();
     if (isReading) reading.abort();
   };
-  // This counts rounds, and reads no clock. So time in which this host was paused says nothing against the work.
-  const round = (): void => {
-    timer = setTimeout(round, every);
-    still += every;
-    if (still > spanOf(stall)) {
-      end();
-      onStall(new Stalled(what, stall));
-    } else if (!isReading) {
-      isReading = true;
-      void read()
-        .catch(() => undefined)
-        .finally(() => (isReading = false));
-    }
+  const onEnd = (): void => {
+    end();
+    onStall(new Stalled(what, stall));
   };
-  let timer = setTimeout(round, every);
+  const timer = startAwakeTimer(span, onEnd, { step, onStep });
   return end;
 }

@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs';
 import type { Milliseconds } from '../../domain/time.js';
+import { startAwakeTimer } from './awake-timer.js';
 import { monotonic, timerSpan } from './clock.js';
-import { DeadlinePassed, runWithDeadline, withEither } from './deadline.js';
+import { DeadlinePassed, runWatched, runWithDeadline, type Watchdog } from './deadline.js';
 
 /** However busy the host is, work that has taken this many times its limit hangs. */
 const MOST_LIMITS = 8;
@@ -24,29 +25,18 @@ export function cpuWait(): Milliseconds {
  * Neither does the time count in which the whole machine is paused.
  * @param work gets the longest time that it may be given
  */
-export async function runUnlessHung<T>(
+export function runUnlessHung<T>(
   what: string,
   limit: Milliseconds,
   signal: AbortSignal,
   work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
   waited: () => Milliseconds = cpuWait,
 ): Promise<T> {
-  const [hung, longest] = [new AbortController(), timerSpan(MOST_LIMITS * limit)];
-  let timer: NodeJS.Timeout | undefined;
-  const count = (left: Milliseconds): void => {
-    if (left < 1) {
-      hung.abort(new DeadlinePassed(what, limit));
-      return;
-    }
-    const [began, step] = [monotonic() - waited(), timerSpan(Math.min(left, limit / STEPS))];
-    timer = setTimeout(() => count(left - Math.min(step, monotonic() - waited() - began)), step);
-  };
-  count(Math.max(1, limit));
-  try {
-    return await withEither(signal, hung.signal, (either) =>
-      runWithDeadline(what, longest, either, (on) => work(on, longest)),
-    );
-  } finally {
-    clearTimeout(timer);
-  }
+  const longest = timerSpan(MOST_LIMITS * limit);
+  const counting = { step: limit / STEPS, clock: (): Milliseconds => monotonic() - waited() };
+  const watchdog: Watchdog = (giveUp) =>
+    startAwakeTimer(limit, () => giveUp(new DeadlinePassed(what, limit)), counting).cancel;
+  return runWithDeadline(what, longest, signal, (within) =>
+    runWatched(what, watchdog, within, (on) => work(on, longest)),
+  );
 }

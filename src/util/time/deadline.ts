@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import { PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
+import type { Limit, Milliseconds } from '../../domain/time.js';
 import { startTimer } from './clock.js';
-import { describeLimit, spanOf, type Limit } from './limits.js';
+import { describeLimit, spanOf } from './limits.js';
 
 /** On a timeout, runWithDeadline() and runUntil() set this error as the `reason` of their AbortSignal. */
 export class DeadlinePassed extends PgcmError {
@@ -21,21 +21,47 @@ export function abortError(signal: AbortSignal, what: string): PgcmError {
 }
 
 /**
- * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `ms`. In both
+ * Runs `work`, and gives it a new signal. The new signal is aborted when `signal` is aborted, or after `limit`. In both
  * cases, this function throws immediately, even if `work` ignores its signal. So a frozen server cannot block the
  * caller.
  *
- * @param ms if an option changes this limit, say so with `setBy` or `growsWith`. The message then names the option.
  * @param isExcused asked when the time is up. If it returns true, the time begins again.
  * @throws PgcmError with the code `aborted` or `timed-out`. The timeout message begins with `what`. Errors from `work`
  * are rethrown.
  */
-export async function runWithDeadline<T>(
+export function runWithDeadline<T>(
   what: string,
-  ms: Limit,
+  limit: Limit,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,
   isExcused?: () => boolean,
+): Promise<T> {
+  const watchdog: Watchdog = (giveUp) => {
+    const onTime = (): void => {
+      if (isExcused?.() === true) cancel = startTimer(spanOf(limit), onTime);
+      else giveUp(new DeadlinePassed(what, limit));
+    };
+    let cancel = startTimer(spanOf(limit), onTime);
+    return () => cancel();
+  };
+  return runWatched(what, watchdog, signal, work);
+}
+
+/**
+ * Decides when a wait has failed, and then calls `giveUp`. It must not do so before it has returned.
+ * @returns a function that ends the watch, and may be called more than once
+ */
+export type Watchdog = (giveUp: (error: PgcmError) => void) => () => void;
+
+/**
+ * Runs `work` until it ends, `signal` is aborted, or the watchdog gives up. In the last two cases, this function aborts
+ * the signal of `work`, and throws without waiting for it.
+ */
+export async function runWatched<T>(
+  what: string,
+  watchdog: Watchdog,
+  signal: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   if (signal.aborted) throw abortError(signal, what);
   const controller = new AbortController();
@@ -49,11 +75,7 @@ export async function runWithDeadline<T>(
       controller.abort(error);
       reject(error);
     };
-    const onTime = (): void => {
-      if (isExcused?.() === true) cancel = startTimer(spanOf(ms), onTime);
-      else end(new DeadlinePassed(what, ms));
-    };
-    let cancel = startTimer(spanOf(ms), onTime);
+    const cancel = watchdog(end);
     const onAbort = (): void => end(abortError(signal, what));
     signal.addEventListener('abort', onAbort, { once: true });
     // The async wrapper turns a synchronous exception from `work` into a rejected promise.

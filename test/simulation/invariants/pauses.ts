@@ -72,7 +72,7 @@ export class Pauses {
       age > Math.min(config['pause-expiry'], HOLD_TIMEOUT) - REACTION ||
       world.now - firstSince > HOLD_TIMEOUT - REACTION ||
       // A PAUSE that still waits for a transaction is taken back if it fails.
-      ((pooler.bouncer?.openTransactions ?? 0) > 0 && age < config['pause-timeout'] + REACTION) ||
+      ((pooler.bouncer?.openTransactions ?? 0) > 0 && age < config['pause-timeout'].span + REACTION) ||
       // A proxy trusts a new route without a probe, although that primary may have been lost since.
       this.#timelineOf(pooler) > timeline ||
       (this.#disturbedAt.get(pooler.host) ?? 0) > since - REACTION

@@ -81,6 +81,6 @@ export class ValidPauses {
       return true;
     if (proxy === undefined || proxy === proxies.get(pooler)) return false;
     // A new proxy gives up if etcd is silent, or if its own PAUSE takes too long.
-    return proxy.state === 'frozen' || world.now - since >= config['etcd-get-timeout'];
+    return proxy.state === 'frozen' || world.now - since >= config['etcd-get-timeout'].span;
   }
 }

@@ -3,9 +3,9 @@ import { ClusterClient, KVClient, LeaseClient } from 'etcd3/lib/rpc.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { Revision } from '../../../domain/routing/route.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
+import { spanOf, withSpan } from '../../../util/time/limits.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
@@ -34,8 +34,8 @@ export interface EtcdOptions {
   /** A prefix for every key. */
   readonly namespace: string;
   /** The time limit for one call, including retries on other etcd members. `EtcdPace` stretches it. */
-  readonly timeout: Milliseconds;
-  readonly dialTimeout: Milliseconds;
+  readonly timeout: Limit;
+  readonly dialTimeout: Limit;
   readonly keepAliveTime: Milliseconds;
   readonly keepAliveTimeout: Milliseconds;
   readonly tls?: EtcdTls | undefined;
@@ -61,7 +61,7 @@ export interface EtcdCall {
   /** If true, the call is sent only to the etcd leader. The leader must be among the endpoints. */
   readonly byLeader?: boolean;
   /** For a call that takes longer than usual. */
-  readonly timeout?: Milliseconds;
+  readonly timeout?: Limit;
 }
 
 /** A lease's id is an int64. */
@@ -108,12 +108,12 @@ export function createEtcd(options: EtcdOptions, log: Log): Etcd {
  * `in-doubt` means that a write got no answer, so etcd may or may not have applied it.
  */
 export class Etcd {
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly #members: EtcdConnections;
   readonly #keyspace: Keyspace;
   readonly #together = new ReadTogether<ReadResult>((ranges) => this.#readAll(ranges));
 
-  constructor(members: EtcdConnections, keyspace: Keyspace, timeout: Milliseconds) {
+  constructor(members: EtcdConnections, keyspace: Keyspace, timeout: Limit) {
     this.timeout = timeout;
     this.#members = members;
     this.#keyspace = keyspace;
@@ -146,7 +146,7 @@ export class Etcd {
   async readTogether(range: Range, signal: AbortSignal, timeout = this.timeout): Promise<ReadResult> {
     return runWithDeadline(
       `${this.name}: ${whatIsRead(range)}`,
-      setBy(this.#members.pace.limit(timeout), 'etcd-timeout', 'etcd-get-timeout'),
+      withSpan(timeout, this.#members.pace.limit(spanOf(timeout))),
       signal,
       () => this.#together.read(range),
     );
@@ -261,7 +261,7 @@ export class Etcd {
   ): Promise<WatchStream> {
     return openWatch(this.#members.current, this.#keyspace, request, onChanges, {
       signal,
-      timeout: this.timeout,
+      timeout: spanOf(this.timeout),
     });
   }
 
@@ -297,7 +297,7 @@ export class Etcd {
     if (!isOwnAddress(hostOf(current))) return undefined;
     // A member answers this call even if etcd has no quorum. So do not use `#members.repeatable()` here: that method
     // records every answer in `heardAt`, which would wrongly suggest that etcd works.
-    const limits = { signal, timeout: this.timeout };
+    const limits = { signal, timeout: spanOf(this.timeout) };
     return moveLeader(current, limits, wish, {
       allAnswer: async () => (await this.silentMembers(this.timeout, signal)).length === 0,
       standings: (urls) =>
@@ -310,11 +310,11 @@ export class Etcd {
   /** Asks the known members, and those at these URLs. Leaves out whoever does not answer within `timeout`. */
   standings(
     urls: readonly string[],
-    timeout: Milliseconds,
+    timeout: Limit,
     signal: AbortSignal,
   ): Promise<readonly (Standing & { readonly url: string })[]> {
     return this.#members.askAll(urls, async (member) => ({
-      ...(await standingOf(member, { signal, timeout })),
+      ...(await standingOf(member, { signal, timeout: spanOf(timeout) })),
       url: member.url,
     }));
   }
@@ -330,8 +330,8 @@ export class Etcd {
   }
 
   /** The URLs of the members that do not answer within `timeout`. Works even without quorum. */
-  silentMembers(timeout: Milliseconds, signal: AbortSignal): Promise<readonly string[]> {
-    return this.#members.silent((member) => answers(member, { signal, timeout }));
+  silentMembers(timeout: Limit, signal: AbortSignal): Promise<readonly string[]> {
+    return this.#members.silent((member) => answers(member, { signal, timeout: spanOf(timeout) }));
   }
 
   /**
@@ -358,8 +358,8 @@ export class Etcd {
   }
 
   /** Lets the option `replacements` learn what the etcd at this URL replaces. @returns whether it may be used */
-  meet(url: string, timeout: Milliseconds, signal: AbortSignal): Promise<boolean> {
-    return this.#members.askOne(url, (member) => member.meet({ signal, timeout })).then(() => true, () => false); // oxfmt-ignore
+  meet(url: string, timeout: Limit, signal: AbortSignal): Promise<boolean> {
+    return this.#members.askOne(url, (member) => member.meet({ signal, timeout: spanOf(timeout) })).then(() => true, () => false); // oxfmt-ignore
   }
 
   /** Call this when etcd has been replaced. The read finds the new cluster, and so ends the watches on the old one. */

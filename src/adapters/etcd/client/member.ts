@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
 import * as grpc from '@grpc/grpc-js';
 import { AuthClient, type ICallable, type IRangeResponse, type IResponseHeader } from 'etcd3/lib/rpc.js';
-import type { Milliseconds } from '../../../domain/time.js';
-import { describeLimit, setBy, type Limit } from '../../../util/time/limits.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
+import { describeLimit, spanOf } from '../../../util/time/limits.js';
 import type { EtcdEndpoint } from './endpoint.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { ClusterGate } from './replaced.js';
@@ -10,7 +10,7 @@ import { channelOptions, serviceClient, type KeepAlive, type ServiceName } from 
 
 export interface EtcdConnectionOptions extends KeepAlive {
   /** The time limit for connecting, including TLS. */
-  readonly dialTimeout: Milliseconds;
+  readonly dialTimeout: Limit;
   readonly auth?: { readonly user: string; readonly password: string } | undefined;
   readonly gate?: ClusterGate | undefined;
 }
@@ -281,7 +281,7 @@ interface ExchangeLimits {
   readonly timeout: Milliseconds;
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
-  readonly dialTimeout: Milliseconds;
+  readonly dialTimeout: Limit;
   /** The gRPC channel of the call. If given, the call fails unless the channel connects within `dialTimeout`. */
   readonly channel?: grpc.Channel | undefined;
 }
@@ -330,8 +330,8 @@ function exchange<T>(
       else unconnected(timeout);
     }, timeout);
     const dial = setTimeout(() => {
-      if (!connected()) unconnected(setBy(dialTimeout, 'etcd-dial-timeout'));
-    }, dialTimeout);
+      if (!connected()) unconnected(dialTimeout);
+    }, spanOf(dialTimeout));
     signal.addEventListener('abort', onAbort);
     closed.addEventListener('abort', onClosed);
     if (signal.aborted || closed.aborted) {

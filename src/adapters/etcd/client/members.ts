@@ -2,14 +2,14 @@ import { setMaxListeners } from 'node:events';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
-import { patientTimer } from '../../../util/time/patience.js';
+import { startAwakeTimer } from '../../../util/time/awake-timer.js';
 import { MemberFailure } from './failure.js';
 import type { Limits, EtcdConnection } from './member.js';
 import { EtcdPace } from './pace.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 export type MemberCall<T> = (member: EtcdConnection, limits: Limits) => Promise<T>;
 
@@ -40,7 +40,7 @@ export class EtcdConnections {
   readonly #open: (urls: readonly string[]) => readonly EtcdConnection[];
   #listedAt: Milliseconds = -Infinity;
   readonly #onMembers: OnMembers | undefined;
-  readonly #timeout: Milliseconds;
+  readonly #timeout: Limit;
   readonly #log: Log;
   #current: EtcdConnection | undefined;
   /** A host with a lower rank is tried first. */
@@ -53,7 +53,7 @@ export class EtcdConnections {
   /** @param open creates an `EtcdConnection` for each URL */
   constructor(
     members: readonly EtcdConnection[],
-    timeout: Milliseconds,
+    timeout: Limit,
     log: Log,
     open: (urls: readonly string[]) => readonly EtcdConnection[],
     onMembers?: OnMembers,
@@ -76,7 +76,7 @@ export class EtcdConnections {
   async update(signal: AbortSignal, list: MemberCall<readonly string[]>): Promise<void> {
     if (this.#current === undefined || monotonic() - this.#listedAt < LIST_INTERVAL) return;
     this.#listedAt = monotonic();
-    const urls = await this.discover({ signal, timeout: this.#timeout }, list);
+    const urls = await this.discover({ signal, timeout: spanOf(this.#timeout) }, list);
     if (urls === undefined || this.#onMembers === undefined) return;
     if (urls.length < USUAL_MEMBERS) this.forgetList();
     await this.#onMembers(urls);
@@ -160,7 +160,7 @@ export class EtcdConnections {
     const better = this.#members.filter((member) => rank(hostOf(member)) < rank(hostOf(current)));
     for (const member of this.#bestFirst(better)) {
       try {
-        await probe(member, { signal, timeout: this.#timeout });
+        await probe(member, { signal, timeout: spanOf(this.#timeout) });
         const reason = 'pgcm prefers the etcd member on its own host, and avoids the host of the primary';
         const why = new MemberFailure('no-answer', current.url, reason);
         this.#answered(member, [why]);
@@ -239,7 +239,8 @@ export class EtcdConnections {
     for (;;) {
       const member = await this.#liveMember(what, signal, end, probe);
       // The probe's time does not count, because a write that is given up too early is in doubt.
-      const [timeout, sentAt] = [this.pace.limit(this.#timeout), monotonic()];
+      const timeout = this.pace.limit(spanOf(this.#timeout));
+      const sentAt = monotonic();
       try {
         const value = await call(member, { signal, timeout });
         this.pace.note(monotonic() - sentAt);
@@ -313,7 +314,10 @@ export class EtcdConnections {
    */
   #round<T>(signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<Outcome<T>> {
     const order = this.#order();
-    const patience = this.pace.patience(Math.min(500, this.#timeout / (order.length + 1)), end - monotonic());
+    const patience = this.pace.patience(
+      Math.min(500, spanOf(this.#timeout) / (order.length + 1)),
+      end - monotonic(),
+    );
     const losers = new AbortController();
     const failures: MemberFailure[] = [];
     return new Promise((resolve, reject) => {
@@ -334,7 +338,7 @@ export class EtcdConnections {
         if (member === undefined) return;
         asked += 1;
         dropNext();
-        if (asked < order.length) dropNext = patientTimer(patience, ask);
+        if (asked < order.length) dropNext = startAwakeTimer(patience, ask).cancel;
         const sentAt = monotonic();
         call(member, { signal: losers.signal, timeout: Math.max(1, end - sentAt) }).then(
           (value) => {
@@ -442,17 +446,16 @@ const TIMER_SLACK: Milliseconds = 5;
 
 /** If `work` has used up its time, its error says which option gives it more. */
 async function namingLimit<T>(
-  timeout: Milliseconds,
+  timeout: Limit,
   pace: EtcdPace,
   work: (end: Milliseconds) => Promise<T>,
 ): Promise<T> {
-  const end = monotonic() + pace.limit(timeout);
+  const end = monotonic() + pace.limit(spanOf(timeout));
   try {
     return await work(end);
   } catch (error) {
-    const limit = setBy(timeout, 'etcd-timeout', 'etcd-get-timeout');
-    if (error instanceof PgcmError && typeof limit !== 'number' && monotonic() >= end - TIMER_SLACK)
-      throw new PgcmError(error.code, `${error.message} (${limit.source})`, {
+    if (error instanceof PgcmError && typeof timeout !== 'number' && monotonic() >= end - TIMER_SLACK)
+      throw new PgcmError(error.code, `${error.message} (${timeout.option})`, {
         cause: error.cause,
         retryable: error.retryable,
       });

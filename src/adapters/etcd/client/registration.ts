@@ -6,7 +6,6 @@ import type { Registration } from '../../../domain/stores.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { backoffDelay, retryForever, type Backoff } from '../../../util/time/retry.js';
@@ -156,7 +155,7 @@ export class LeasedRegistration<T> implements Registration<T> {
     try {
       await runWithDeadline(
         `deleting ${this.#options.key}`,
-        setBy(this.#etcd.timeout, 'etcd-timeout'),
+        this.#etcd.timeout,
         new AbortController().signal,
         (on) => lease.release(on),
       );

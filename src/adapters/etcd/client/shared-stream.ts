@@ -2,7 +2,7 @@ import { WatchClient, type IWatchResponse } from 'etcd3/lib/rpc.js';
 import type { Revision } from '../../../domain/routing/route.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { formatDuration } from '../../../domain/spans.js';
-import { patientTimer } from '../../../util/time/patience.js';
+import { startAwakeTimer } from '../../../util/time/awake-timer.js';
 import { MemberFailure, memberFailure } from './failure.js';
 import type { EtcdCaller, Limits, EtcdConnection } from './member.js';
 import { commonRounds } from '../../../util/tasks/rounds.js';
@@ -230,7 +230,7 @@ class Heartbeat {
     this.#next = setTimeout(() => this.#probe(), untilBeat(commonRounds.etcdWatch));
     this.#ask();
     if (this.#support.answers === 'never' || this.#cancelTimeout !== undefined) return;
-    this.#cancelTimeout = patientTimer(TIMEOUT, () => {
+    this.#cancelTimeout = startAwakeTimer(TIMEOUT, () => {
       // If this etcd member has never answered a progress request, it is either frozen or older than 3.4. pgcm cannot
       // tell which, so it handles both cases:
       // - In case the member is frozen, end this stream.
@@ -238,6 +238,6 @@ class Heartbeat {
       // The timeout applies again as soon as the member answers a progress request.
       if (this.#support.answers === 'not-known') this.#support.answers = 'never';
       this.#onSilence(`this etcd member has sent nothing on the watch for ${formatDuration(TIMEOUT)}`);
-    });
+    }).cancel;
   }
 }

@@ -2,7 +2,7 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import { events, type EventName } from '../../../domain/events.js';
 import type { Fields, Log } from '../../../domain/log.js';
 import type { Revision } from '../../../domain/routing/route.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, sleep } from '../../../util/time/deadline.js';
 import { formatDuration } from '../../../domain/spans.js';
@@ -17,7 +17,7 @@ export interface ReadOptions {
   /** How often a key is polled, in addition to being watched (etcd-stream-poll-interval). */
   readonly pollInterval: Milliseconds;
   /** The time limit for one read (etcd-get-timeout). */
-  readonly getTimeout: Milliseconds;
+  readonly getTimeout: Limit;
 }
 
 export interface FollowOptions extends ReadOptions {

@@ -3,7 +3,7 @@ import type { WrittenConfig } from '../../../domain/routing/bouncer-config.js';
 import type { EndpointConfig, EndpointName } from '../../../domain/routing/endpoints.js';
 import { PgcmError } from '../../../domain/errors.js';
 import type { RouteView } from '../../../domain/routing/route-view.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { templateText } from '../../templates/template-text.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { ifExists } from '../../../util/files/if-exists.js';
@@ -43,7 +43,7 @@ export interface EndpointIniOptions {
   readonly derive: (from: Derivation) => Derived;
   readonly pooled: Pick<PgBouncerIni, 'name' | 'render'> & Partial<Pick<PgBouncerIni, 'dialect'>>;
   readonly abilities: Pick<BouncerAbilities, 'preparedStatements'>;
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly writerOf?: (path: string) => IniWriter | undefined;
 }
 
@@ -118,7 +118,7 @@ export class EndpointIni implements EndpointConfig {
   }
 }
 
-async function readLocal(path: string, timeout: Milliseconds, signal: AbortSignal): Promise<BouncerSettings> {
+async function readLocal(path: string, timeout: Limit, signal: AbortSignal): Promise<BouncerSettings> {
   const bytes = await ifExists(readUserBytes(path, { limit: LARGE_FILE, timeout, signal }));
   const entries = linesOf(bytes === undefined ? '' : templateText(bytes, path)).flatMap(
     ({ section, text: line, entry }, at) => {

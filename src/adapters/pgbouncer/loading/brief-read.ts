@@ -1,5 +1,5 @@
 import type { Milliseconds } from '../../../domain/time.js';
-import { patientTimer } from '../../../util/time/patience.js';
+import { startAwakeTimer } from '../../../util/time/awake-timer.js';
 
 const PATIENCE: Milliseconds = 200;
 
@@ -11,10 +11,10 @@ export class BriefRead {
   run<T>(read: () => Promise<T>): Promise<T | undefined> {
     if (this.#isLate) return Promise.resolve(undefined);
     return new Promise((resolve, reject) => {
-      const cancel = patientTimer(PATIENCE, () => {
+      const cancel = startAwakeTimer(PATIENCE, () => {
         this.#isLate = true;
         resolve(undefined);
-      });
+      }).cancel;
       const end = (): void => {
         cancel();
         this.#isLate = false;

@@ -1,6 +1,5 @@
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
 
 /** Gives a configuration file of PgBouncer its text for the next RELOAD. */
@@ -11,12 +10,10 @@ export interface IniWriter {
 }
 
 /** Waits for the disk. `StagedFile` does not. */
-export function directWriter(path: string, timeout: Milliseconds): IniWriter {
+export function directWriter(path: string, timeout: Limit): IniWriter {
   return {
     write: (text, signal) =>
-      runWithDeadline(`writing ${path}`, setBy(timeout, 'pgbouncer-timeout'), signal, (on) =>
-        writeConfigFile(path, text, on),
-      ),
+      runWithDeadline(`writing ${path}`, timeout, signal, (on) => writeConfigFile(path, text, on)),
     refresh: (read) => read(),
   };
 }

@@ -4,14 +4,13 @@ import { basename, join } from 'node:path';
 import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { encodeExactly } from '../../../util/files/editable-text.js';
 import { removeFile } from '../../../util/files/folders.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import type { Service } from '../../../util/tasks/service-group.js';
 import { WakeUp } from '../../../util/tasks/wake-up.js';
 import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { writeConfigFile } from '../../templates/replace-file.js';
 import { BriefRead } from './brief-read.js';
 import type { IniWriter } from './ini-writer.js';
@@ -21,7 +20,7 @@ export interface Staging {
   /** A folder in memory. */
   readonly folder: string;
   /** The option pgbouncer-timeout. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly log: Log;
 }
 
@@ -76,12 +75,7 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
   }
 
   untilSaved(signal: AbortSignal): Promise<void> {
-    return runWithDeadline(
-      `writing ${this.path}`,
-      setBy(this.#staging.timeout, 'pgbouncer-timeout'),
-      signal,
-      () => this.#save(),
-    );
+    return runWithDeadline(`writing ${this.path}`, this.#staging.timeout, signal, () => this.#save());
   }
 
   async run(signal: AbortSignal): Promise<void> {

@@ -1,8 +1,7 @@
 import type { Bouncer, BouncerPool, PauseScope } from '../../../domain/routing/bouncer.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 
 interface Sample {
   readonly clientsWaiting: number;
@@ -117,14 +116,12 @@ export class ClientWaits {
   }
 
   /** Returns undefined if PgBouncer does not answer. The PAUSE or RESUME reports that. */
-  async #sample(bouncer: Bouncer, timeout: Milliseconds): Promise<Sample | undefined> {
+  async #sample(bouncer: Bouncer, timeout: Limit): Promise<Sample | undefined> {
     const never = new AbortController().signal;
     try {
       return this.record(
         bouncer,
-        await runWithDeadline('SHOW POOLS', setBy(timeout, 'pgbouncer-timeout'), never, (on) =>
-          bouncer.pools(on),
-        ),
+        await runWithDeadline('SHOW POOLS', timeout, never, (on) => bouncer.pools(on)),
       );
     } catch {
       return undefined;

@@ -1,10 +1,9 @@
 import type { Address } from '../../../domain/address.js';
 import type { Bouncer, BouncerDatabase } from '../../../domain/routing/bouncer.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import type { ActivePause } from './active-pauses.js';
 
@@ -29,7 +28,7 @@ export interface Destination {
    */
   readonly pause: ActivePause | undefined;
   /** The time limit for each SHOW DATABASES. */
-  readonly commandTimeout: Milliseconds;
+  readonly commandTimeout: Limit;
 }
 
 /**
@@ -58,9 +57,7 @@ async function findObstacle(
 ): Promise<string | undefined> {
   for (const bouncer of bouncers) {
     const what = `SHOW DATABASES on ${bouncer.name}`;
-    const databases = await runWithDeadline(what, setBy(commandTimeout, 'pgbouncer-timeout'), signal, (on) =>
-      bouncer.databases(on),
-    );
+    const databases = await runWithDeadline(what, commandTimeout, signal, (on) => bouncer.databases(on));
     const mismatch = findMismatch(databases, target, pause?.ledBefore.get(bouncer));
     if (mismatch !== undefined) return `${bouncer.name} ${mismatch}`;
   }

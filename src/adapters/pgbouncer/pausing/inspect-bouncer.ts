@@ -2,9 +2,8 @@ import type { Bouncer, BouncerDatabase, BouncerPool, PauseScope } from '../../..
 import { describeError } from '../../../domain/errors.js';
 import type { BouncerInspection } from '../../../domain/checks/inspection.js';
 import { preparedStatementsOf } from '../../../domain/routing/prepared-statements.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 
 export interface InspectedBouncer {
   readonly inspection: BouncerInspection;
@@ -27,14 +26,14 @@ const SECONDS = /^\d{1,9}(\.\d+)?$/;
 export async function inspectBouncer(
   bouncer: Bouncer,
   held: HeldDatabases,
-  timeout: Milliseconds,
+  timeout: Limit,
   signal: AbortSignal,
 ): Promise<InspectedBouncer> {
   const { name } = bouncer;
   try {
     return await runWithDeadline(
       `reading the settings of the PgBouncer at ${name}`,
-      setBy(timeout, 'pgbouncer-timeout'),
+      timeout,
       signal,
       async (on) => {
         const [databases, pools, poolMode, wait] = await Promise.all([

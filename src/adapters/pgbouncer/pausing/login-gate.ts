@@ -2,11 +2,10 @@ import { describeError, hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { PauseScope } from '../../../domain/routing/bouncer.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { PacketGate } from '../../../util/net/packet-gate.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { growsWith } from '../../../util/time/limits.js';
 import { until } from '../../../util/time/until.js';
 import {
   socketPath,
@@ -14,6 +13,7 @@ import {
   type ConsoleOptions,
   type ConsoleRow,
 } from '../console-connection.js';
+import { multipliedBy } from '../../../util/time/limits.js';
 
 /** Just before TCP's fourth repetition of a packet. */
 const LONGEST_DELAY: Milliseconds = 2_800;
@@ -30,7 +30,7 @@ export class LoginGate {
   readonly #console: ConsoleClient;
   readonly #name: string;
   readonly #gate: PacketGate;
-  readonly #closeTimeout: Milliseconds;
+  readonly #closeTimeout: Limit;
   readonly #log: Log | undefined;
   readonly #problems = new LogOnce();
   #state: 'idle' | 'paused' | 'unsupported' = 'idle';
@@ -43,7 +43,7 @@ export class LoginGate {
     this.#name = socketPath(options);
     this.#gate = new PacketGate(options.port, this.#name);
     // The other half is left for the RESUME.
-    this.#closeTimeout = options.timeout / 2;
+    this.#closeTimeout = multipliedBy(options.timeout, 0.5);
     this.#log = options.log;
   }
 
@@ -69,11 +69,8 @@ export class LoginGate {
     const watching = (this.#watching = new AbortController());
     const pools = new Set<string>();
     try {
-      await runWithDeadline(
-        'delaying packets',
-        growsWith(this.#closeTimeout, 'pgbouncer-timeout'),
-        signal,
-        (on) => this.#close(paused, pools, on),
+      await runWithDeadline('delaying packets', this.#closeTimeout, signal, (on) =>
+        this.#close(paused, pools, on),
       );
     } catch (error) {
       watching.abort();

@@ -2,9 +2,8 @@ import { LOGIN_RETRY_WHILE_PAUSED, type Bouncer } from '../../../domain/routing/
 import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 
 /**
  * If PgBouncer fails to log in to PostgreSQL, it waits for server_login_retry (15 s by default) before it tries again.
@@ -14,14 +13,14 @@ import { setBy } from '../../../util/time/limits.js';
 export class LoginRetry {
   readonly #log: Log;
   /** The time limit for each SET command that restores server_login_retry. */
-  readonly #timeout: Milliseconds;
+  readonly #timeout: Limit;
   /**
    * Maps each PgBouncer with a shortened server_login_retry to the original value. That value is unknown (undefined) if
    * an earlier pgcm process had already shortened the setting.
    */
   readonly #originalValues = new Map<Bouncer, string | undefined>();
 
-  constructor(timeout: Milliseconds, log: Log) {
+  constructor(timeout: Limit, log: Log) {
     this.#timeout = timeout;
     this.#log = log;
   }
@@ -50,7 +49,7 @@ export class LoginRetry {
       try {
         await runWithDeadline(
           `restoring server_login_retry on ${bouncer.name}`,
-          setBy(this.#timeout, 'pgbouncer-timeout'),
+          this.#timeout,
           signal,
           (on) => bouncer.set('server_login_retry', value, on),
         );

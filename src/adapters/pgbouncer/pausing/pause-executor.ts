@@ -3,10 +3,9 @@ import type { Bouncer, PauseScope } from '../../../domain/routing/bouncer.js';
 import { describeError, hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, withEither } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import type { ActivePause } from './active-pauses.js';
@@ -26,7 +25,7 @@ export interface PauseLimits {
 
 export interface PauseExecutorOptions {
   readonly bouncers: readonly Bouncer[];
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly log: Log;
   readonly scope?: () => PauseScope;
   readonly loginRetryRestoredAfter?: Milliseconds;
@@ -322,6 +321,6 @@ export class PauseExecutor {
   }
 
   #ask<T>(what: string, signal: AbortSignal, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    return runWithDeadline(what, setBy(this.#options.timeout, 'pgbouncer-timeout'), signal, work);
+    return runWithDeadline(what, this.#options.timeout, signal, work);
   }
 }

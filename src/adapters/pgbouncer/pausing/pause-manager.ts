@@ -4,10 +4,9 @@ import { describeError, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { PauseOrder } from '../../../domain/cluster/node-api.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, untilAborted } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { Latest } from '../../../util/tasks/latest.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
@@ -28,7 +27,7 @@ import { PauseExecutor, type PauseLimits } from './pause-executor.js';
 export interface PauseManagerOptions {
   readonly bouncers: readonly Bouncer[];
   /** The time limit for each PgBouncer admin command except PAUSE. It comes from the option `pgbouncer-timeout`. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   readonly log: Log;
   /** The databases to pause; by default all. */
   readonly scope?: () => PauseScope;
@@ -300,11 +299,8 @@ export class PauseManager implements Service {
     const lift = (on: AbortSignal): ReturnType<Bouncer['resume']> =>
       this.#enqueue(async () => {
         if (this.paused) return 'was-not-paused';
-        return await runWithDeadline(
-          `RESUME on ${name}`,
-          setBy(this.#options.timeout, 'pgbouncer-timeout'),
-          on,
-          (within) => bouncer.resume(within),
+        return await runWithDeadline(`RESUME on ${name}`, this.#options.timeout, on, (within) =>
+          bouncer.resume(within),
         );
       });
     const what = 'ending a pause that the previous process may have left';

@@ -2,9 +2,8 @@ import { statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ArchiveQueue, Checkup, Disk, Doctor, UnloggedTables } from '../../../domain/checks/checkup.js';
 import { describeError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { SharedQuestions } from '../../../util/tasks/shared-questions.js';
 import type { PostgresOptions } from '../client/connection.js';
 import { checkServer } from './server-checkup.js';
@@ -13,7 +12,7 @@ import { unloggedTables } from './unlogged.js';
 export interface DoctorOptions extends Pick<Checkup, 'build' | 'runsPostgres' | 'options'> {
   readonly login: (signal: AbortSignal) => Promise<PostgresOptions>;
   /** The time limit for each part of a checkup. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The option postgres-data-dir. If it is empty, PostgreSQL is asked. Undefined for a server on another host. */
   readonly dataDirectory: string | undefined;
   readonly spool?: ((signal: AbortSignal) => Promise<ArchiveQueue>) | undefined;
@@ -32,9 +31,7 @@ export class PostgresDoctor implements Doctor {
   async checkup(signal: AbortSignal): Promise<Checkup> {
     const { build, runsPostgres, options, login, timeout, dataDirectory, spool } = this.#options;
     const ask = <T>(what: string, work: (on: AbortSignal) => Promise<T>): Promise<T> =>
-      runWithDeadline(what, setBy(timeout, 'postgres-timeout'), signal, (on) =>
-        this.#questions.ask(what, on, work),
-      );
+      runWithDeadline(what, timeout, signal, (on) => this.#questions.ask(what, on, work));
     const asking = ask('the checkup of PostgreSQL', async (on) =>
       checkServer(await login(on), runsPostgres, on),
     );

@@ -1,12 +1,12 @@
 import type { ClientConfig } from 'pg';
 import { describeError, PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { newClient, type NewClient, type PostgresTls } from './login.js';
 import { whileAdvancing } from '../../../util/time/advancing.js';
 import { progressOf, syncsFiles } from './disk-work.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 export interface PostgresOptions {
   /** The folder of the unix socket, or the host for a TCP connection. */
@@ -16,9 +16,9 @@ export interface PostgresOptions {
   readonly database: string;
   readonly password: string | undefined;
   /** The time limit for each query. If the query needs a new connection, this time includes the login. */
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
   /** The time limit for the login alone. By default `timeout`. */
-  readonly loginTimeout?: Milliseconds;
+  readonly loginTimeout?: Limit;
   readonly tls?: PostgresTls | undefined;
   /** Whether the connection also accepts replication commands, such as IDENTIFY_SYSTEM. */
   readonly isReplication?: boolean;
@@ -90,7 +90,7 @@ export class Connection {
 
   ready(): Promise<void> {
     const { timeout, loginTimeout = timeout } = this.#options;
-    this.#login ??= this.#pg.connect(setBy(loginTimeout, 'postgres-timeout')).catch((error: unknown) => {
+    this.#login ??= this.#pg.connect(loginTimeout).catch((error: unknown) => {
       this.#ended = true;
       throw error;
     });
@@ -126,13 +126,13 @@ export class Connection {
    * @param isExcused see `runWithDeadline`
    */
   within<T>(
-    limit: Milliseconds,
+    limit: Limit,
     signal: AbortSignal,
     use: (signal: AbortSignal) => Promise<T>,
     isExcused?: () => boolean,
   ): Promise<T> {
-    const goesOn = (): boolean => monotonic() - this.#workedAt < limit / 2 || isExcused?.() === true;
-    return runWithDeadline(placeOf(this.#options), setBy(limit, 'postgres-timeout'), signal, use, goesOn);
+    const goesOn = (): boolean => monotonic() - this.#workedAt < spanOf(limit) / 2 || isExcused?.() === true;
+    return runWithDeadline(placeOf(this.#options), limit, signal, use, goesOn);
   }
 
   async #send(sql: string, values?: readonly unknown[]): Promise<readonly Row[]> {
@@ -179,7 +179,7 @@ export class Connection {
   async withTimeout<T>(
     signal: AbortSignal,
     work: () => Promise<T>,
-    limit: Milliseconds = this.#options.timeout,
+    limit: Limit = this.#options.timeout,
   ): Promise<T> {
     const what = placeOf(this.#options);
     try {
@@ -239,7 +239,7 @@ export function placeOf({ socketDir, port }: Pick<PostgresOptions, 'socketDir' |
  */
 export async function withConnection<T>(
   options: PostgresOptions,
-  limit: Milliseconds,
+  limit: Limit,
   signal: AbortSignal,
   work: (connection: Connection, signal: AbortSignal) => Promise<T>,
   connection = Connection.start(options),

@@ -1,7 +1,7 @@
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { childrenOf, effortOf, statOf } from '../../../util/effort.js';
 import type { Advancing } from '../../../util/time/advancing.js';
-import { growsWith } from '../../../util/time/limits.js';
+import { multipliedBy } from '../../../util/time/limits.js';
 import { activityOf } from '../process/processes.js';
 
 /** The statements that sync files. They are recognised here, so that no caller can give them a deadline by mistake. */
@@ -22,13 +22,13 @@ export function syncsFiles(sql: string): boolean {
 export function progressOf(
   backend: number,
   sql: string,
-  timeout: Milliseconds,
+  timeout: Limit,
 ): Pick<Advancing, 'gauge' | 'stall'> | undefined {
   if (activityOf(backend)?.title.startsWith('postgres: ') !== true) return undefined;
   if (!/^\s*CHECKPOINT\b/.test(sql))
     return {
       gauge: effortOf(() => [backend]),
-      stall: growsWith(STALL_TIMEOUTS * timeout, 'postgres-timeout'),
+      stall: multipliedBy(timeout, STALL_TIMEOUTS),
     };
   return { gauge: effortOf(workersOf(Number(statOf(backend)?.[1]), ['checkpointer'])) };
 }

@@ -2,7 +2,7 @@ import { connect, type Socket } from 'node:net';
 import type { Address } from '../../../domain/address.js';
 import { PgcmError } from '../../../domain/errors.js';
 import type { PrimaryProbe, ProbeFinding } from '../../../domain/routing/route-probe.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { findingOf, findingOfError } from './probe-finding.js';
 
@@ -14,7 +14,7 @@ export interface HandshakeProbeOptions {
    */
   readonly user: string;
   readonly database: string;
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
 }
 
 /** If the first answer is longer than this many bytes, the server is not PostgreSQL. */

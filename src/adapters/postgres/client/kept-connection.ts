@@ -1,4 +1,4 @@
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import {
   Connection,
@@ -72,7 +72,7 @@ export class KeptConnection {
     this.#connection = undefined;
   }
 
-  #open(timeout: Milliseconds, isReplication: boolean): Connection {
+  #open(timeout: Limit, isReplication: boolean): Connection {
     const connection = Connection.start(
       { ...this.#options, timeout, loginTimeout: Infinity, isReplication },
       () => this.#forget(connection),
@@ -88,7 +88,7 @@ export class KeptConnection {
     connection: Connection,
     sql: string,
     signal: AbortSignal,
-    limit: Milliseconds,
+    limit: Limit,
   ): Promise<readonly Row[]> {
     const ask = async (on: AbortSignal): Promise<readonly Row[]> => {
       await connection.ready();

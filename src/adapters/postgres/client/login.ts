@@ -9,10 +9,9 @@ import {
   SESSION_OPTIONS,
   TRANSACTION_TIMEOUT_MIN_VERSION,
 } from '../../../domain/routing/session-settings.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { AbandonedLogins } from './abandoned-logins.js';
-import type { Limit } from '../../../util/time/limits.js';
 
 /** Like sslmode and sslrootcert of libpq. */
 export interface PostgresTls {

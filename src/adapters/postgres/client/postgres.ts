@@ -2,7 +2,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { PostgresInspection, WalSender } from '../../../domain/checks/inspection.js';
 import type { Probe, SessionsOrder, Terminated } from '../../../domain/cluster/node-api.js';
 import type { Postgres, PostgresState, Replication } from '../../../domain/postgres.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import {
   explainDenied,
   missingRight,
@@ -18,6 +18,7 @@ import { inspectPostgres, terminateBlockers } from './inspect.js';
 import { SENDERS, toSender } from './senders.js';
 import { KeptConnection } from './kept-connection.js';
 import { ShutdownCheck } from './shutdown-check.js';
+import { extendedBy } from '../../../util/time/limits.js';
 
 export type { PostgresOptions } from './connection.js';
 
@@ -122,7 +123,7 @@ export class LocalPostgres implements Postgres {
    * short queries such as `probe()`.
    */
   inspect(signal: AbortSignal): Promise<PostgresInspection> {
-    return this.#withOwnConnection(this.#options.timeout + EXTRA_TIME, signal, (connection, on) =>
+    return this.#withOwnConnection(extendedBy(this.#options.timeout, EXTRA_TIME), signal, (connection, on) =>
       inspectPostgres(connection, placeOf(this.#options), on),
     );
   }
@@ -139,14 +140,16 @@ export class LocalPostgres implements Postgres {
   }
 
   terminate(olderThan: Milliseconds, signal: AbortSignal): Promise<readonly Terminated[]> {
-    return this.#withOwnConnection(this.#options.timeout + EXTRA_TIME, signal, (connection, on) =>
+    return this.#withOwnConnection(extendedBy(this.#options.timeout, EXTRA_TIME), signal, (connection, on) =>
       terminateBlockers(connection, olderThan, placeOf(this.#options), on),
     );
   }
 
   endSessions(order: SessionsOrder, signal: AbortSignal): Promise<readonly number[]> {
-    return this.#withOwnConnection(this.#options.timeout + order.timeout, signal, (connection, on) =>
-      endIdleSessions(connection, order, on),
+    return this.#withOwnConnection(
+      extendedBy(this.#options.timeout, order.timeout),
+      signal,
+      (connection, on) => endIdleSessions(connection, order, on),
     );
   }
 
@@ -168,7 +171,7 @@ export class LocalPostgres implements Postgres {
   }
 
   #withOwnConnection<T>(
-    limit: Milliseconds,
+    limit: Limit,
     signal: AbortSignal,
     work: (connection: Connection, signal: AbortSignal) => Promise<T>,
   ): Promise<T> {

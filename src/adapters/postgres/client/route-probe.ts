@@ -1,16 +1,17 @@
 import type { Address } from '../../../domain/address.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { PrimaryProbe, ProbeFinding, RouteProbe } from '../../../domain/routing/route-probe.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { newClient, type Login, type NewClient } from './login.js';
 import { SAFE_SEARCH_PATH } from '../../../domain/routing/session-settings.js';
 import { findingOf } from './probe-finding.js';
 import { ShutdownCheck } from './shutdown-check.js';
+import { multipliedBy } from '../../../util/time/limits.js';
 
 export interface PostgresRouteProbeOptions extends Omit<Login, 'host'> {
   /** The time limit for one probe, including the login. By default 1 s. */
-  readonly timeout?: Milliseconds;
+  readonly timeout?: Limit;
   /**
    * Whether `find()` keeps its connection open between probes. With an open connection, pgcm notices immediately when
    * PostgreSQL dies. The default is false.
@@ -80,7 +81,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
     }
     this.#shutdown.startIfDue({ ...this.#options, host: address, mayBePooled: true });
     try {
-      const limit = this.#timeout * KEPT_SHARE;
+      const limit = multipliedBy(this.#timeout, KEPT_SHARE);
       return await runWithDeadline(this.#what(address), limit, signal, () => kept.ask(IS_PRIMARY));
     } catch (error) {
       // Close the connection, so that the next query cannot receive a late answer to this query.
@@ -114,7 +115,7 @@ export class PostgresRouteProbe implements RouteProbe, PrimaryProbe {
     }
   }
 
-  get #timeout(): Milliseconds {
+  get #timeout(): Limit {
     return this.#options.timeout ?? TIMEOUT;
   }
 

@@ -3,9 +3,8 @@ import { isAbsolute, join } from 'node:path';
 import { quote } from '../../../domain/address.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { ControlFile, TimelineSwitch } from '../../../domain/postgres.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { execOk } from '../../../util/exec.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { VERSION_PLACEHOLDER } from '../process/programs.js';
@@ -16,7 +15,7 @@ export interface ControlFileOptions {
    * PG_VERSION in the data directory, and searches the standard bin folders of that version.
    */
   readonly binDir: string;
-  readonly timeout: Milliseconds;
+  readonly timeout: Limit;
 }
 
 /** A standby needs at least the values of its primary for these settings. Each maps to its label in pg_controldata. */
@@ -68,17 +67,14 @@ export async function readControlFile(
   if (!isAbsolute(dataDirectory)) {
     throw new PgcmError('usage', `the data directory ${quote(dataDirectory)} is not an absolute path`);
   }
-  const program = await runWithDeadline(
-    `looking for pg_controldata`,
-    setBy(timeout, 'postgres-timeout'),
-    signal,
-    () => programOf(dataDirectory, options.binDir),
+  const program = await runWithDeadline(`looking for pg_controldata`, timeout, signal, () =>
+    programOf(dataDirectory, options.binDir),
   );
   // Without LC_ALL=C, pg_controldata could translate the labels that we parse.
   const args = ['LC_ALL=C', program, '-D', dataDirectory];
   const { stdout, stderr } = await execOk('env', args, {
     signal,
-    timeout: setBy(timeout, 'postgres-timeout'),
+    timeout: timeout,
   });
   return parseControlData(`${stdout}\n${stderr}`, dataDirectory);
 }

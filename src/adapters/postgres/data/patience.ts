@@ -1,12 +1,12 @@
-import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import { atLeastStallLimit, STALL_LIMIT } from '../../../util/time/advancing.js';
 import type { ServerOptions } from '../options.js';
 import { optionsIn } from '../settings/conninfo.js';
 
-/** For questions in the middle of long work. There, a timeout would discard all that is done. */
-export function patient(options: ServerOptions): ServerOptions {
+/** Returns the options for queries in the middle of long work, such as a rewind. See `atLeastStallLimit`. */
+export function forLongWork(options: ServerOptions): ServerOptions {
   return {
     ...options,
-    local: { ...options.local, timeout: Math.max(options.local.timeout, STALL_LIMIT) },
+    local: { ...options.local, timeout: atLeastStallLimit(options.local.timeout) },
     // A major upgrade changes this value.
     get configFile() {
       return options.configFile;

@@ -19,7 +19,7 @@ import { reasonIn, runOnData } from '../process/programs.js';
 import { endOrphans } from './replace-data.js';
 import { makeStandby } from '../settings/settings.js';
 import { markFinished, markUnfinished } from './state-files.js';
-import { forTransfer, patient } from './patience.js';
+import { forTransfer, forLongWork } from './patience.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { WHILE_ADVANCING } from '../../../util/exec.js';
@@ -61,11 +61,11 @@ export async function rewind(
   }
   await markUnfinished(options, 'rewind');
   const output = await runRewind(options, from, signal);
-  const isChanged = await checkResult(patient(options), from, primary, control, output, signal);
+  const isChanged = await checkResult(forLongWork(options), from, primary, control, output, signal);
   await restoreConfiguration(options, options.dataDirectory);
   await makeStandby(options, from);
-  await forgetSourceStatus(patient(options), signal);
-  if (isChanged) await checkWal(patient(forTransfer(options)), from, primary, signal);
+  await forgetSourceStatus(forLongWork(options), signal);
+  if (isChanged) await checkWal(forLongWork(forTransfer(options)), from, primary, signal);
   await markFinished(options);
 }
 

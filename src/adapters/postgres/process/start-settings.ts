@@ -7,7 +7,6 @@ import type { ServerOptions } from '../options.js';
 import { programOf } from './programs.js';
 import { readSettings, type Settings } from '../settings/settings.js';
 import { hasLogicalSlots, isCopying } from '../slots/slot-settings.js';
-import { setBy } from '../../../util/time/limits.js';
 import { usableMemory } from '../../../util/memory.js';
 import { bytesIn, sharedBuffersFor } from '../../../domain/operations/sizing.js';
 
@@ -84,7 +83,7 @@ export async function configuredValue(
 ): Promise<string | undefined> {
   const program = await programOf(options, 'postgres');
   const args = [...files, '-C', name];
-  const timeout = setBy(options.local.timeout, 'postgres-timeout');
+  const timeout = options.local.timeout;
   const { status, stdout } = await exec(program, args, { signal, timeout, encoding: 'latin1' });
   return status === 0 ? decodeExactly(Buffer.from(stdout, 'latin1')).trim() : undefined;
 }

@@ -6,7 +6,7 @@ import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { childrenOf } from '../../../util/effort.js';
 import { runUnlessHung } from '../../../util/time/cpu-wait.js';
-import { withEither } from '../../../util/time/deadline.js';
+import { runWatched, type Watchdog } from '../../../util/time/deadline.js';
 import { sqlState, type PostgresOptions } from '../client/connection.js';
 import { listProcesses, type ListedProcess } from './process-table.js';
 
@@ -103,17 +103,15 @@ export async function runUnlessExplained<T>(
   excuse: () => AccessCause | undefined,
   work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
 ): Promise<T> {
-  const explained = new AbortController();
-  const look = (): void => {
-    const reason = excuse();
-    if (reason !== undefined) explained.abort(new ExplainedWait(what, reason));
+  const watchdog: Watchdog = (giveUp) => {
+    const look = (): void => {
+      const reason = excuse();
+      if (reason !== undefined) giveUp(new ExplainedWait(what, reason));
+    };
+    const timer = setInterval(look, Math.min(INTERVAL, limit / 2));
+    return () => clearInterval(timer);
   };
-  const timer = setInterval(look, Math.min(INTERVAL, limit / 2));
-  try {
-    return await withEither(signal, explained.signal, (on) => runUnlessHung(what, limit, on, work));
-  } finally {
-    clearInterval(timer);
-  }
+  return runWatched(what, watchdog, signal, (on) => runUnlessHung(what, limit, on, work));
 }
 
 function textOrNothing(path: string): string {

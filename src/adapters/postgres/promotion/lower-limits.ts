@@ -12,6 +12,7 @@ import { until } from '../../../util/time/until.js';
 import { LIMIT_NAMES, readControlFile, type DataControlFile } from '../data/control-file.js';
 import { fitsPrepared } from './prepared.js';
 import { configuredValue } from '../process/start-settings.js';
+import { extendedBy } from '../../../util/time/limits.js';
 
 /** Only a replayed checkpoint shows which transactions are prepared. */
 const REPLAYS = `SELECT WHERE current_setting('max_prepared_transactions') <> '0'
@@ -42,7 +43,7 @@ export async function restartWithOwnLimits(
   const { local } = options;
   const [row] = await withConnection(
     local,
-    local.timeout + wait + REPLAY_LIMIT,
+    extendedBy(local.timeout, wait + REPLAY_LIMIT),
     signal,
     async (connection, on) => {
       await untilStreamEnds(await recoveryProcesses(connection), wait, on);

@@ -26,7 +26,7 @@ import { keepingStandbySignal } from './standby-signal.js';
 import { recoveryProcesses, untilStreamEnds, type RecoveryProcesses } from './stream-end.js';
 import { whileAdvancing } from '../../../util/time/advancing.js';
 import { watchWork } from '../process/work-watch.js';
-import { patient } from '../data/patience.js';
+import { forLongWork } from '../data/patience.js';
 
 /** How long a promotion may stand still. While the standby replays WAL, it may take any time. */
 const PROMOTION_STALL: Milliseconds = 60_000;
@@ -92,7 +92,7 @@ export async function promote(
   signal: AbortSignal,
   spare?: Connection,
 ): Promise<bigint> {
-  const options = patient(given);
+  const options = forLongWork(given);
   const { local, dataDirectory, member } = options;
   const replay = watchWork(dataDirectory, ['startup']);
   const advancing = {

@@ -7,6 +7,7 @@ import { DatabaseTrials, FURTHER_LIMIT, listDatabases, SOME } from './databases.
 import { missingLibraries, type LibraryPath } from './libraries.js';
 import { tryPromotion } from './promotion.js';
 import { stateOf, trialOf } from './trial.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 const STATE = `
   SELECT pg_is_in_recovery() AS is_standby, current_setting('dynamic_library_path') AS path,
@@ -31,7 +32,7 @@ export class LocalTrials {
   async run(extent: Extent, standbys: number, signal: AbortSignal): Promise<MemberRehearsal> {
     const { member, local } = this.#options;
     try {
-      const limit = 2 * local.timeout + FURTHER_LIMIT[extent];
+      const limit = 2 * spanOf(local.timeout) + FURTHER_LIMIT[extent];
       this.#last = await withConnection(local, limit, signal, (connection, on) =>
         this.#tryAll(connection, extent, standbys, on),
       );

@@ -5,9 +5,8 @@ import { parseAddress } from '../../../domain/address.js';
 import { MEMBER_NAME } from '../../../domain/replication/entitlement.js';
 import { PgcmError } from '../../../domain/errors.js';
 import type { LastKnown, LastKnownStore } from '../../../domain/replication/last-known.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, replaceDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
@@ -29,22 +28,17 @@ const content = z.object({
 /** The state file `last-known`, which contains one JSON object. */
 export class LastKnownFile implements LastKnownStore {
   readonly #file: string;
-  readonly #within: Milliseconds;
+  readonly #within: Limit;
   /** The last write. It continues after a timeout, and the next write must not overlap with it. */
   #writing: Promise<void> = Promise.resolve();
 
-  constructor(stateDirectory: string, within: Milliseconds) {
+  constructor(stateDirectory: string, within: Limit) {
     this.#file = statePath(stateDirectory, 'last-known');
     this.#within = within;
   }
 
   async read(signal: AbortSignal): Promise<LastKnown | undefined> {
-    const fields = await runWithDeadline(
-      `reading ${this.#file}`,
-      setBy(this.#within, 'postgres-timeout'),
-      signal,
-      () => this.#fields(),
-    );
+    const fields = await runWithDeadline(`reading ${this.#file}`, this.#within, signal, () => this.#fields());
     if (fields === undefined) return undefined;
     const { data } = content.safeParse(fields);
     if (data === undefined) throw new PgcmError('invalid-answer', `${this.#file} is damaged`);

@@ -29,6 +29,7 @@ import { readReplicationSnapshot } from './replication-snapshot.js';
 import { SlotGate } from './slot-gate.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
 import { excuseAt } from '../process/waits.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 /** How long another session of pgcm, or of a superuser, may keep the lock before pgcm terminates that session. */
 const LOCK_HOLDER_GRACE: Milliseconds = 2_000;
@@ -107,7 +108,7 @@ export class LockedSession implements ReplicationSession {
       const isDue = now > patient - LOCK_HOLDER_GRACE / 2 && now - began < STALL_LIMIT;
       if (isDue && (await this.#ask(signal, isHolderWriting))) patient = now + LOCK_HOLDER_GRACE;
       if (await this.#takeLock(now > patient ? 'anybody' : 'ordinary roles', signal)) return true;
-      if (now <= patient + this.#options.timeout) return false;
+      if (now <= patient + spanOf(this.#options.timeout)) return false;
       const why =
         'pgcm tried to terminate the session that holds the lock for synchronous_standby_names, but the lock is still held';
       throw new PgcmError('conflict', `${this.#what}: ${why}`);

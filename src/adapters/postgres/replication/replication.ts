@@ -17,7 +17,6 @@ import { verdictOf } from '../../../domain/checks/server-access.js';
 import { failureOf } from '../process/waits.js';
 import { pingPostmaster } from '../client/login-probes.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 
 /** Monitors the walsenders of the local PostgreSQL server, and manages its synchronous_standby_names. */
 export class PostgresReplication implements ReplicationControl {
@@ -46,9 +45,7 @@ export class PostgresReplication implements ReplicationControl {
     } catch (error) {
       if (kept === undefined || verdictOf(failureOf(error, options)) !== 'serves') throw error;
       const snapshot = await kept.look(signal);
-      await runWithDeadline(placeOf(options), setBy(options.timeout, 'postgres-timeout'), signal, (on) =>
-        pingPostmaster(options, on),
-      );
+      await runWithDeadline(placeOf(options), options.timeout, signal, (on) => pingPostmaster(options, on));
       // If a crash or a shutdown has ended the walsenders, the postmaster has told this session to end by now.
       await kept.look(signal);
       return snapshot;

@@ -2,9 +2,8 @@ import { readFile } from 'node:fs/promises';
 import { quote } from '../../../domain/address.js';
 import type { SeenRecord } from '../../../domain/replication/entitlement.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { makeFolder, overwriteDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
 
@@ -19,7 +18,7 @@ import { statePath } from '../../../util/files/state-paths.js';
  */
 export function seenRecord(
   stateDirectory: string,
-  within: Milliseconds,
+  within: Limit,
 ): (signal: AbortSignal) => Promise<SeenRecord | undefined> {
   const file = statePath(stateDirectory, 'highest');
   return (signal) => read(file, within, signal);
@@ -34,14 +33,8 @@ export async function storeSeenRecord(
   await overwriteDurably(statePath(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
 }
 
-async function read(
-  file: string,
-  within: Milliseconds,
-  signal: AbortSignal,
-): Promise<SeenRecord | undefined> {
-  const text = await runWithDeadline(`reading ${file}`, setBy(within, 'postgres-timeout'), signal, () =>
-    contentOf(file),
-  );
+async function read(file: string, within: Limit, signal: AbortSignal): Promise<SeenRecord | undefined> {
+  const text = await runWithDeadline(`reading ${file}`, within, signal, () => contentOf(file));
   if (text.trim() === '') return undefined;
   const match = /^(\d{1,20}) (\d{1,10}) (\d{1,15})$/.exec(text.trim());
   if (match === null) {

@@ -11,6 +11,7 @@ import type { ServerOptions } from '../options.js';
 import { askMember } from '../wal/primary-wal.js';
 import { readSettings, setWhileRunning } from '../settings/settings.js';
 import { copySettings, isCopying, ownCopySettings } from './slot-settings.js';
+import { extendedBy } from '../../../util/time/limits.js';
 
 /** A standby cannot create a failover slot. So one that is no copy is left from this member's time as the primary. */
 const LEFT_OVER = 'FROM pg_replication_slots WHERE failover AND NOT synced AND pg_is_in_recovery()';
@@ -42,7 +43,7 @@ export async function keepCopies(
   if (isWanted && !isCopying(written))
     await here((connection) => setWhileRunning(connection, { ...copySettings(written), [COPYING]: 'on' }));
   if (row['has_left_over'] === true && (isWanted || isCopying(written)))
-    await withConnection(local, local.timeout + SYNC_LIMIT, signal, replaceLeftOver);
+    await withConnection(local, extendedBy(local.timeout, SYNC_LIMIT), signal, replaceLeftOver);
   // Only the worker can drop a copy, so it must keep running until the last one is gone.
   const own = isWanted || row['has_slots'] === true ? [] : ownCopySettings(written);
   if (own.length > 0) await here((connection) => reset(connection, own));

@@ -3,9 +3,8 @@ import { join } from 'node:path';
 import { quote } from '../../../domain/address.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { TimelineSwitch } from '../../../domain/postgres.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import {
   INSUFFICIENT_PRIVILEGE,
   missingRight,
@@ -109,12 +108,12 @@ async function historyFile(connection: Connection, timeline: number, what: strin
 export async function readLocalHistory(
   dataDirectory: string,
   timeline: number,
-  timeout: Milliseconds,
+  timeout: Limit,
   signal: AbortSignal,
 ): Promise<readonly TimelineSwitch[] | undefined> {
   if (timeline === FIRST_TIMELINE) return [];
   const file = join(dataDirectory, 'pg_wal', historyName(timeline));
-  return runWithDeadline(file, setBy(timeout, 'postgres-timeout'), signal, async (on) => {
+  return runWithDeadline(file, timeout, signal, async (on) => {
     try {
       return parseTimelineHistory(await readFile(file, { encoding: 'utf8', signal: on }), timeline, file);
     } catch (error) {

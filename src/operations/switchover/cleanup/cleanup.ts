@@ -15,7 +15,6 @@ import {
 } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runUntil, runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
 import { forgetProxy, releaseNodes, releaseProxies, removeMove } from './removals.js';
 import type { CleanupLine, CleanupContext } from './context.js';
 
@@ -162,11 +161,8 @@ async function acquire(
   signal: AbortSignal,
 ): Promise<HeldLock> {
   try {
-    return await runUntil(
-      'waiting for the failover lock',
-      setBy(options.lockTimeout, 'lock-timeout'),
-      signal,
-      (on) => lock.acquire({ ...self, id: run }, on),
+    return await runUntil('waiting for the failover lock', options.lockTimeout, signal, (on) =>
+      lock.acquire({ ...self, id: run }, on),
     );
   } catch (cause) {
     signal.throwIfAborted();

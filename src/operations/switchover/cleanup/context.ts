@@ -6,14 +6,14 @@ import type {
   PauseRequests,
   ProxyRegistry,
 } from '../../../domain/stores.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 
 export interface CleanupOptions {
-  readonly lockTimeout: Milliseconds;
+  readonly lockTimeout: Limit;
   /** How long a node or a proxy may take to resume its paused clients. */
-  readonly resumeTimeout: Milliseconds;
+  readonly resumeTimeout: Limit;
   /** How long the cluster manager may take to remove a request to move the primary. */
-  readonly moveTimeout: Milliseconds;
+  readonly moveTimeout: Limit;
   /** How long a node or etcd may take to answer. */
   readonly inspectTimeout: Milliseconds;
   /** The id of a decommissioned proxy to remove from the list of known proxies, or an empty string. */

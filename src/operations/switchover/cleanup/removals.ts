@@ -1,10 +1,10 @@
 import { describeError, hasCode } from '../../../domain/errors.js';
 import type { Mandate } from '../../../domain/cluster/mandate.js';
 import type { HeldLock } from '../../../domain/stores.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { movesOf, pausedProxies, valueOf, type Facts } from '../../../checks/observe.js';
 import { runUntil, sleep } from '../../../util/time/deadline.js';
-import { describeLimit, setBy } from '../../../util/time/limits.js';
+import { describeLimit, spanOf } from '../../../util/time/limits.js';
 import type { CleanupContext } from './context.js';
 
 /**
@@ -58,8 +58,8 @@ export async function releaseProxies(
       phase: 'abort',
       release: undefined,
       next: undefined,
-      duration: resumeTimeout,
-      timeout: resumeTimeout,
+      duration: spanOf(resumeTimeout),
+      timeout: spanOf(resumeTimeout),
     },
     held,
     signal,
@@ -76,7 +76,7 @@ export async function releaseProxies(
     });
   }
   for (const id of late) {
-    const text = `proxy ${id} has not resumed its clients within ${describeLimit(setBy(resumeTimeout, 'resume-timeout'))}; these clients continue after the pause-expiry timeout of switchover ${run}`;
+    const text = `proxy ${id} has not resumed its clients within ${describeLimit(resumeTimeout)}; these clients continue after the pause-expiry timeout of switchover ${run}`;
     say({ kind: 'left', text });
   }
   await requests.clear(held, signal);
@@ -88,12 +88,12 @@ export async function releaseProxies(
 async function waitUntilRunning(
   { proxies }: CleanupContext,
   run: string,
-  within: Milliseconds,
+  within: Limit,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const done = new AbortController();
   let holding: readonly string[] = [];
-  await runUntil('waiting for the proxies', setBy(within, 'resume-timeout'), signal, (on) =>
+  await runUntil('waiting for the proxies', within, signal, (on) =>
     proxies.follow(
       (listing) => {
         const paused = listing.proxies.filter(

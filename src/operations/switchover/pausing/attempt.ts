@@ -1,6 +1,6 @@
 import { hasCode, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
-import type { NodeApi, PauseOrder } from '../../../domain/cluster/node-api.js';
+import type { NodeApi, PauseOrder, WithLimit } from '../../../domain/cluster/node-api.js';
 import type { Route } from '../../../domain/routing/route.js';
 import { mayBeDistant } from '../../../domain/operations/spec.js';
 import { MOST_PAUSED_FIRST, type PauseRequest } from '../../../domain/cluster/switchover.js';
@@ -11,6 +11,7 @@ import { manyListeners } from '../../../util/time/deadline.js';
 import { StillBusy, untilProxiesPaused } from '../acknowledgements.js';
 import { attemptOf, planOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { retryRequest, mandateOf, secondsSince } from '../nodes.js';
+import { spanOf, withSpan } from '../../../util/time/limits.js';
 
 /** How long the first attempt waits for open transactions. A failed attempt then costs about as much as a switchover. */
 export const FIRST_ATTEMPT: Milliseconds = 300;
@@ -79,7 +80,7 @@ export async function pauseAll(
   await requestPause(context, { timeout, only }, signal);
   await untilProxiesPaused(context, signal, only);
   // The distant clients are waiting already, and pause-timeout also limits their wait.
-  const left = Math.floor(pausing.since + context.options.pauseTimeout - monotonic());
+  const left = Math.floor(pausing.since + spanOf(context.options.pauseTimeout) - monotonic());
   return pauseTogether(context, pausing, Math.min(timeout, Math.max(left, FIRST_ATTEMPT)), signal);
 }
 
@@ -110,14 +111,14 @@ async function pauseTogether(
   const stop = new AbortController();
   const on = manyListeners(AbortSignal.any([signal, stop.signal]));
   const startedAt = monotonic();
+  const { pauseTimeout, pauseExpiry } = context.options;
+  const order = { timeout: withSpan(pauseTimeout, timeout), expiry: pauseExpiry };
   const works = [
     pauseProxies(context, timeout, on),
     ...pausing.byRpc.map(async (api) => {
-      await pauseNode(context, api, { timeout, expiry: context.options.pauseExpiry }, on).catch(
-        (error: unknown) => {
-          throw hasCode(error, 'timed-out') && !on.aborted ? new StillBusy(error.message) : error;
-        },
-      );
+      await pauseNode(context, api, order, on).catch((error: unknown) => {
+        throw hasCode(error, 'timed-out') && !on.aborted ? new StillBusy(error.message) : error;
+      });
       const fields = { endpoint: api.endpoint, elapsed: secondsSince(startedAt) };
       context.log.info(events.clientsPause, fields);
     }),
@@ -172,7 +173,7 @@ export async function requestPause(
 export async function pauseNode(
   context: SwitchoverContext,
   api: NodeApi,
-  order: PauseOrder,
+  order: WithLimit<PauseOrder>,
   signal: AbortSignal,
 ): Promise<void> {
   await retryRequest(signal, () => api.pause(order, mandateOf(context), signal));

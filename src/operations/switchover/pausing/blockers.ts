@@ -3,7 +3,7 @@ import type { OpenTransaction } from '../../../domain/checks/inspection.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { describeTransaction } from '../../../checks/findings/transactions.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { growsWith } from '../../../util/time/limits.js';
+import { multipliedBy } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
@@ -46,7 +46,7 @@ export async function transactionsOn(
   const api = apiOf(context, planOf(context).primary);
   const { postgres } = await runWithDeadline(
     'looking for open transactions',
-    growsWith(2 * timeout, 'health-check-timeout'),
+    multipliedBy(timeout, 2),
     signal,
     (on) => retryRequest(on, () => api.inspect(timeout, on)),
   );

@@ -9,6 +9,7 @@ import { requireNone } from '../examine.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { expectedMove } from './pace.js';
 import { describeWeighed, finding, type Finding } from '../../../domain/checks/finding.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 /** With such flushes, all default limits suffice. */
 const QUICK: Milliseconds = 10;
@@ -59,9 +60,9 @@ async function flushOn(
 export function requireMoveFits(context: SwitchoverContext): void {
   const { pauseExpiry, promoteTimeout, isOutage } = context.options;
   const [option, limit] =
-    pauseExpiry !== 'never' && pauseExpiry <= promoteTimeout
+    pauseExpiry !== 'never' && pauseExpiry <= spanOf(promoteTimeout)
       ? ['pause-expiry', pauseExpiry]
-      : ['promote-timeout', promoteTimeout];
+      : ['promote-timeout', spanOf(promoteTimeout)];
   const expected = expectedMove(context);
   // An upgrade has a forecast of its own.
   if (isOutage === true || expected <= limit) return;

@@ -10,6 +10,7 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { requireNone } from '../examine.js';
 import { remainingTransactions } from './blockers.js';
 import { sessionsOf } from './sessions.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 /** A moment is quiet if no transaction is older than this. A younger one probably ends during the first attempt. */
 const QUIET_AGE: Milliseconds = 250;
@@ -102,5 +103,5 @@ function isGoodEnough(
 ): boolean {
   if (age < QUIET_AGE) return true;
   // A steady stream: every transaction that was open at first has ended, and the present ones could end in a pause.
-  return waited >= PATIENCE && age < Math.min(waited, options.pauseTimeout);
+  return waited >= PATIENCE && age < Math.min(waited, spanOf(options.pauseTimeout));
 }

@@ -11,8 +11,9 @@ import { hasPausedNow } from '../acknowledgements.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf } from '../nodes.js';
 import { transactionsOn } from './blockers.js';
-import { slackOf } from './pace.js';
+import { exchangeDelay } from './pace.js';
 import { notice } from '../../../domain/checks/finding.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 const INTERVAL: Milliseconds = 10;
 
@@ -47,7 +48,7 @@ export async function closeSessions(
   log.info(events.sessionsClose, { sessions: all.size }, `closing ${countSessions(all.size)}`);
   // Leave the move at least half of the time that the pause may last.
   const left = options.pauseExpiry === 'never' ? Infinity : options.pauseExpiry / 2 - pausedFor(context);
-  const end = monotonic() + Math.min(options.pauseTimeout, left);
+  const end = monotonic() + Math.min(spanOf(options.pauseTimeout), left);
   const pids = await endIdle(context, all, signal);
   if (pids.size === 0) return;
   const goOn = (error: unknown): readonly OpenTransaction[] => {
@@ -58,7 +59,7 @@ export async function closeSessions(
   };
   await runWithDeadline(
     'asking the proxies to close the sessions',
-    ANSWER_TIMEOUT + slackOf(context),
+    ANSWER_TIMEOUT + exchangeDelay(context),
     signal,
     async (on) => {
       await request(on);
@@ -120,7 +121,7 @@ async function untilEnded(
     const waited = monotonic() - began;
     const all = await transactionsOn(context, signal);
     const open = all.filter(({ pid, age }) => pids.has(pid) && age >= Math.floor(waited));
-    if (monotonic() >= end || open.every(({ age }) => age - waited >= context.options.pauseTimeout))
+    if (monotonic() >= end || open.every(({ age }) => age - waited >= spanOf(context.options.pauseTimeout)))
       return open;
     if ((await sleep(INTERVAL + waited / 10, signal)) === 'aborted')
       throw abortError(signal, 'waiting for the transactions of the sessions');

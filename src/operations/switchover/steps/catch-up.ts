@@ -4,14 +4,13 @@ import type { TargetState } from '../../../domain/cluster/node-api.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { growsWith } from '../../../util/time/limits.js';
-import { formatDuration } from '../../../domain/spans.js';
+import { describeLimit, extendedBy } from '../../../util/time/limits.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, mandateOf, retryRequest } from '../nodes.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { checkpoint } from './checkpoint.js';
 import { prepareFor } from '../preparations.js';
-import { describePatience, waitWhileAdvancing } from '../slow-work.js';
+import { describePatience, repeatWhileAdvancing } from '../slow-work.js';
 import type { Gauge } from '../../../util/time/advancing.js';
 
 /** After a longer wait, the primary has so many dirty pages again that the checkpoints are repeated. */
@@ -27,7 +26,7 @@ export const catchUp: SwitchoverStep<SwitchoverContext> = {
     context.plan?.withoutLogin === true
       ? 'skipped, because pgcm cannot query PostgreSQL on the primary'
       : handsOver(context)
-        ? `wait up to ${describePatience(context.options.catchUpTimeout, 'catch-up-timeout')} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
+        ? `wait up to ${describePatience(context.options.catchUpTimeout)} until ${context.plan?.target ?? ''} is synchronous and has replayed its WAL; delete its spare WAL files; fill the primary's WAL segment`
         : 'skipped, because only a native cluster needs this',
   async run(context, signal) {
     if (!handsOver(context) || planOf(context).withoutLogin === true) return;
@@ -51,22 +50,22 @@ async function prepare(context: SwitchoverContext, signal: AbortSignal): Promise
   const wait = (): Promise<TargetState> =>
     runWithDeadline(
       `waiting for ${member} to catch up with ${primary}`,
-      growsWith(timeout + GRACE, 'catch-up-timeout'),
+      extendedBy(timeout, GRACE),
       signal,
       (on) => retryRequest(on, () => api.prepareTarget({ member, timeout }, mandateOf(context), on)),
     );
-  const state = await waitWhileAdvancing(
+  const state = await repeatWhileAdvancing(
     context,
     {
       step: catchUp.name,
-      option: 'catch-up-timeout',
+      limit: timeout,
       gauge: backlogOf(context),
       isLate: (found) => found === 'replaying',
     },
     wait,
   );
   if (state === 'ready') return true;
-  const text = `after ${formatDuration(timeout)} (catch-up-timeout), ${member} ${lacks[state]}`;
+  const text = `after ${describeLimit(timeout)}, ${member} ${lacks[state]}`;
   if (state !== 'replaying' || !force) throw new PgcmError('refused', text);
   context.log.warn(
     events.checkFinding,

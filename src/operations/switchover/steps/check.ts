@@ -14,7 +14,6 @@ export const check: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   refuses: true,
   describe: () => 'check etcd and all nodes, PgBouncers and proxies, just as this dry run did',
   timeout: ({ options }) => settleTimeout(options),
-  option: 'health-check-timeout',
   async run(context, signal) {
     const { apis, log } = context;
     const endpoints = apis.map(({ endpoint }) => endpoint);

@@ -1,9 +1,9 @@
 import { describeError, hasCode } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic, timerSpan } from '../../../util/time/clock.js';
 import { runWithDeadline, withTimeout } from '../../../util/time/deadline.js';
-import { setBy, isDefaultLimit, type Limit } from '../../../util/time/limits.js';
+import { adapts, spanOf, withSpan } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { primaryNode, valueOf } from '../../../checks/observe.js';
 import { handsOver, planOf, type SwitchoverContext } from '../context.js';
@@ -34,7 +34,7 @@ export const checkpoint: SwitchoverStep<SwitchoverContext> = {
     if (timeout === 'skip') return 'skipped, because no-checkpoint is set';
     if (hasNoRole(context)) return 'skipped, because pgcm cannot query PostgreSQL on the primary';
     const warm = handsOver(context) ? `load the primary's cached pages on ${plan?.target ?? ''}; ` : '';
-    return `${warm}make two checkpoints on ${plan?.primary ?? ''}, in at most ${runsPostgres(context) ? describePatience(timeout, 'checkpoint-timeout') : formatDuration(timeout)}`;
+    return `${warm}make two checkpoints on ${plan?.primary ?? ''}, in at most ${runsPostgres(context) ? describePatience(timeout) : formatDuration(spanOf(timeout))}`;
   },
   async run(context, signal) {
     const { log, options } = context;
@@ -84,34 +84,31 @@ function runsPostgres({ facts }: SwitchoverContext): boolean {
   return (primary && valueOf(primary.inspection))?.checkup?.runsPostgres === true;
 }
 
-async function withinLimit(
-  context: SwitchoverContext,
-  timeout: Milliseconds,
-  signal: AbortSignal,
-): Promise<void> {
-  const limit: Limit = setBy(timeout, 'checkpoint-timeout');
-  if (!isDefaultLimit('checkpoint-timeout') || !runsPostgres(context))
-    return runWithDeadline('checkpoint', limit, signal, (on) => repeatedly(context, timeout, timeout, on));
+async function withinLimit(context: SwitchoverContext, timeout: Limit, signal: AbortSignal): Promise<void> {
+  if (!adapts(timeout) || !runsPostgres(context))
+    return runWithDeadline('checkpoint', timeout, signal, (on) =>
+      repeatedly(context, timeout, spanOf(timeout), on),
+    );
   // The primary itself ends a checkpoint that stands still. So it only has to stay alive.
   const api = apiOf(context, planOf(context).primary);
   const gauge: Gauge = (on) => api.probe(0, timeout, on).then(monotonic);
-  return whileAdvancing({ what: 'checkpoint', gauge, stall: limit }, signal, (on) =>
-    repeatedly(context, Infinity, timeout, on),
+  return whileAdvancing({ what: 'checkpoint', gauge, stall: timeout }, signal, (on) =>
+    repeatedly(context, Infinity, spanOf(timeout), on),
   );
 }
 
 /** @param retryFor how long a request that fails is repeated */
 async function repeatedly(
   context: SwitchoverContext,
-  limit: Milliseconds,
+  limit: Limit,
   retryFor: Milliseconds,
   signal: AbortSignal,
 ): Promise<void> {
   const api = apiOf(context, planOf(context).primary);
-  const end = monotonic() + limit;
+  const end = monotonic() + spanOf(limit);
   const timed = async (): Promise<Milliseconds> => {
     const began = monotonic();
-    await api.checkpoint(mandateOf(context), timerSpan(end - began), signal);
+    await api.checkpoint(mandateOf(context), withSpan(limit, timerSpan(end - began)), signal);
     return Math.round(monotonic() - began);
   };
   // An early timeout is that of a question, for example about the lock while etcd elects a leader.

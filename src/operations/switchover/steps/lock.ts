@@ -2,20 +2,20 @@ import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { HeldLock } from '../../../domain/stores.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { growsWith, isDefaultLimit } from '../../../util/time/limits.js';
+import { adapts, extendedBy, spanOf } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import type { SwitchoverContext } from '../context.js';
 import { examineUntilSettled, requireNone, settleTimeout } from '../examine.js';
 import type { SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
-import { slackOf } from '../pausing/pace.js';
+import { etcdWriteLimit } from '../pausing/pace.js';
 
 /** Takes the failover lock in etcd, so that only one switchover at a time runs in the cluster. */
 export const lock: SwitchoverStep<SwitchoverContext> = {
   name: 'lock',
   refuses: true,
   describe: ({ options }) =>
-    `take the failover lock within ${formatDuration(options.lockTimeout)}, rehearse, and repeat the check`,
+    `take the failover lock within ${formatDuration(spanOf(options.lockTimeout))}, rehearse, and repeat the check`,
   async run(context, signal) {
     const { log, holder, options } = context;
     log.info(events.etcdLockAcquire, { id: holder.id }, 'waiting for the failover lock in etcd');
@@ -28,7 +28,7 @@ export const lock: SwitchoverStep<SwitchoverContext> = {
     cancelled?.addEventListener('abort', () => context.stop(cancelled.reason), { once: true });
     await runWithDeadline(
       'repeating the check while holding the failover lock',
-      growsWith(proxiesLimit(context) + settleTimeout(options), 'health-check-timeout'),
+      extendedBy(settleTimeout(options), proxiesLimit(context)),
       signal,
       (on) => examineAgain(context, on),
     );
@@ -36,8 +36,7 @@ export const lock: SwitchoverStep<SwitchoverContext> = {
   undo: {
     name: 'unlock',
     describe: () => 'release the lock',
-    timeout: (context) => context.options.etcdTimeout + slackOf(context, 'etcd-timeout'),
-    option: 'etcd-timeout',
+    timeout: (context) => etcdWriteLimit(context),
     async run({ held, log }, signal) {
       if (held === undefined) return;
       log.info(events.etcdLockRelease, {}, 'releasing the failover lock in etcd');
@@ -59,7 +58,8 @@ async function acquire(context: SwitchoverContext, signal: AbortSignal): Promise
   // The default is meant for the wait behind another switchover. Even a free lock takes several writes to etcd.
   const isFree = !context.findings.some(({ kind }) => kind === 'lock-held');
   const limit =
-    options.lockTimeout + (isFree && isDefaultLimit('lock-timeout') ? 2 * options.etcdTimeout : 0);
+    spanOf(options.lockTimeout) +
+    (isFree && adapts(options.lockTimeout) ? 2 * spanOf(options.etcdTimeout) : 0);
   const waiting = new AbortController();
   const timer = setTimeout(
     () =>

@@ -2,10 +2,10 @@ import type { Located } from '../../../domain/cluster/topology.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { NodeApi } from '../../../domain/cluster/node-api.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { growsWith, setBy } from '../../../util/time/limits.js';
+import { extendedBy, multipliedBy, spanOf, withSpan } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { planOf, type SwitchoverContext } from '../context.js';
 import { apiOf, apisFirst, mandateOf } from '../nodes.js';
@@ -22,9 +22,8 @@ export const migrate: SwitchoverStep<SwitchoverContext> = {
   name: 'migrate',
   describe: ({ options, plan }) =>
     `move the primary from ${plan?.primary ?? ''} to ${plan?.target ?? ''}; ` +
-    `the new primary must start accepting writes within ${formatDuration(options.promoteTimeout)}`,
-  timeout: ({ options }) => requestTimeout(options) + options.promoteTimeout,
-  option: 'promote-timeout',
+    `the new primary must start accepting writes within ${formatDuration(spanOf(options.promoteTimeout))}`,
+  timeout: ({ options }) => extendedBy(options.promoteTimeout, spanOf(requestTimeout(options))),
   async run(context, signal) {
     await requireStillPaused(context, signal);
     // If this process was frozen, its failover lock in etcd may have expired unnoticed. So check the lock before the
@@ -42,7 +41,7 @@ async function move(context: SwitchoverContext): Promise<void> {
   context.move = { kind: 'accepted', target };
   const route = await runWithDeadline(
     `waiting until ${target.name} (${target.address}) accepts writes and is published as the primary`,
-    setBy(options.promoteTimeout, 'promote-timeout'),
+    options.promoteTimeout,
     new AbortController().signal,
     (on) => untilPrimary(context, target, on),
   );
@@ -55,8 +54,8 @@ async function move(context: SwitchoverContext): Promise<void> {
  * The total time allowed for requesting the move. pgcm waits up to `moveTimeout` for a node to answer. If no node
  * answers, pgcm needs up to `moveTimeout` again to find out whether the move has begun anyway.
  */
-function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Milliseconds {
-  return 2 * moveTimeout;
+function requestTimeout({ moveTimeout }: SwitchoverContext['options']): Limit {
+  return multipliedBy(moveTimeout, 2);
 }
 
 /** A request that fails with one of these errors is guaranteed not to move the primary. */
@@ -98,11 +97,12 @@ async function requestMove(context: SwitchoverContext): Promise<Located> {
 async function insistOnMove(context: SwitchoverContext, api: NodeApi): Promise<Located> {
   const { log, options } = context;
   const { target, targetAddress } = planOf(context);
-  const deadline = monotonic() + options.moveTimeout;
+  const deadline = monotonic() + spanOf(options.moveTimeout);
   const never = new AbortController().signal;
   for (let isInDoubt = false; ; await sleep(RETRY_INTERVAL, never)) {
     try {
-      return await api.migrate(target, mandateOf(context), deadline - monotonic(), never);
+      const left = withSpan(options.moveTimeout, deadline - monotonic());
+      return await api.migrate(target, mandateOf(context), left, never);
     } catch (error) {
       const isSilent = isSilence(error) || hasCode(error, 'in-doubt');
       if (!isSilent && !isInDoubt && hasCode(error, ...refusals)) context.move = { kind: 'not-begun' };
@@ -134,21 +134,17 @@ async function requestThroughNodes(context: SwitchoverContext): Promise<Located>
   const asked: NodeApi[] = [];
   const failures: unknown[] = [];
   const work = async (signal: AbortSignal): Promise<Located> => {
-    const deadline = monotonic() + options.moveTimeout;
+    const deadline = monotonic() + spanOf(options.moveTimeout);
     const ask = (api: NodeApi): Promise<Located> => {
       asked.push(api);
-      return api.migrate(target, mandateOf(context), deadline - monotonic(), signal);
+      const left = withSpan(options.moveTimeout, deadline - monotonic());
+      return api.migrate(target, mandateOf(context), left, signal);
     };
     const accepted = await firstAnswer(apisFirst(context, primary, target), deadline, signal, ask, failures);
     return accepted ?? (await findRequestedMove(context, signal, failures));
   };
   try {
-    return await runWithDeadline(
-      'migrate',
-      growsWith(requestTimeout(options), 'pacemaker-timeout'),
-      new AbortController().signal,
-      work,
-    );
+    return await runWithDeadline('migrate', requestTimeout(options), new AbortController().signal, work);
   } catch (error) {
     // The move is ruled out only if every node that pgcm asked has refused. A node that did not answer may have
     // forwarded the request to the cluster manager.

@@ -5,7 +5,7 @@ import { countSessions, sessionPids } from '../../../checks/findings/endpoints.j
 import { valueOf } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { abortError, manyListeners, runWithDeadline, sleep } from '../../../util/time/deadline.js';
-import { growsWith } from '../../../util/time/limits.js';
+import { extendedBy, spanOf } from '../../../util/time/limits.js';
 import { formatDuration } from '../../../domain/spans.js';
 import { hasPausedNow, StillBusy, WAY_OUT } from '../acknowledgements.js';
 import { attemptOf, openWatches, type Pausing, type SwitchoverContext } from '../context.js';
@@ -18,7 +18,7 @@ import type { SwitchoverStep } from '../pipeline.js';
 import { catchUp } from './catch-up.js';
 import { checkpoint } from './checkpoint.js';
 import { release } from './release.js';
-import { expectedMove, slackOf } from '../pausing/pace.js';
+import { expectedMove, exchangeDelay } from '../pausing/pace.js';
 
 /**
  * Extra time on top of pause-timeout. A node gives up pausing its clients after pause-timeout, and then needs a moment
@@ -71,7 +71,7 @@ export const pause: SwitchoverStep<SwitchoverContext> = {
       if ((await sleep(wanted, signal)) === 'aborted')
         throw abortError(signal, 'waiting for the next attempt');
     }
-    const order = { timeout: options.pauseTimeout, closeSessions: true };
+    const order = { timeout: spanOf(options.pauseTimeout), closeSessions: true };
     await closeSessions(context, (on) => requestPause(context, order, on), signal);
   },
   undo: release,
@@ -90,12 +90,12 @@ async function attempt(
   const pausing = await prepare(context, signal);
   context.pausing = pausing;
   // Leave out an attempt that is almost as long as the last one.
-  const isLast = !mayRepeat(context) || wanted * 1.5 > options.pauseTimeout;
-  const limit = isLast ? options.pauseTimeout : wanted;
+  const isLast = !mayRepeat(context) || wanted * 1.5 > spanOf(options.pauseTimeout);
+  const limit = isLast ? spanOf(options.pauseTimeout) : wanted;
   try {
     await runWithDeadline(
       'pause',
-      growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
+      extendedBy(options.pauseTimeout, GRACE + exchangeDelay(context)),
       signal,
       (on) => pauseAll(context, pausing, limit, on),
     );
@@ -128,11 +128,8 @@ async function resume(context: SwitchoverContext): Promise<boolean> {
   // `release` gets its own copy of the context, because it may still be running after its timeout.
   const own = { ...context };
   try {
-    await runWithDeadline(
-      release.name,
-      growsWith(release.timeout(own), 'resume-timeout'),
-      new AbortController().signal,
-      (on) => release.run(own, on),
+    await runWithDeadline(release.name, release.timeout(own), new AbortController().signal, (on) =>
+      release.run(own, on),
     );
   } catch {
     return false;
@@ -162,7 +159,7 @@ export async function requireStillPaused(context: SwitchoverContext, signal: Abo
   if (pausing.byRpc.length > 0) {
     await runWithDeadline(
       'pausing again',
-      growsWith(options.pauseTimeout + GRACE + slackOf(context), 'pause-timeout'),
+      extendedBy(options.pauseTimeout, GRACE + exchangeDelay(context)),
       signal,
       (on) =>
         all(

@@ -1,9 +1,9 @@
 import { switchoverTarget } from '../../../domain/cluster/cluster.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
-import type { Milliseconds } from '../../../domain/time.js';
+import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { sleep } from '../../../util/time/deadline.js';
-import { describeLimit, setBy } from '../../../util/time/limits.js';
+import { describeLimit, extendedBy, spanOf } from '../../../util/time/limits.js';
 import { handsOver, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apiOf } from '../nodes.js';
@@ -23,16 +23,15 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
     const { rejoinTimeout: timeout } = context.options;
     if (!handsOver(context)) return 'skipped, because the cluster manager chooses the next standby';
     if (timeout === 'skip') return 'skipped, because no-rejoin is set';
-    return `wait up to ${describePatience(timeout, 'rejoin-timeout')} until a standby may be promoted again`;
+    return `wait up to ${describePatience(timeout)} until a standby may be promoted again`;
   },
-  timeout: (context) => limitOf(context) + 2 * inspectionTimeout(context.options),
-  option: 'rejoin-timeout',
+  timeout: (context) => extendedBy(limitOf(context), 2 * spanOf(inspectionTimeout(context.options))),
   async run(context, signal) {
     const { move } = context;
     const limit = limitOf(context);
     if (limit === 0 || move.kind !== 'done') return;
     const { name } = move.target;
-    const end = monotonic() + limit;
+    const end = monotonic() + spanOf(limit);
     for (;;) {
       await untilAnnounced(context, name, Math.min(end, monotonic() + INSPECTION_INTERVAL), signal);
       const why = await whyUnprotected(context, name, signal);
@@ -40,7 +39,7 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
       if (monotonic() > end || (await sleep(POLL_INTERVAL, signal)) === 'aborted') {
         throw new PgcmError(
           'timed-out',
-          `after ${describeLimit(setBy(limit, 'rejoin-timeout'))}, ${why}. Until a standby may be promoted, the loss of ${name} causes an outage. Run: pgcm status`,
+          `after ${describeLimit(limit)}, ${why}. Until a standby may be promoted, the loss of ${name} causes an outage. Run: pgcm status`,
         );
       }
     }
@@ -52,7 +51,7 @@ export const protect: SwitchoverStep<SwitchoverContext> = whileMembersAdvance(
   once,
 );
 
-function limitOf(context: SwitchoverContext): Milliseconds {
+function limitOf(context: SwitchoverContext): Limit {
   const { rejoinTimeout: timeout } = context.options;
   return timeout === 'skip' || !handsOver(context) ? 0 : timeout;
 }

@@ -7,6 +7,7 @@ import { apiOf, retryRequest, mandateOf } from '../nodes.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { describePatience, whileMembersAdvance } from '../slow-work.js';
 import { notice, type Finding } from '../../../domain/checks/finding.js';
+import { extendedBy } from '../../../util/time/limits.js';
 
 /**
  * Extra time on top of the option `rejoin-timeout`, so that the rejoin request can be retried if `pgcm supervise`
@@ -23,10 +24,9 @@ const once: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   cleanup: true,
   describe({ options: { rejoinTimeout: timeout }, plan }) {
     if (timeout === 'skip') return 'skipped, because no-rejoin is set';
-    return `bring ${plan?.primary ?? ''} back as a standby, in at most ${describePatience(timeout, 'rejoin-timeout')}`;
+    return `bring ${plan?.primary ?? ''} back as a standby, in at most ${describePatience(timeout)}`;
   },
-  timeout: ({ options }) => (options.rejoinTimeout === 'skip' ? 0 : options.rejoinTimeout) + GRACE,
-  option: 'rejoin-timeout',
+  timeout: ({ options }) => extendedBy(options.rejoinTimeout === 'skip' ? 0 : options.rejoinTimeout, GRACE),
   async run(context, signal) {
     const { log, options, move } = context;
     if (options.rejoinTimeout === 'skip' || move.kind !== 'done') return;

@@ -8,7 +8,7 @@ import type { Milliseconds } from '../../../domain/time.js';
 import { addressOf, labelOf, topologyOf } from '../../../checks/observe.js';
 import { monotonic } from '../../../util/time/clock.js';
 import { manyListeners, runWithDeadline, withTimeout } from '../../../util/time/deadline.js';
-import { setBy } from '../../../util/time/limits.js';
+import { extendedBy, spanOf } from '../../../util/time/limits.js';
 import { untilProxiesRun } from '../acknowledgements.js';
 import { attemptOf, type Pausing, type SwitchoverContext } from '../context.js';
 import { all, retryRequest, mandateOf, secondsSince } from '../nodes.js';
@@ -31,8 +31,8 @@ export const release: Undo<SwitchoverContext> = {
   // - 1 s, for the proxies to answer
   // - 2 * PROBE_TIMEOUT, to probe all nodes twice after a failed move
   // - moveTimeout, to cancel a failed move
-  timeout: ({ options }) => options.resumeTimeout + 2 * PROBE_TIMEOUT + 1_000 + options.moveTimeout,
-  option: 'resume-timeout',
+  timeout: ({ options }) =>
+    extendedBy(options.resumeTimeout, 2 * PROBE_TIMEOUT + 1_000 + spanOf(options.moveTimeout)),
   async run(context, outer) {
     const signal = manyListeners(outer);
     const { pausing } = context;
@@ -88,11 +88,8 @@ async function settledNode(context: SwitchoverContext, signal: AbortSignal): Pro
   const first = await writableNode(context, signal);
   if (first !== context.plan?.primary) return first;
   try {
-    await runWithDeadline(
-      'unmigrate',
-      setBy(context.options.moveTimeout, 'pacemaker-timeout'),
-      signal,
-      (on) => unmigrate.run(context, on),
+    await runWithDeadline('unmigrate', context.options.moveTimeout, signal, (on) =>
+      unmigrate.run(context, on),
     );
   } catch (cause) {
     throw new PgcmError(
@@ -165,7 +162,7 @@ async function releaseProxies(
     release: route?.revision,
     next: undefined,
     duration: options.pauseExpiry,
-    timeout: options.pauseTimeout,
+    timeout: spanOf(options.pauseTimeout),
     attempt: attemptOf(context),
   };
   if (resumeByThemselves(context))

@@ -7,6 +7,7 @@ import { handsOver, planOf, type SwitchoverContext } from '../context.js';
 import { inspectionTimeout } from '../examine.js';
 import { apisFirst, mandateOf } from '../nodes.js';
 import type { Undo } from '../pipeline.js';
+import { multipliedBy } from '../../../util/time/limits.js';
 
 const RETRY_INTERVAL: Milliseconds = 200;
 
@@ -18,8 +19,7 @@ export const unmigrate: Undo<SwitchoverContext> = {
   name: 'unmigrate',
   describe: () => 'ask the cluster manager to remove the request to move the primary',
   // pgcm asks the nodes one after another. It may wait a full moveTimeout for each node that is down.
-  timeout: ({ options, apis }) => options.moveTimeout * apis.length,
-  option: 'pacemaker-timeout',
+  timeout: ({ options, apis }) => multipliedBy(options.moveTimeout, apis.length),
   async run(context, signal) {
     if (context.move.kind === 'not-begun') return;
     context.log.info(

@@ -6,6 +6,7 @@ import { planOf, type SwitchoverContext } from '../context.js';
 import { withStepTimeout, type SwitchoverStep } from '../pipeline.js';
 import { proxiesLimit, rehearseAtProxies } from '../rehearse.js';
 import { describeFinding, notice } from '../../../domain/checks/finding.js';
+import { spanOf } from '../../../util/time/limits.js';
 
 /** Repeats the rehearsal after the move, because a primary that its clients cannot use is no success. */
 export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({
@@ -13,7 +14,8 @@ export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   cleanup: true,
   describe: ({ plan, options }) =>
     `check that all clients can use ${plan?.target ?? ''}${options.force ? '' : ', and move the primary back if they cannot'}`,
-  timeout: (context) => Math.max(proxiesLimit(context), REHEARSAL_TIMEOUT) + context.options.etcdTimeout,
+  timeout: (context) =>
+    Math.max(proxiesLimit(context), REHEARSAL_TIMEOUT) + spanOf(context.options.etcdTimeout),
   async run(context, signal) {
     const { move, facts: before } = context;
     if (move.kind !== 'done' || before === undefined) return;

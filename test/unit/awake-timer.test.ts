@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { describe, it } from 'node:test';
 import { monotonic } from '../../src/util/time/clock.js';
-import { patientTimer } from '../../src/util/time/patience.js';
+import { startAwakeTimer } from '../../src/util/time/awake-timer.js';
 import { blockFor, useVirtualTime } from '../support/virtual-time.js';
 
 export const needsRealTime = 'one test needs an answer that waits in a real socket';
@@ -19,13 +19,21 @@ describe('a timeout for answers from other hosts', () => {
 
   it('fires at its deadline, and not before', async () => {
     const start = monotonic();
-    await new Promise<void>((resolve) => patientTimer(40, resolve));
+    await new Promise<void>((resolve) => startAwakeTimer(40, resolve));
     assert.equal(monotonic() - start, 40);
+  });
+
+  it('counts a pause of any length as one step', async () => {
+    const ended = new Promise<void>((resolve) => startAwakeTimer(40, resolve));
+    blockFor(5_000);
+    const resumedAt = monotonic();
+    await ended;
+    assert.equal(monotonic() - resumedAt, 30);
   });
 
   it('does not fire after it was cancelled, even if its deadline has passed', async () => {
     let came = 0;
-    const takeBack = patientTimer(20, () => came++);
+    const takeBack = startAwakeTimer(20, () => came++).cancel;
     blockFor(40);
     takeBack();
     await new Promise((resolve) => setTimeout(resolve, 40));
@@ -43,7 +51,7 @@ describe('a timeout for an answer on a real socket', () => {
       const order: string[] = [];
       socket.on('data', () => order.push('answer'));
       const end = new Promise<void>((resolve) =>
-        patientTimer(30, () => {
+        startAwakeTimer(30, () => {
           order.push('blame');
           resolve();
         }),

@@ -57,7 +57,7 @@ export const plants: ReadonlyMap<string, Plant> = new Map([
   plant(
     'handover-without-drain',
     'stalled-stream',
-    edit('member/act/handover', 'await postgres.drain(to, signal, primary);', ''),
+    edit('member/act/handover', 'await postgres.drain(to, signal, primary);', ';'),
   ),
   // A promotion ignores `pgcm config set sync-mode=strict`.
   plant(

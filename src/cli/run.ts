@@ -1,7 +1,6 @@
-import { declaration, flagNames } from '../config/options.js';
 import { type CommandName, commandNames } from '../config/options/commands.js';
 import { loadConfig, UsageError, type Loaded } from '../config/load.js';
-import { showConfig } from '../config/show.js';
+import { omittedSecrets, showConfig } from '../config/show.js';
 import type { Environment } from '../config/sources.js';
 import { conductOf } from '../daemons/identity/conduct.js';
 import { describeError, PgcmError } from '../domain/errors.js';
@@ -15,7 +14,6 @@ import { withAdviceOnRights } from './not-root.js';
 import { parseCommandLine, type Invocation } from './parse.js';
 import { printable } from './printable.js';
 import { buildId, version } from '../util/version.js';
-import { nameLimitsOf } from '../util/time/limits.js';
 
 export interface Streams {
   readonly stdout: CommandOutput;
@@ -125,6 +123,7 @@ async function runCommand(
   const log = await startLog(loaded, streams.stderr, command);
   if (command === undefined) {
     streams.stdout.write(showConfig(loaded));
+    for (const warning of omittedSecrets(loaded)) log.warn(events.configWarning, {}, warning);
     return 0;
   }
   return await start(command, commands, loaded, {
@@ -149,11 +148,9 @@ interface Surroundings {
 async function start(
   name: CommandName,
   commands: Commands,
-  { config, origins }: Loaded,
+  { config }: Loaded,
   { log, env, streams, signal, flags, words }: Surroundings,
 ): Promise<number> {
-  const own = flagNames.filter((option) => declaration(option).commands.includes(name));
-  nameLimitsOf(new Map(own.map((option) => [option, config[option]])), origins.keys());
   const command = await commands[name]();
   const context = {
     config,

@@ -1,5 +1,5 @@
-import { declaration, type Config } from '../../config/options.js';
-import { isChosenLimit } from '../../util/time/limits.js';
+import { optionText } from '../../config/describe.js';
+import type { Config } from '../../config/options.js';
 import { switchoverOptionNames, type SwitchoverOverrides } from '../../domain/operations/requests.js';
 
 /**
@@ -11,9 +11,10 @@ export function switchoverOptionsOf(
   given: Iterable<string> = [],
 ): SwitchoverOverrides {
   // The checks run in another process, which has neither the environment nor the file of this command.
-  const chosen = [...given, ...(isChosenLimit('health-check-timeout') ? ['health-check-timeout'] : [])];
+  const isPinned = config['health-check-timeout']?.adapts === false;
+  const chosen = [...given, ...(isPinned ? ['health-check-timeout'] : [])];
   const names = switchoverOptionNames.filter((name) => chosen.includes(name));
-  return Object.fromEntries(names.map((name) => [name, declaration(name).kind.toText(config[name])]));
+  return Object.fromEntries(names.map((name) => [name, optionText(config, name)]));
 }
 
 /** For a command that has a --force of its own, which must not override the checks of the switchover. */

@@ -12,8 +12,8 @@ Starts a PostgreSQL cluster with three servers on this machine. Clients write th
 moves the primary. Then the demo kills the primary with kill -9. After each event, the demo shows what the clients
 noticed. At the end, the demo removes the cluster.
 
-The demo needs no root. If PostgreSQL, etcd or PgBouncer is missing, the demo downloads it to ~/.cache/pgcm-demo, and
-installs nothing.
+The demo needs Linux, but no root. If PostgreSQL, etcd or PgBouncer is missing, the demo downloads it with apt-get to
+~/.cache/pgcm-demo, and installs nothing. Where it cannot, it uses postgres, etcd and pgbouncer from PATH.
 
 Options
   --keep         keep the cluster, and show the address of its web page and commands that you can try

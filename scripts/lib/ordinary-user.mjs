@@ -26,7 +26,7 @@ export async function runAsOrdinaryUser(name, args) {
   // Even --help failed: the unprivileged user cannot read the checkout, perhaps because it is in /root. So run the
   // program from a copy that this user owns.
   const copy = mkdtempSync(join(home, 'pgcm-copy-'));
-  const parts = ['dist', 'node_modules', 'proto', 'templates', 'package.json'].map((part) =>
+  const parts = ['demo', 'dist', 'node_modules', 'proto', 'templates', 'package.json'].map((part) =>
     inRepository(part),
   );
   run('cp', '-r', process.execPath, ...parts, copy);

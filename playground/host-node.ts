@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { installFromCondaForge, type CondaRequest } from './conda-forge.js';
 import { PlaygroundError } from './errors.js';
@@ -42,5 +42,7 @@ export function packagesForLocalNode(): readonly string[] {
 }
 
 function usesSystemLibrary(name: string): boolean {
+  // Unit tests import this file on systems without /proc.
+  if (!existsSync('/proc/self/maps')) return false;
   return new RegExp(` (/usr)?/lib/\\S*${name}\\.so`).test(readFileSync('/proc/self/maps', 'utf8'));
 }

@@ -65,7 +65,8 @@ function checkSystem() {
   return [];
 }
 
-function checkTools() {
+/** @returns {string[]} one line for each missing program. This check needs no root. */
+export function checkTools() {
   return tools
     .filter((tool) => !inPath(tool.name))
     .map((tool) => `The program ${tool.name} is missing. Install it with: apt-get install ${tool.package}`);

@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PlaygroundError } from './errors.js';
 import { repository } from './paths.js';
@@ -25,27 +25,39 @@ export interface PostgresPlaces {
  */
 export function chooseRelease(asked: string | undefined, environment: NodeJS.ProcessEnv): Release {
   const named = asked ?? environment['PGCM_RELEASE'];
-  const name = named === undefined || named === '' ? defaultRelease() : named;
-  const found = releases().find((release) => release.name === name);
+  const found = named ? releaseNamed(named) : defaultRelease();
   if (found !== undefined) return found;
   const known = releases()
     .map((release) => release.name)
     .join(' or ');
+  const problem = named
+    ? `the hosts cannot run the Debian release '${named}'`
+    : 'this machine runs no Debian release that the hosts can run';
   throw new PlaygroundError(
-    `the hosts cannot run the Debian release '${name}'. Choose ${known} with --release or PGCM_RELEASE`,
+    `${problem}. Choose ${known} with ${asked === undefined ? 'PGCM_RELEASE' : '--release or PGCM_RELEASE'}`,
     2,
   );
 }
 
-/** On Ubuntu, the hosts run the oldest Debian release. Ubuntu's keyring for Debian may not know the newest one. */
-function defaultRelease(): string {
-  const isUbuntu = /^ID="?ubuntu/m.test(readFileSync('/etc/os-release', 'utf8'));
-  return (isUbuntu ? releases()[0]?.name : undefined) ?? releaseOfThisRoot();
+/**
+ * The release of this machine, if the hosts can run it. On Ubuntu, they run the oldest Debian release, because Ubuntu's
+ * keyring for Debian may not know the newest one. scripts/lib/machine.mjs applies the same rule before the build.
+ */
+export function defaultRelease(): Release | undefined {
+  return /^ID="?ubuntu/m.test(osRelease()) ? releases()[0] : releaseNamed(releaseOfThisRoot());
+}
+
+function releaseNamed(name: string): Release | undefined {
+  return releases().find((release) => release.name === name);
 }
 
 /** The code name in /etc/os-release, or an empty string if there is none. */
 export function releaseOfThisRoot(): string {
-  return /^VERSION_CODENAME="?([a-z]+)/m.exec(readFileSync('/etc/os-release', 'utf8'))?.[1] ?? '';
+  return /^VERSION_CODENAME="?([a-z]+)/m.exec(osRelease())?.[1] ?? '';
+}
+
+function osRelease(): string {
+  return existsSync('/etc/os-release') ? readFileSync('/etc/os-release', 'utf8') : '';
 }
 
 export function postgresPlaces({ postgres }: Release): PostgresPlaces {

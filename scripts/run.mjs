@@ -1,8 +1,17 @@
 #!/usr/bin/env node
 // `npm test` and `npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package` start here. This program
 // installs the dependencies, so it cannot use any dependency itself.
+import { demoProblems } from '../demo/preflight.mjs';
 import { compiled, giveToOwner, inRepository } from './lib/checkout.mjs';
-import { againAsRoot, requireMachine, requireNode } from './lib/machine.mjs';
+import {
+  againAsRoot,
+  isRoot,
+  linuxProblems,
+  playgroundProblems,
+  requireMachine,
+  requireNode,
+  trySudo,
+} from './lib/machine.mjs';
 import { runAsOrdinaryUser } from './lib/ordinary-user.mjs';
 import { Problem } from './lib/problem.mjs';
 import { runProgram } from './lib/program.mjs';
@@ -10,6 +19,7 @@ import { say } from './lib/say.mjs';
 import { packages, prepare } from './lib/setup.mjs';
 import { buildPackage, packageHelp } from './package/build.mjs';
 import { parseTestArguments } from './test/arguments.mjs';
+import { chooseParts, playgroundParts } from './test/prerequisites.mjs';
 
 const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package -- [ARGS]
        npm test -- [gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
@@ -34,17 +44,19 @@ Commands (add -- --help for their options)
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   package        builds the Debian package, or a signed apt repository
   test           runs tests. Without arguments: lint, the unit tests, the model, the simulation, each adapter against its
-                 real program, the README's installation on Debian hosts, and a switchover with Pacemaker
+                 real program, the README's installation on Debian hosts, and a switchover with Pacemaker.
+                 It leaves out the parts that this machine cannot run, and names them. With CI=true, that is a failure
 
 Arguments of npm test
   gate           the tests before a release: the quick ones, the main slow ones, and those whose turn it is.
                  Takes about an hour, and needs micromamba
   due            the slow tests that have not passed since their subject changed
-  record         write the durations and last passes of this checkout into scripts/test/records.json, and run nothing
+  record         once for each release: write this checkout's durations and last passes into scripts/test/records.json
   all            every test; needs micromamba. If you interrupt it, the next run continues
   changed        the quick tests that your changes since COMMIT can affect, and the slow tests of their subjects.
                  The default is HEAD
-  PART           one or more of: lint, unit, model, simulation, contract, acceptance,
+  PART           one or more of: lint, unit, model, simulation (these need only Node.js),
+                 linux (the unit tests that need Linux or its programs), contract, acceptance,
                  node (the unit tests on the oldest supported Node.js),
                  releases (the tests that depend on a version, on the other Debian release and other PostgreSQL versions)
   PATTERN        a regular expression. Only the test files whose name matches are run. If no file name matches, only
@@ -52,9 +64,9 @@ Arguments of npm test
   --shard I/N    only the I-th of N similar shares, for N machines
   --fresh        discard the earlier results of the selected files
   --list         print the selected files and their usual durations, and run nothing
-  If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1.
+  If a test is skipped, the exit status is 1, unless you set PGCM_ALLOW_SKIPPED=1. The gate allows no skipped test.
 
-If a command needs root, and you are not root, the command reruns itself with sudo.
+If a command needs root, and you are not root, the command says so, and reruns itself with sudo.
 
 Exit status
   0  the command succeeded
@@ -64,6 +76,8 @@ Exit status
 
 const commands = {
   demo: (args) => {
+    const problems = asksForHelp(args) ? [] : demoProblems();
+    if (problems.length > 0) throw new Problem(problems);
     prepare(false);
     return runAsOrdinaryUser('demo/main', args);
   },
@@ -91,13 +105,18 @@ const commands = {
   package: (args) => (asksForHelp(args) ? print(packageHelp) : buildPackage(args)),
   test: async (args) => {
     if (asksForHelp(args)) return print(help);
-    const wanted = parseTestArguments(args);
+    let wanted = parseTestArguments(args);
     try {
-      if (wanted.needsMachine) requireMachine();
+      const machine = { isRoot, linuxProblems, playgroundProblems, trySudo };
+      const { parts, leftOut, usesSudo } = chooseParts(wanted, machine, process.env);
+      if (usesSudo) return againAsRoot(['test', ...args]);
+      const needsPlayground =
+        !wanted.lists && !wanted.records && parts.some((part) => playgroundParts.includes(part));
+      wanted = { ...wanted, parts, leftOut, needsPlayground };
       prepare(true);
       // The tests use WAL segments of 1 MB, so that pg_rewind has less to copy.
       process.env.PGCM_WAL_SEGMENT ??= '1';
-      if (wanted.needsMachine) packages();
+      if (needsPlayground) packages();
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
       for (const line of error.lines) say(line);
@@ -108,6 +127,9 @@ const commands = {
     return runTests(wanted).finally(() => giveToOwner(inRepository('dist', 'test-results')));
   },
 };
+
+/** These commands always need root. */
+const playgroundCommands = ['demo-pacemaker', 'bench', 'torture', 'faults', 'playground'];
 
 function runOnPlayground(program, args) {
   const asksOnly = asksForHelp(args);
@@ -127,7 +149,18 @@ async function main([first, ...words]) {
   if (run === undefined)
     throw new Problem(`unknown command '${command}' (see: node scripts/run.mjs --help)`, 2);
   requireNode();
-  return needsRoot(command, args) ? (againAsRoot([command, ...args]) ?? run(args)) : run(args);
+  if (process.platform === 'win32')
+    throw new Problem('This command cannot run on Windows. Use a virtual machine with Linux.');
+  if (!playgroundCommands.includes(command) || asksForHelp(args)) return run(args);
+  // The other commands check the machine later, because an option such as --release can change what they need.
+  const problems = showsPacemaker || process.platform !== 'linux' ? playgroundProblems() : [];
+  if (problems.length === 0 && !isRoot()) problems.push(...trySudo("the playground's namespaces and mounts"));
+  if (problems.length > 0)
+    throw new Problem([
+      `${showsPacemaker ? 'The demo on Pacemaker' : 'This command'} cannot run here.`,
+      ...problems,
+    ]);
+  return isRoot() ? run(args) : againAsRoot([first, ...words]);
 }
 
 function print(text) {
@@ -138,12 +171,6 @@ function print(text) {
 /** Checks only the first argument. In `playground exec NODE CMD --help`, the `--help` is meant for CMD. */
 function asksForHelp(args) {
   return args[0] === '--help' || args[0] === '-h' || args[0] === 'help';
-}
-
-function needsRoot(command, args) {
-  if (asksForHelp(args)) return false;
-  if (['model', 'simulate', 'mutate', 'package', 'demo'].includes(command)) return false;
-  return command !== 'test' || parseTestArguments(args).needsRoot;
 }
 
 try {

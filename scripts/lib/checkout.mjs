@@ -5,6 +5,7 @@ import { closeSync, lchownSync, openSync, readdirSync, readFileSync, statSync } 
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Problem } from './problem.mjs';
+import { say } from './say.mjs';
 
 export const repository = fileURLToPath(new URL('../../', import.meta.url)).replace(/\/$/, '');
 
@@ -72,15 +73,29 @@ function give(path, uid, gid) {
  *
  * flock(1) locks a file descriptor that it inherits from this process. This process keeps the descriptor open, so the
  * lock stays held after flock(1) exits. If this process dies, the kernel releases the lock.
+ *
+ * Node.js has no such lock of its own. So on a system without flock(1), such as macOS, `action` runs without a lock.
  */
 export function withLock(onWait, action) {
   const folder = openSync(repository, 'r');
-  const lock = (...args) =>
-    spawnSync('flock', [...args, '3'], { stdio: ['ignore', 'ignore', 'inherit', folder] }).status;
+  const busy = 75;
+  const isBusy = (...args) => {
+    const { status, stderr, error } = spawnSync(
+      'flock',
+      ['--conflict-exit-code', String(busy), ...args, '3'],
+      {
+        stdio: ['ignore', 'ignore', 'pipe', folder],
+        encoding: 'utf8',
+      },
+    );
+    if (status !== 0 && status !== busy && error?.code !== 'ENOENT')
+      say(`going on without a lock on this checkout: ${error?.message ?? stderr.split('\n')[0]}`);
+    return status === busy;
+  };
   try {
-    if (lock('--nonblock') !== 0) {
+    if (isBusy('--nonblock')) {
       onWait();
-      if (lock('--timeout', '600') !== 0) {
+      if (isBusy('--timeout', '600')) {
         throw new Problem(
           `another command has been preparing ${repository} for 10 minutes. Find it with: ps -ef | grep run.mjs`,
         );

@@ -2,16 +2,16 @@
 import { parseArgs } from 'node:util';
 import { Problem } from '../lib/problem.mjs';
 
-const parts = ['lint', 'unit', 'node', 'model', 'simulation', 'contract', 'acceptance', 'releases'];
+const parts = ['lint', 'unit', 'linux', 'node', 'model', 'simulation', 'contract', 'acceptance', 'releases'];
 
 /** The parts `node` and `releases` are left out, because they only repeat these. */
-const searched = ['unit', 'model', 'simulation', 'contract', 'acceptance'];
+const searched = ['unit', 'linux', 'model', 'simulation', 'contract', 'acceptance'];
 
 const usage = `usage: npm test -- [gate | due | all | record | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
 
 /**
  * @param {readonly string[]} args
- * @returns {import('./runner/selection.js').Wanted & { needsMachine: boolean, needsRoot: boolean }}
+ * @returns {import('./runner/selection.js').Wanted}
  * @throws Problem for wrong arguments
  */
 export function parseTestArguments(args) {
@@ -23,16 +23,11 @@ export function parseTestArguments(args) {
   const chosen = choose(positionals);
   const lists = values.list === true;
   if (chosen.records && args.length > 1) throw new Problem(['record takes no options', usage], 2);
-  const has = (...names) => !lists && !chosen.records && names.some((name) => chosen.parts.includes(name));
-  const needsMachine = has('contract', 'acceptance', 'releases');
   return {
     ...chosen,
     shard: values.shard === undefined ? undefined : shardOf(values.shard),
     isFresh: values.fresh === true,
     lists,
-    needsMachine,
-    // The part `node` installs an older Node.js into the playground's cache, and root owns that cache.
-    needsRoot: needsMachine || has('node'),
   };
 }
 
@@ -49,13 +44,14 @@ function split(args) {
 /** @param {readonly string[]} words */
 function choose(words) {
   const [first, ...rest] = words;
-  if (first === undefined) return { parts: ['lint', ...searched], isQuick: true };
+  if (first === undefined) return { parts: ['lint', ...searched], isQuick: true, mayLeaveOut: true };
   if (first === 'all' && rest.length === 0) return { parts, resumes: true };
   if (first === 'gate' && rest.length === 0) return { parts, isGate: true };
   if (first === 'due' && rest.length === 0)
     return { parts: parts.filter((part) => part !== 'lint'), isDue: true };
   if (first === 'record' && rest.length === 0) return { parts, records: true };
-  if (first === 'changed' && rest.length <= 1) return { parts, resumes: true, since: rest[0] ?? 'HEAD' };
+  if (first === 'changed' && rest.length <= 1)
+    return { parts, resumes: true, since: rest[0] ?? 'HEAD', mayLeaveOut: true };
   const pattern = parts.includes(words.at(-1)) ? undefined : words.at(-1);
   const named = pattern === undefined ? words : words.slice(0, -1);
   if (
@@ -65,6 +61,7 @@ function choose(words) {
     throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
   return {
     parts: named.length === 0 ? searched : parts.filter((part) => named.includes(part)),
+    mayLeaveOut: named.length === 0,
     pattern: pattern === undefined ? undefined : regularExpression(pattern),
   };
 }

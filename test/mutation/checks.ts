@@ -9,7 +9,9 @@ import type { Check, Measured } from './sandbox.js';
 export function unitTests(checkout: Checkout, sources: readonly string[], pattern: RegExp): readonly Check[] {
   const finder = new InputFinder(checkout);
   return checkout.files
-    .filter((file) => /^test\/unit\/.*\.test\.ts$/.test(file) && pattern.test(basename(file, '.test.ts')))
+    .filter(
+      (file) => /^test\/(unit|linux)\/.*\.test\.ts$/.test(file) && pattern.test(basename(file, '.test.ts')),
+    )
     .filter((file) => [...finder.of(file).imported].some((one) => sources.includes(one)))
     .map((file) => ({
       name: basename(file, '.test.ts'),

@@ -91,7 +91,7 @@ describe('writing the config file', () => {
   });
 
   it('removes abandoned temporary files, and no other files', async () => {
-    const dead = spawnSync('true').pid;
+    const dead = spawnSync('sh', ['-c', ':']).pid;
     const left = `.pgbouncer.ini.pgcm-${dead}-1`;
     const ours = `.pgbouncer.ini.pgcm-${process.pid}-7`;
     const busy = `.pgbouncer.ini.pgcm-1-1`;
@@ -105,7 +105,7 @@ describe('writing the config file', () => {
 
   it('if deleting old temporary files fails, the error says that the config file itself was written', async () => {
     writeFileSync(file, 'old');
-    mkdirSync(join(folder, `.pgbouncer.ini.pgcm-${spawnSync('true').pid}-1`));
+    mkdirSync(join(folder, `.pgbouncer.ini.pgcm-${spawnSync('sh', ['-c', ':']).pid}-1`));
     const message = /has the right content, but deleting old temporary files beside it failed/;
     await assert.rejects(writeConfigFile(file, 'new', never), message);
     assert.equal(readFileSync(file, 'utf8'), 'new');

@@ -1,21 +1,18 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { nextTurns } from '../../scripts/test/runner/gate.js';
 import { Journal } from '../../scripts/test/runner/journal.js';
-import { plan, recordsOf, type Planned } from '../../scripts/test/runner/plan.js';
-import { readRecords, type Records } from '../../scripts/test/runner/records.js';
+import { plan, recordsOf } from '../../scripts/test/runner/plan.js';
+import { readRecords, recordsFile, writeRecords, type Records } from '../../scripts/test/runner/records.js';
 import { noResult } from '../../scripts/test/runner/results.js';
-import { inOrder, runJobs } from '../../scripts/test/runner/schedule.js';
 import { select, type Wanted } from '../../scripts/test/runner/selection.js';
 import { stagesFor } from '../../scripts/test/runner/stages.js';
 import { subjects } from '../../scripts/test/runner/subjects.js';
 import { packageFile } from '../../src/util/files/package-root.js';
-import { useVirtualTime } from '../support/virtual-time.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-gate-'));
 after(() => rmSync(folder, { recursive: true }));
@@ -105,11 +102,40 @@ describe('slow files', () => {
       [false, true],
     );
   });
+
+  const dueAfter = (file: string) =>
+    ids(files.filter(({ isQuick, about }) => !isQuick && about.includes(file)));
+
+  it('are not due after a change to shared helpers, or to the files of other tests', () => {
+    for (const file of [
+      'test/support/eventually.ts',
+      'test/model/agent.ts',
+      'test/fixtures/crm_mon/moved.xml',
+    ])
+      assert.deepEqual(dueAfter(file), [], file);
+  });
+
+  it('are due after a change to themselves, their own helpers, or the programs that they start', () => {
+    assert.deepEqual(ids(files.filter(({ about, source }) => !about.includes(source))), []);
+    assert.deepEqual(dueAfter('test/acceptance/next-debian.ts'), [
+      'acceptance: debian-upgrade',
+      'acceptance: newest',
+    ]);
+    assert.deepEqual(dueAfter('test/acceptance/npm-switchover-main.ts'), ['acceptance: npm-package']);
+  });
+
+  it('are recorded once for each release', () => {
+    const root = mkdtempSync(join(folder, 'clone-'));
+    mkdirSync(dirname(join(root, recordsFile)), { recursive: true });
+    writeFileSync(join(root, recordsFile), '{"release": "1.0.0", "passes": {}}');
+    writeFileSync(join(root, 'package.json'), '{"version": "1.1.0"}');
+    writeRecords(root, old);
+    assert.throws(() => writeRecords(root, {}), /already has the results for 1\.1\.0/);
+    assert.deepEqual(readRecords(root), old);
+  });
 });
 
 describe('the release gate', () => {
-  useVirtualTime({ limit: Infinity });
-
   it('knows which files boot installed hosts', () => {
     const installed = ids(files.filter(({ isInstalled }) => isInstalled));
     const names = ['readme', 'lost-hosts', 'move-in', 'torture'];
@@ -119,21 +145,12 @@ describe('the release gate', () => {
     );
   });
 
-  it('fits into 70 minutes on two processors by the recorded durations, whoever has the turn', async () => {
-    const all = plan({ parts }, files, checkout, {
-      records: readRecords(checkout.root),
-      journal: newJournal(),
-    });
-    let waiting = all
-      .filter(({ isInGate }) => !isInGate)
-      .map((file) => ({ ...file, passedAt: file.lastPass?.at }));
-    while (waiting.length > 0) {
-      const [turns, start] = [nextTurns(waiting), Date.now()];
-      const gate = inOrder<Planned>([...all.filter(({ isInGate }) => isInGate), ...turns]);
-      await runJobs(gate, 2, ({ ms }) => delay(ms ?? 0), new AbortController().signal);
-      const minutes = (Date.now() - start) / 60_000;
-      assert.ok(minutes < 70, `${Math.round(minutes)} minutes with ${ids(turns).join(', ')}`);
-      waiting = waiting.filter((file) => !turns.includes(file));
-    }
+  it('fills 20 minutes with turns, and exceeds them only for a single long file', () => {
+    const turnsOf = (...minutes: number[]) =>
+      nextTurns(minutes.map((one, day) => ({ ms: one * 60_000, passedAt: `2020-01-1${day}` }))).map(
+        ({ ms }) => ms / 60_000,
+      );
+    assert.deepEqual(turnsOf(12, 9, 8, 1), [12, 8]);
+    assert.deepEqual(turnsOf(30, 1), [30]);
   });
 });

@@ -105,7 +105,7 @@ test('an interrupted file fails, but the tests that have passed still count', as
 test('if a file leaves processes running, the runner kills them, and the file fails', async () => {
   const result = await run(`
     import { spawn } from 'node:child_process';
-    test('a', () => { spawn('sleep', ['600'], { stdio: 'ignore' }).unref(); });`);
+    test('a', () => { spawn(process.execPath, ['-e', 'setTimeout(() => {}, 600000)'], { stdio: 'ignore' }).unref(); });`);
   assert.deepEqual(result.complaints, ['left processes running, which were then killed']);
 });
 

@@ -50,7 +50,7 @@ describe('virtual time', () => {
     setTimeout(() => undefined, 1);
     const work = async (): Promise<void> => {
       for (let i = 0; i < 20; i += 1) await readFile(new URL(import.meta.url));
-      await promisify(execFile)('true');
+      await promisify(execFile)('sh', ['-c', ':']);
       for (let i = 0; i < 20; i += 1) await new Promise((resolve) => setImmediate(resolve));
     };
     assert.equal(await timeOf(work), 0);
@@ -98,12 +98,13 @@ describe('a test on virtual time that never ends', () => {
 });
 
 it('each unit test file that sleeps or polls uses virtual time, or says why it needs real time', () => {
-  const folder = new URL('../../../test/unit/', import.meta.url);
+  const folder = new URL('../../../test/', import.meta.url);
   const waits = /\b(eventually|stays|sleep|delay|setTimeout|setInterval)\(/;
   const decides = /^ *useVirtualTime\(|^export const needsRealTime =/m;
-  const undecided = readdirSync(folder)
+  const undecided = ['unit/', 'linux/']
+    .flatMap((part) => readdirSync(new URL(part, folder)).map((name) => part + name))
     // The tests of the test runner have timers in the programs that they start.
-    .filter((name) => name.endsWith('.test.ts') && name !== 'test-runner-process.test.ts')
+    .filter((name) => name.endsWith('.test.ts') && !name.endsWith('/test-runner-process.test.ts'))
     .filter((name) => {
       const text = readFileSync(new URL(name, folder), 'utf8');
       return waits.test(text) && !decides.test(text);

@@ -1,6 +1,7 @@
 // Gives a test file the programs and folders that it needs, runs it, and removes what it leaves behind.
 import { execFile } from 'node:child_process';
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { provideAzurite } from '../../../playground/azurite.js';
 import { installFromCondaForge, type CondaPackage } from '../../../playground/conda-forge.js';
@@ -16,6 +17,7 @@ import { runTestProcess } from './test-process.js';
 /** Generous, so that a slow machine does not exceed them. */
 const limitMinutes: Readonly<Record<Kind, number>> = {
   unit: 5,
+  linux: 5,
   model: 15,
   simulation: 15,
   contract: 20,
@@ -28,6 +30,7 @@ export class FileRunner {
   readonly #disks = join(cacheRoot(process.env), `test-disks-${process.pid}`);
   readonly #programs = new Map<string, Promise<string | undefined>>();
   #pgbouncer: Promise<void> | undefined;
+  #shellFolder: string | undefined;
   #started = 0;
 
   constructor(
@@ -62,6 +65,7 @@ export class FileRunner {
 
   /** Call this after the last file. */
   end(): void {
+    if (this.#shellFolder !== undefined) rmSync(this.#shellFolder, { recursive: true });
     if (this.#started === 0) return;
     for (const folder of [this.#playgrounds, this.#disks]) rmSync(folder, { recursive: true, force: true });
   }
@@ -79,12 +83,29 @@ export class FileRunner {
       print,
       environment: {
         ...environment,
+        ...this.#variablesOf(kind),
         PGCM_PACKAGES: file.packages,
         ...(folder === undefined ? {} : { PGCM_PLAYGROUND_DIR: folder, PGCM_TEST_DISKS: this.#disks }),
       },
     });
     const left = folder === undefined ? [] : await endLeftPlaygrounds(folder);
     return { ...result, complaints: [...result.complaints, ...left] };
+  }
+
+  #variablesOf(kind: Kind): NodeJS.ProcessEnv {
+    if (kind === 'contract' || kind === 'acceptance') return {};
+    // Tests compare paths, and on macOS the temporary folder is behind a symbolic link.
+    const TMPDIR = realpathSync(tmpdir());
+    return kind === 'linux' ? { TMPDIR } : { TMPDIR, PATH: this.#pathWithOnlyShell() };
+  }
+
+  /** With this PATH, a portable test that starts another program fails for its author, and not only on other systems. */
+  #pathWithOnlyShell(): string {
+    if (this.#shellFolder === undefined) {
+      this.#shellFolder = mkdtempSync(join(tmpdir(), 'pgcm-path-'));
+      symlinkSync('/bin/sh', join(this.#shellFolder, 'sh'));
+    }
+    return this.#shellFolder;
   }
 
   async #command({ stage, source, only }: TestFile): Promise<readonly string[]> {

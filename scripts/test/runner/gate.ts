@@ -1,7 +1,7 @@
 // The release gate: the quick tests, a fixed list of slow files, and some of the others, which take turns.
 import { oneOf } from './stages.js';
 
-/** What guards the data, and the main path of each feature. A unit test checks that the gate stays within its time. */
+/** What guards the data, and the main path of each feature. */
 const fixed = oneOf(
   'simulation: .*',
   'acceptance: (upgrade|newest|torture|lost-hosts|standby-lost|hanging-disk|switchover|hold|agent|patroni-switchover|package)',

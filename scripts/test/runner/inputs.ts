@@ -21,7 +21,7 @@ const usesBundle = /\bprogramFile\(\)(?!:)|\bpackageFile\('dist', 'pgcm', '(web|
 /** What the bundle is made from. */
 const bundled = /^(src|scripts\/lib)\//;
 
-const importedNames = /\b(?:from|import) ?\(?'(\.[^']+)'/g;
+export const importedNames = /\b(?:from|import) ?\(?'(\.[^']+)'/g;
 
 export interface Inputs {
   /** The file itself, and what it imports directly or indirectly. */
@@ -38,8 +38,13 @@ export class InputFinder {
     this.#exists = new Set(checkout.files);
   }
 
+  /** The file itself, and what it imports directly or indirectly. */
+  importedBy(test: string): ReadonlySet<string> {
+    return this.#closure([test]);
+  }
+
   of(test: string): Inputs {
-    const imported = this.#closure([test]);
+    const imported = this.importedBy(test);
     const code = this.#testCode(imported);
     const isAcceptance = test.startsWith('test/acceptance/');
     const isSlow = isAcceptance || test.startsWith('test/contract/') || test.endsWith('.slow.test.ts');

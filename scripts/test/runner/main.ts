@@ -17,7 +17,7 @@ import { countLine, duration, hasFailed } from './results.js';
 import { inOrder } from './schedule.js';
 import { changedSince, select, type Wanted } from './selection.js';
 import { stagesFor } from './stages.js';
-import { summary, type Row } from './summary.js';
+import { describeLeftOut, summary, type Row } from './summary.js';
 
 const resultsFolder = join(repository, 'dist/test-results');
 
@@ -34,7 +34,7 @@ export async function runTests(wanted: Wanted): Promise<number> {
     const files = plan(wanted, selected, checkout, { records: readRecords(repository), journal });
     if (wanted.records === true) {
       writeRecords(repository, recordsOf(files));
-      say(`${recordsFile} now has the results of this checkout. Commit it`);
+      say(`${recordsFile} now has the results of this checkout. Commit it with the release`);
       return 0;
     }
     if (files.length === 0 && wanted.parts.some((part) => part !== 'lint')) say(whyNoFile(wanted));
@@ -76,7 +76,8 @@ async function run(
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => stopper.abort(name));
   const { signal } = stopper;
   const runner = new FileRunner(say, signal);
-  if (wanted.needsMachine === true)
+  for (const line of describeLeftOut(wanted.leftOut)) say(line);
+  if (wanted.needsPlayground === true)
     say(`the test hosts run ${describeNode(dirname(dirname(await runner.nodeOfPackage())))}`);
   if (wanted.isFresh === true) for (const file of files) journal.discard(file);
   const rows: Row[] = [];
@@ -119,7 +120,8 @@ async function run(
   rows.push(...verdicts.map(({ file, ...verdict }) => ({ id: file.id, stage: file.stage.name, ...verdict })));
   const { text, isPassed } = summary(rows, {
     ms: performance.now() - start,
-    allowsSkipped: process.env['PGCM_ALLOW_SKIPPED'] === '1',
+    allowsSkipped: process.env['PGCM_ALLOW_SKIPPED'] === '1' && wanted.isGate !== true,
+    leftOut: wanted.leftOut,
     stoppedBy: signal.aborted ? String(signal.reason) : undefined,
     pattern: wanted.pattern,
   });

@@ -5,6 +5,7 @@ import type { Journal, Keyed } from './journal.js';
 import { later, type LastPass, type Records } from './records.js';
 import { shardOf, type Job } from './schedule.js';
 import type { TestFile, Wanted } from './selection.js';
+import { isShort } from './stages.js';
 
 export type Planned = TestFile & Job & Keyed & { readonly lastPass: LastPass | undefined };
 
@@ -20,7 +21,7 @@ export function plan(
   const all = files.map((file) => {
     // Shards must agree, so they cannot use what only this machine knows.
     const lastPass = later(records[file.id], shard === undefined ? journal.lastPass(file.id) : undefined);
-    const seconds = lastPass?.seconds ?? (file.stage.kind === 'unit' ? 1 : undefined);
+    const seconds = lastPass?.seconds ?? (isShort(file.stage.kind) ? 1 : undefined);
     const subjectKey = file.isQuick ? undefined : checkout.hash(file.about);
     return {
       ...file,
@@ -50,7 +51,7 @@ export function plan(
 export function recordsOf(files: readonly Planned[]): Records {
   return Object.fromEntries(
     files.flatMap(({ id, stage, isQuick, lastPass }) =>
-      lastPass === undefined || (stage.kind === 'unit' && lastPass.seconds <= 5)
+      lastPass === undefined || (isShort(stage.kind) && lastPass.seconds <= 5)
         ? []
         : [[id, isQuick ? { seconds: lastPass.seconds } : lastPass]],
     ),

@@ -4,9 +4,11 @@ import { messageOf, PlaygroundError } from '../../../playground/errors.js';
 import type { Checkout } from './checkout.js';
 import { isFixed } from './gate.js';
 import { InputFinder } from './inputs.js';
+import { OwnFiles, type SlowTest } from './own-files.js';
 import type { Shard } from './schedule.js';
 import type { Kind, Stage } from './stages.js';
 import { isCodeOf, isShared, subjects, type Subject } from './subjects.js';
+import type { LeftOut } from './summary.js';
 
 /** The command line, as arguments.mjs has read it. */
 export interface Wanted {
@@ -27,7 +29,10 @@ export interface Wanted {
   readonly lists?: boolean;
   /** Updates records.json, and runs nothing. */
   readonly records?: boolean;
-  readonly needsMachine?: boolean;
+  /** Whether the run may pass without the parts that this machine cannot run. */
+  readonly mayLeaveOut?: boolean;
+  readonly leftOut?: readonly LeftOut[];
+  readonly needsPlayground?: boolean;
 }
 
 /** One test file in one stage. */
@@ -37,7 +42,7 @@ export interface TestFile {
   readonly stage: Stage;
   readonly source: string;
   readonly inputs: readonly string[];
-  /** The inputs that it is about: for a file with a subject, that subject's code and the test's own files. */
+  /** The inputs whose change makes a slow file due: its subject's code, its own files, and the pages that it follows. */
   readonly about: readonly string[];
   readonly subject: Subject | undefined;
   readonly isQuick: boolean;
@@ -60,6 +65,7 @@ export interface TestFile {
  */
 const processors = {
   unit: 0.5,
+  linux: 0.5,
   model: 1,
   simulation: 1,
   contract: 0.5,
@@ -67,7 +73,7 @@ const processors = {
   acceptance: 0.75,
 };
 
-/** Among the inputs of a slow file: its own code and data, and the pages whose commands it runs. */
+/** Among the inputs of a slow file: the code and data of tests, and the pages whose commands it runs. */
 const ofTests = /^test\/(?!drivers\/|surface\/)|\.md$/;
 
 const bootsHosts = /\b(Hosts\.create|bootReadmeHosts)\(/;
@@ -82,8 +88,7 @@ export function select(
   const candidates = stages
     .filter(({ part }) => wanted.parts.includes(part))
     .flatMap((stage) =>
-      checkout.files
-        .filter((file) => file.startsWith(`test/${stage.kind}/`) && file.endsWith('.test.ts'))
+      sourcesOf(stage.kind, checkout)
         .filter((source) => wanted.isQuick !== true || isQuick(stage, source))
         .map((source) => ({ stage, source, name: nameOf(stage.kind, source) }))
         .filter(({ name }) => stage.files?.test(name) ?? true),
@@ -95,17 +100,24 @@ export function select(
   const chosen =
     only === undefined ? byName : candidates.filter(({ source }) => words.test(checkout.text(source)));
   const finder = new InputFinder(checkout);
+  let ownFiles: OwnFiles | undefined;
   return chosen.flatMap(({ stage, source, name }) => {
     const { imported, include } = finder.of(source);
     const id = `${stage.name}: ${name}`;
-    const subject = isQuick(stage, source) ? undefined : subjects.find(({ tests }) => tests.test(name));
+    const subject = isQuick(stage, source) ? undefined : subjectOf(name);
     const isInGate = isQuick(stage, source) || isFixed(id);
-    const isAbout = (file: string): boolean =>
+    const concerns = (file: string): boolean =>
       subject === undefined || ofTests.test(file) || isCodeOf(subject, file);
     const selects = (file: string): boolean =>
-      include(file) && (isAbout(file) || (isInGate && isShared(file)));
+      include(file) && (concerns(file) || (isInGate && isShared(file)));
     if (changed !== undefined && !changed.some(selects)) return [];
     const inputs = checkout.files.filter(include);
+    let about = inputs;
+    if (subject !== undefined) {
+      ownFiles ??= new OwnFiles(checkout, finder, testsWithSubject(checkout));
+      const own = ownFiles.of(source);
+      about = inputs.filter((file) => own.has(file) || file.endsWith('.md') || isCodeOf(subject, file));
+    }
     const text = checkout.text(source);
     const usual =
       processors[imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : stage.kind];
@@ -114,7 +126,7 @@ export function select(
       stage,
       source,
       inputs,
-      about: inputs.filter(isAbout),
+      about,
       subject,
       isQuick: isQuick(stage, source),
       isInGate,
@@ -130,9 +142,27 @@ export function select(
   });
 }
 
+function sourcesOf(kind: Kind, checkout: Checkout): readonly string[] {
+  return checkout.files.filter((file) => file.startsWith(`test/${kind}/`) && file.endsWith('.test.ts'));
+}
+
+function subjectOf(name: string): Subject | undefined {
+  return subjects.find(({ tests }) => tests.test(name));
+}
+
+/** This does not depend on the selection, so that a pass counts whichever command has run the file. */
+function testsWithSubject(checkout: Checkout): readonly SlowTest[] {
+  return (['simulation', 'contract', 'acceptance'] as const).flatMap((kind) =>
+    sourcesOf(kind, checkout).flatMap((source) => {
+      const subject = subjectOf(nameOf(kind, source));
+      return subject === undefined ? [] : [{ source, subject }];
+    }),
+  );
+}
+
 function isQuick({ kind, part }: Stage, source: string): boolean {
   if (part === 'releases' || source.endsWith('.slow.test.ts')) return false;
-  return ['unit', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
+  return ['unit', 'linux', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
 }
 
 function nameOf(kind: Kind, source: string): string {

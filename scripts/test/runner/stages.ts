@@ -1,7 +1,12 @@
 // Which test files run on which versions of which programs.
-import { chooseRelease, releases } from '../../../playground/release.js';
+import { chooseRelease, defaultRelease, releases } from '../../../playground/release.js';
 
-export type Kind = 'unit' | 'model' | 'simulation' | 'contract' | 'acceptance';
+export type Kind = 'unit' | 'linux' | 'model' | 'simulation' | 'contract' | 'acceptance';
+
+/** Whether the files of this kind usually take about a second. */
+export function isShort(kind: Kind): boolean {
+  return kind === 'unit' || kind === 'linux';
+}
 
 /** The files of one folder, on one set of versions. The summary has a line for each stage. */
 export interface Stage {
@@ -37,8 +42,11 @@ const dependsOnVersion = oneOf(
 );
 
 export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): readonly Stage[] {
-  const own = chooseRelease(undefined, environment).name;
-  const others = releases().filter(({ name }) => name !== own);
+  // A system that cannot run the hosts still needs stages, for the other parts and for --list.
+  const own = environment['PGCM_RELEASE']
+    ? chooseRelease(undefined, environment)
+    : (defaultRelease() ?? releases()[0]);
+  const others = releases().filter(({ name }) => name !== own?.name);
   const plain = (kind: Kind): Stage => ({ name: kind, part: kind, kind });
   const repeated = (name: string, kind: Kind, files: RegExp, variables: Record<string, string>): Stage => ({
     name,
@@ -55,9 +63,13 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
   });
   return [
     plain('unit'),
+    plain('linux'),
     ...(nodeVersion.startsWith(`${oldestNode}.`)
       ? []
-      : [{ ...plain('unit'), name: `node ${oldestNode}`, part: 'node', node: oldestNode }]),
+      : [
+          { ...plain('unit'), name: `node ${oldestNode}`, part: 'node', node: oldestNode },
+          { ...plain('linux'), name: `linux on node ${oldestNode}`, part: 'node', node: oldestNode },
+        ]),
     plain('model'),
     plain('simulation'),
     // A major upgrade needs a second version.

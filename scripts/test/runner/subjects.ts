@@ -32,6 +32,7 @@ export const subjects: readonly Subject[] = [
     src(
       'adapters/pgbouncer/pausing/ operations/switchover/ operations/plan operations/runner operations/phases',
     ),
+    'test/simulation/',
   ),
   subject(
     'failover',

@@ -7,7 +7,21 @@ export interface Row {
   readonly isEarlier: boolean;
 }
 
+/** Parts that this machine cannot run. Each reason is a sentence. */
+export interface LeftOut {
+  readonly parts: readonly string[];
+  readonly reasons: readonly string[];
+}
+
+export function describeLeftOut(leftOut: readonly LeftOut[] = []): readonly string[] {
+  return leftOut.flatMap(({ parts, reasons }) => [
+    `Left out on this machine: ${parts.join(', ')}.`,
+    ...reasons.map((reason) => `  ${reason}`),
+  ]);
+}
+
 export interface Circumstances {
+  readonly leftOut?: readonly LeftOut[] | undefined;
   readonly ms: number;
   readonly allowsSkipped: boolean;
   /** The signal that stopped the run. */
@@ -18,7 +32,7 @@ export interface Circumstances {
 /** The last line of the text is the count. */
 export function summary(
   rows: readonly Row[],
-  { ms, allowsSkipped, stoppedBy, pattern }: Circumstances,
+  { ms, allowsSkipped, stoppedBy, pattern, leftOut }: Circumstances,
 ): { readonly text: string; readonly isPassed: boolean } {
   const done = rows.flatMap(({ result, ...row }) => (result === undefined ? [] : [{ ...row, result }]));
   const sum = (some: typeof done): Result => total(some.map(({ result }) => result));
@@ -29,7 +43,9 @@ export function summary(
   const earlier = done.filter(({ isEarlier }) => isEarlier).length;
   const problems = [
     ...(all.skipped.length > 0 && !allowsSkipped
-      ? ['Tests were skipped, so the exit status is 1. To allow skipped tests, set PGCM_ALLOW_SKIPPED=1.']
+      ? [
+          'Tests were skipped, so the exit status is 1. To allow that outside the gate, set PGCM_ALLOW_SKIPPED=1.',
+        ]
       : []),
     ...(pattern !== undefined && countOf(sum(done.filter(({ stage }) => stage !== 'lint'))) === 0
       ? [`No test matches /${pattern.source}/.`]
@@ -48,6 +64,7 @@ export function summary(
     }),
     ...done.flatMap(({ id, result }) => failuresOf(result).map((what) => `✖ ${id}: ${what}`)),
     ...done.flatMap(({ id, result }) => result.skipped.map((what) => `skipped: ${id}: ${what}`)),
+    ...describeLeftOut(leftOut),
     ...problems,
     `This run took ${duration(ms)}.${earlier === 0 ? '' : ` Results from earlier runs: ${earlier} of ${rows.length}.`}`,
     countLine(all),

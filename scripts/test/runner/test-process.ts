@@ -101,7 +101,9 @@ function signalGroup(group: number | undefined, signal: NodeJS.Signals | 0): boo
   try {
     return group !== undefined && process.kill(-group, signal);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ESRCH') return false;
+    const { code } = error as NodeJS.ErrnoException;
+    // macOS answers EPERM if only zombies are left in the group.
+    if (code === 'ESRCH' || (code === 'EPERM' && process.platform === 'darwin')) return false;
     throw error;
   }
 }

@@ -90,7 +90,8 @@ async function move(cluster: Cluster, clients: Clients, tell: Tell): Promise<Exp
   tell('planned switchover: pgcm failover');
   const event = { at: machineClock(), text: 'pgcm failover' };
   const report = await cluster.pgcm('failover');
-  for (const [line] of report.matchAll(/the primary is .*|clients were paused for \w+/g)) tell(`  ${line}`);
+  for (const [line] of report.matchAll(/the primary is .*|clients were paused for [\d.]+\w+/g))
+    tell(`  ${line}`);
   return show(await clients.since(event), tell);
 }
 

@@ -160,6 +160,7 @@ describe('the program', () => {
       ...['--etcd-endpoints', 'http://127.0.0.1:1', '--etcd-dial-timeout', '100ms'],
       ...['--pgbouncer-config-template-file', template, '--pgbouncer-config-file', `${template}.ini`],
       ...['--pgbouncer-socket-dir', '/nonexistent', '--http-address', 'off'],
+      `--proxy-socket=${template}.sock`,
     ]);
     const result = ended(child);
     await once(child.stderr as Readable, 'data');

@@ -16,7 +16,7 @@ import {
 } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 import { switchoverReport } from '../../src/adapters/etcd/stores/switchover/history-store.js';
-import { admission, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
+import { enrolment, removal } from '../../src/adapters/etcd/stores/hosts/host-store.js';
 import { lockHolder } from '../../src/adapters/etcd/stores/switchover/lock-key.js';
 import { nodeState } from '../../src/adapters/etcd/stores/cluster/node-registration.js';
 import {
@@ -109,7 +109,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'A host that has joined',
     where: '/pgcm/cluster/hosts/admitted/KIND/NAME',
     about: 'The join service writes this key, so that no other host can take the name.',
-    record: admission,
+    record: enrolment,
     internal: 'hosts/host-store.ts',
   },
   {

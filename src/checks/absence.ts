@@ -19,7 +19,7 @@ export interface Absence {
   readonly down: 'host' | 'supervise';
 }
 
-export interface AbsenceLookout {
+export interface AbsenceSources {
   readonly probe: HostProbe;
   /** The absences that this command has found a moment ago. */
   readonly known: readonly Absence[];
@@ -41,7 +41,7 @@ export async function askPresentNodes(
   apis: readonly NodeApi[],
   ask: (api: NodeApi, signal: AbortSignal) => Promise<NodeFacts>,
   members: Promise<readonly ListedMember[]>,
-  { probe, known }: AbsenceLookout,
+  { probe, known }: AbsenceSources,
   outer: AbortSignal,
 ): Promise<Attendance> {
   const done = new AbortController();

@@ -19,14 +19,15 @@ import type {
 import type { PublishedTopology } from '../domain/cluster/published-topology.js';
 import { pauseIn, type PauseRequest, type SeenProxy } from '../domain/cluster/switchover.js';
 import type { Limit, Milliseconds } from '../domain/time.js';
-import { manyListeners, runWithDeadline, withEither } from '../util/time/deadline.js';
-import { askPresentNodes, type Absence, type Attendance, type AbsenceLookout } from './absence.js';
+import { manyListeners, runWithDeadline, withLinkedSignal } from '../util/time/deadline.js';
+import { askPresentNodes, type Absence, type Attendance, type AbsenceSources } from './absence.js';
 import { memberApi } from './member-api.js';
 import type { NodeAnswer, NodeFacts } from './node-facts.js';
 import { askWhileUp, type NodeQuestion } from './slow-node.js';
 import type { Twin } from '../domain/cluster/twin.js';
 import type { HostReport, HostReports } from '../domain/operations/upkeep.js';
 import type { Voter } from '../domain/checks/rehearsal.js';
+import { namesOption } from '../util/time/limits.js';
 
 /** What each value in etcd is called in messages. */
 const inEtcd = {
@@ -57,7 +58,7 @@ export interface Facts {
   readonly entitlement: NodeAnswer<EntitlementReading>;
   /** The status reports that the members write to etcd. Empty unless pgcm itself is the cluster manager. */
   readonly coordination: NodeAnswer<Pick<Coordination, 'reports'> & Partial<Coordination>>;
-  /** Only `pgcm status` reads these three. */
+  /** Only `pgcm status` asks for `twins`, `hosts` and `voters`. */
   readonly twins?: NodeAnswer<readonly Twin[]>;
   readonly hosts?: NodeAnswer<readonly HostReport[]>;
   /** Undefined if this host cannot ask them. */
@@ -79,7 +80,7 @@ export interface Sources {
   readonly coordination?: Pick<CoordinationStore, 'read'> | undefined;
   readonly alarms?: EtcdAlarms | undefined;
   readonly etcdMembers?: { voters(signal: AbortSignal): Promise<readonly Voter[] | undefined> };
-  readonly lookout?: AbsenceLookout | undefined;
+  readonly absences?: AbsenceSources | undefined;
   readonly hosts?: HostReports;
   readonly twins?: (signal: AbortSignal) => Promise<readonly Twin[]>;
   /** When the CA in this host's own file expires. */
@@ -152,7 +153,7 @@ export async function observe(sources: Sources, timeouts: Timeouts, outer: Abort
 
 /** Asks each `pgcm supervise` for the state of its node. */
 async function attendance(
-  { apis, lookout }: Sources,
+  { apis, absences }: Sources,
   coordination: Promise<NodeAnswer<Coordination>>,
   timeouts: Timeouts,
   signal: AbortSignal,
@@ -163,9 +164,9 @@ async function attendance(
     () => [],
   );
   const { nodes, absent } =
-    lookout === undefined
+    absences === undefined
       ? { nodes: await Promise.all(apis.map((api) => askOne(api, signal))), absent: [] }
-      : await askPresentNodes(apis, askOne, members, lookout, signal);
+      : await askPresentNodes(apis, askOne, members, absences, signal);
   return { nodes: await perMember(nodes, timeouts, signal), absent };
 }
 
@@ -196,12 +197,13 @@ async function perMember(
 
 async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): Promise<NodeFacts> {
   const { health: limit = 0, inspection: timeout, patience = 0 } = timeouts;
-  const [{ rehearse }, { rehearsalAge: age }] = [api, timeouts];
+  const { rehearse } = api;
+  const { rehearsalAge: age } = timeouts;
   const needless = new AbortController();
   const rehearsing =
     rehearse &&
     age !== undefined &&
-    withEither(signal, needless.signal, (on) =>
+    withLinkedSignal(signal, needless.signal, (on) =>
       ask((within) => rehearse(age, REHEARSAL_TIMEOUT, within), api.endpoint, REHEARSAL_TIMEOUT, on),
     ).catch(() => undefined);
   const [health, inspection] = await Promise.all([
@@ -234,8 +236,8 @@ async function askNode(api: NodeApi, timeouts: Timeouts, signal: AbortSignal): P
   return { api, name, health, inspection, ...(rehearsal && { rehearsal }) };
 }
 
-/** Whether a node says that its PostgreSQL took too long. The API has only the text of that error. */
-const isLate = (error = ''): boolean => error.includes('(postgres-timeout)');
+/** Whether a node says that its PostgreSQL took too long. */
+const isLate = (error = ''): boolean => namesOption(error, 'postgres-timeout');
 
 /** Like `ask`, for a node that may be slow. */
 export function askPatiently<T>(

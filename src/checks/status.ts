@@ -103,7 +103,8 @@ async function observeUntilSettled(
   now: () => Date,
   signal: AbortSignal,
 ): Promise<{ readonly facts: Facts; readonly findings: readonly Finding[] }> {
-  const [began, date] = [monotonic(), now().getTime()];
+  const began = monotonic();
+  const date = now().getTime();
   // A single look has the members rehearse now.
   for (let rehearsalAge = settle > 0 ? QUICK_REHEARSAL : REGULAR_REHEARSAL; ; rehearsalAge = 1_000) {
     const first = await observe(sources, { ...timeouts, rehearsalAge }, signal);
@@ -123,7 +124,8 @@ async function withLateProxies(
   timeout: Limit,
   signal: AbortSignal,
 ): Promise<Facts> {
-  const [listing, published] = [valueOf(facts.proxies), routeOf(facts)];
+  const listing = valueOf(facts.proxies);
+  const published = routeOf(facts);
   const follows = ({ route }: ProxyState): boolean => route?.revision === published?.revision;
   if (!listing || !published || listing.proxies.every(follows)) return facts;
   const again = valueOf(await ask((on) => registry.list(on), 'etcd', timeout, signal));
@@ -170,7 +172,8 @@ export async function clusterStatus(
     sources.vip?.(signal),
     sources.entries,
   ]);
-  const [known, members] = [valueOf(facts.coordination) ?? { reports: [] }, membersOf(facts)];
+  const known = valueOf(facts.coordination) ?? { reports: [] };
+  const members = membersOf(facts);
   const certificates = certificatesOf(sources, facts);
   const ends = allCertificates(facts, certificates, sources.authorityExpires?.());
   const { lock, request } = facts;

@@ -161,7 +161,7 @@ export class Member implements Service {
     while (!signal.aborted && !this.shared.isComplete && !this.#startsWithoutEtcd) {
       // etcd may fail after it has listed this member, but before it has sent the state.
       if (this.#isListed && this.#belongsToCluster && !this.shared.hearsEtcd) break;
-      this.options.onTurn();
+      this.options.onIteration();
       await this.changed.changed(WAIT_INTERVAL, signal);
     }
     await loop.run(signal);

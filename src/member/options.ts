@@ -67,7 +67,7 @@ export interface MemberOptions {
   readonly strict: boolean;
   readonly readers: Pick<ReaderDrainOptions, 'count' | 'timeout'>;
   /** Called in each iteration of the control loop, which starts, stops and promotes PostgreSQL. */
-  readonly onTurn: () => void;
+  readonly onIteration: () => void;
   readonly operations: Pick<RunnerOptions, 'store' | 'journal' | 'hosts' | 'switchover' | 'pauser'> &
     Pick<OrdersOptions, 'configurator' | 'memory'>;
   readonly backups: Pick<KeeperOptions, 'store' | 'local'>;

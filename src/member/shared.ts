@@ -124,7 +124,7 @@ export class SharedState {
     return memberIn(this.#coordination?.spec, this.#options.member);
   }
 
-  /** For this member as the primary. */
+  /** How this member chooses its synchronous standbys while it is the primary. */
   get syncPolicy(): SyncPolicy {
     const { spec, operations } = this.#coordination ?? {};
     return {

@@ -66,7 +66,7 @@ export class Notifier {
   get services(): readonly Service[] {
     const schedule = { interval: onBeat(superviseRounds.notifications), first: 'at once' } as const;
     return [
-      { name: 'notifications', run: (signal) => periodically(schedule, signal, () => this.#turn(signal)) },
+      { name: 'notifications', run: (signal) => periodically(schedule, signal, () => this.#iterate(signal)) },
       { name: 'heartbeat', run: (signal) => periodically(schedule, signal, () => this.#beat(signal)) },
     ];
   }
@@ -83,7 +83,7 @@ export class Notifier {
     [this.#failover, this.#seenFailover] = [failover, failover.id];
   }
 
-  async #turn(signal: AbortSignal): Promise<void> {
+  async #iterate(signal: AbortSignal): Promise<void> {
     const state = await this.#read(signal);
     if (state === undefined) return;
     // Every host fetches the URLs now, because it needs them most when etcd is gone.

@@ -93,14 +93,14 @@ export function untilTried(world: World<MovingOperation>, except: readonly strin
 
 /** A member whose pgcm has just died, or the switchover of an earlier planner, can be in the way for this long. */
 const REFUSAL_PAUSE: Milliseconds = 10_000;
-const MOST_REFUSALS = 3;
+const MAX_REFUSALS = 3;
 const REFUSED = 'the switchover was refused, and pgcm tries again';
 
 /** Only a switchover that has not got as far as pausing clients is repeated. */
 function afterFailure(world: World<MovingOperation>): Next {
   const { operation, waited } = world;
   const { phase, from, failure, refusals = 0 } = operation;
-  if (endingOf(operation) !== 'refused' || refusals + 1 >= MOST_REFUSALS) {
+  if (endingOf(operation) !== 'refused' || refusals + 1 >= MAX_REFUSALS) {
     // The --force of an operation never overrides the checks of its switchover.
     const why = failure.replace(/use --force$/, 'run: pgcm failover --force');
     return end('stopped', `the primary is still ${from}: ${why}`);

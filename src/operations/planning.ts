@@ -23,7 +23,7 @@ export interface World<O = Operation> {
   readonly spec: Spec;
   readonly members: readonly string[];
   readonly reports: readonly MemberReport[];
-  /** Only for a restart. */
+  /** The reports of `pgcm upkeep`. They are read only for a restart that includes the services. */
   readonly hosts?: readonly HostReport[] | undefined;
   /** The primary, or '' unless it works. */
   readonly primary: string;
@@ -204,7 +204,7 @@ export function problems(world: World): string {
 
 export const named = (names: readonly string[]): string => names.join(', ');
 
-/** The members that can take no order, because of the stuck operation that this one passes. */
+/** The members that can take no order, because a stuck operation still waits for them. */
 export const occupied = ({ members, primary, passed }: World): readonly string[] =>
   members.filter(
     (name) =>

@@ -21,7 +21,7 @@ import { EMPTY_SPEC, type Spec } from '../domain/operations/spec.js';
 import type { Milliseconds } from '../domain/time.js';
 import type { Pauser } from '../domain/operations/upgrade.js';
 import { monotonic } from '../util/time/clock.js';
-import { sleep, withEither } from '../util/time/deadline.js';
+import { sleep, withLinkedSignal } from '../util/time/deadline.js';
 import { LogOnce } from '../util/tasks/log-once.js';
 import type { Service } from '../util/tasks/service-group.js';
 import { WakeUp } from '../util/tasks/wake-up.js';
@@ -108,8 +108,8 @@ export class OperationRunner implements Service {
     const leadership = await store.lead(member, signal);
     if (leadership === undefined) return;
     try {
-      await withEither(signal, leadership.lost, async (on) => {
-        while (!on.aborted && (await this.#turn(leadership, on)));
+      await withLinkedSignal(signal, leadership.lost, async (on) => {
+        while (!on.aborted && (await this.#iterate(leadership, on)));
       });
       this.#problems.settle('operation');
     } finally {
@@ -119,7 +119,7 @@ export class OperationRunner implements Service {
   }
 
   /** @returns false if no operation is due */
-  async #turn(leadership: Leadership, signal: AbortSignal): Promise<boolean> {
+  async #iterate(leadership: Leadership, signal: AbortSignal): Promise<boolean> {
     const { shared, coordination, log } = this.#options;
     // Clients wait during a move, and every request to etcd costs them time.
     if ((shared.coordination?.moves.length ?? 0) > 0)
@@ -288,7 +288,7 @@ const mayBegin = (operation: Operation, known: Coordination | undefined): boolea
  */
 const REPEATABLE: readonly OrderKind[] = ['survey', 'rehearse', 'stage', 'vouch', 'forget', 'discard'];
 
-/** See `World.rival`. */
+/** Finds a waiting operation for which this one must end, because this one is a dry run or is stuck. */
 function rivalOf(operation: Operation, known: Coordination | undefined): Operation | undefined {
   const real = unfinished(known?.operations).filter((one) => one.phase === '' && !one.isDryRun && isDue(one));
   if (operation.isDryRun) return real[0];

@@ -194,7 +194,8 @@ export class Registrar implements Service {
     const isPaused = status.reasons.length > 0;
     const inspections = this.#inspections.value;
     const waiting = inspections.reduce((sum, { clientsWaiting }) => sum + clientsWaiting, 0);
-    const [pooled, sessions] = [sorted(backends?.pooled), sorted(backends?.sessions)];
+    const pooled = sorted(backends?.pooled);
+    const sessions = sorted(backends?.sessions);
     const pooledTools = this.#options.pooledTools?.value ?? [];
     const most = this.#options.mostPooled?.flatMap(({ value }) => value ?? []) ?? [];
     const slowQueues = this.#options.slowQueues?.flatMap(({ value }) => value ?? []) ?? [];

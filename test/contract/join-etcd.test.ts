@@ -63,9 +63,9 @@ describe('database hosts join a real etcd', () => {
 
   it('pgcm remove takes an abandoned host out of etcd, where it has no name', async () => {
     const lost = await newHost('lost');
-    const admission = { kind: 'database', ...lost.host, key: '0123456789abcdef' } as const;
+    const enrolment = { kind: 'database', ...lost.host, key: '0123456789abcdef' } as const;
     await onEtcd((etcd) =>
-      hostStore({ etcd, log: new FakeLog() }).admit(admission, () => Promise.resolve(), forever),
+      hostStore({ etcd, log: new FakeLog() }).admit(enrolment, () => Promise.resolve(), forever),
     );
     await abandon(lost);
     assert.deepEqual(await members(), ['pg01', 'unnamed learns']);

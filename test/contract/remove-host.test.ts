@@ -8,7 +8,7 @@ import {
   EtcdCoordinationStore,
   memberReport,
 } from '../../src/adapters/etcd/stores/cluster/coordination-store.js';
-import { admitHost } from '../../src/setup/join/admission.js';
+import { enrolHost } from '../../src/setup/join/enrolment.js';
 import { keylessIdentity } from '../../src/setup/join/app-names.js';
 import { DATABASE_HOST, newKey, publicKeyOf, sign } from '../../src/setup/certificates/certificates.js';
 import { APP_ROLE, reading } from '../../src/setup/programs/etcd.js';
@@ -180,7 +180,7 @@ for (const isExternalEtcd of [false, true]) {
     it('admits only one of several hosts with similar names that ask at the same moment', async () => {
       const store = hostStore(access);
       const admit = (name: string): Promise<void> =>
-        admitHost(access, { kind: 'database', name, key: name, address: '10.0.0.1' }, false, forever);
+        enrolHost(access, { kind: 'database', name, key: name, address: '10.0.0.1' }, false, forever);
       await Promise.allSettled(['db-2', 'db_2', 'DB-2'].map(admit));
       assert.equal((await store.read(forever)).admitted.filter(({ name }) => /^db.2$/i.test(name)).length, 1);
     });
@@ -209,7 +209,7 @@ for (const isExternalEtcd of [false, true]) {
       assert.deepEqual(await Promise.all([old, successor, other].map(isRefusedByApi)), [true, false, false]);
       await remove('pg03');
       assert.equal(await isRefusedByApi(successor), true);
-      // The join service of version 0.1.0 records no admission.
+      // The join service of version 0.1.0 records no enrolment.
       await list('pg03', 'id-newest');
       assert.equal(await isRefusedByApi(await databaseCertificate('pg03')), false);
     });

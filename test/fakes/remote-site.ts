@@ -4,7 +4,7 @@ import type { NodeApi, NodeService } from '../../src/domain/cluster/node-api.js'
 import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 import { remoteDaemon, type RemoteDaemon } from '../../src/daemons/supervise/remote-daemon.js';
 import type { SwitchoverContext } from '../../src/operations/switchover/context.js';
-import { runWithDeadline, untilAborted, withEither } from '../../src/util/time/deadline.js';
+import { runWithDeadline, untilAborted, withLinkedSignal } from '../../src/util/time/deadline.js';
 import { runServices } from '../../src/util/tasks/service-group.js';
 import { Vitals } from '../../src/util/tasks/vitals.js';
 import { FakeLog } from './log.js';
@@ -114,7 +114,7 @@ function apiOf(endpoint: string, node: Partial<NodeService>, dead: AbortSignal):
     if (dead.aborted) throw gone();
     const service = node[method] as ((...all: typeof args) => ReturnType<NodeService[M]>) | undefined;
     if (service === undefined) throw new PgcmError('unsupported', `${endpoint} has no ${method}`);
-    return await withEither(dead, new AbortController().signal, (on) =>
+    return await withLinkedSignal(dead, new AbortController().signal, (on) =>
       Promise.race([service.apply(node, args), untilAborted(on).then(() => Promise.reject(gone()))]),
     );
   };

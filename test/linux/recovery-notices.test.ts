@@ -6,7 +6,7 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecoveryNotice } from '../../src/domain/replication/recovery.js';
 import { CopyKeeper, readEtcdCopy, type EtcdCopy } from '../../src/operations/recovery/etcd-copy.js';
-import { CALL_TIME, Lookout, type Peer } from '../../src/operations/recovery/lookout.js';
+import { CALL_TIME, RecoveryWatch, type Peer } from '../../src/operations/recovery/recovery-watch.js';
 import { Notices, signNotice } from '../../src/operations/recovery/notices.js';
 import { newAuthority, type Authority } from '../../src/setup/certificates/certificates.js';
 import { FakeLog } from '../fakes/log.js';
@@ -98,21 +98,27 @@ describe('the daemons', () => {
     await Promise.all(running);
   });
 
-  async function lookout(peers: () => readonly Peer[] | undefined, answering: readonly string[] = []) {
+  async function watching(peers: () => readonly Peer[] | undefined, answering: readonly string[] = []) {
     const [notices, calls] = [await open(null), [] as string[]];
     const contact = (how: string) => (api: string) => {
       calls.push(`${how} ${api}`);
       return Promise.resolve(answering.includes(api));
     };
     const file = join(folder, 'members.json');
-    const made = await Lookout.open({ notices, peers, file, ask: contact('ask'), tell: contact('tell') });
+    const made = await RecoveryWatch.open({
+      notices,
+      peers,
+      file,
+      ask: contact('ask'),
+      tell: contact('tell'),
+    });
     return { notices, calls, made, start: () => running.push(made.run(stop.signal)) };
   }
   const peer = (name: string, isPresent = true): Peer => ({ api: `${name}:8080`, isPresent });
 
   it('ask nobody in a healthy cluster, then the absent members, and without etcd all', async () => {
     let peers: readonly Peer[] | undefined = [peer('pg01'), peer('pg02')];
-    const { calls, start } = await lookout(() => peers);
+    const { calls, start } = await watching(() => peers);
     start();
     await sleep(5_500);
     assert.deepEqual(calls.splice(0), []);
@@ -125,10 +131,10 @@ describe('the daemons', () => {
   });
 
   it('wait at boot only if a member that they knew does not answer', async () => {
-    (await lookout(() => [peer('pg01'), peer('pg02')])).start();
+    (await watching(() => [peer('pg01'), peer('pg02')])).start();
     await sleep(500);
     const waited = async (answering: readonly string[]): Promise<number> => {
-      const [{ made }, began] = [await lookout(() => undefined, answering), performance.now()];
+      const [{ made }, began] = [await watching(() => undefined, answering), performance.now()];
       await made.hearOut(never);
       return performance.now() - began;
     };
@@ -137,7 +143,7 @@ describe('the daemons', () => {
   });
 
   it('call a lost host every second, unless it has answered or a member has its address', async () => {
-    const { notices, calls, start } = await lookout(() => [peer('pg02')], ['pg04:8080']);
+    const { notices, calls, start } = await watching(() => [peer('pg02')], ['pg04:8080']);
     await notices.learn(signNotice(notice(1, 'pg03', ['pg01', 'pg02', 'pg04']), undefined));
     start();
     await sleep(2_500);
@@ -145,7 +151,7 @@ describe('the daemons', () => {
   });
 
   it('give up those calls after 30 days', async () => {
-    const { notices, calls, start } = await lookout(() => []);
+    const { notices, calls, start } = await watching(() => []);
     await notices.learn(
       signNotice(notice(1, 'pg03', ['pg01'], new Date(Date.now() - 31 * 86_400_000)), undefined),
     );

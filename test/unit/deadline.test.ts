@@ -4,7 +4,13 @@ import { describe, it, mock } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { hasCode, PgcmError } from '../../src/domain/errors.js';
-import { abortError, runWithDeadline, sleep, withEither, withTimeout } from '../../src/util/time/deadline.js';
+import {
+  abortError,
+  runWithDeadline,
+  sleep,
+  withLinkedSignal,
+  withTimeout,
+} from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 
 export const needsRealTime = 'one test checks the garbage collection of the real AbortSignal.timeout';
@@ -106,13 +112,13 @@ describe('sleep', () => {
   });
 });
 
-describe('withEither', () => {
+describe('withLinkedSignal', () => {
   useVirtualTime();
 
   it('returns the result, and removes its listeners from both signals', async () => {
     const [one, other] = [live(), live()];
-    assert.equal(await withEither(one, other, () => Promise.resolve(5)), 5);
-    await assert.rejects(withEither(one, other, () => Promise.reject(new Error('broken'))));
+    assert.equal(await withLinkedSignal(one, other, () => Promise.resolve(5)), 5);
+    await assert.rejects(withLinkedSignal(one, other, () => Promise.reject(new Error('broken'))));
     for (const signal of [one, other]) assert.equal(getEventListeners(signal, 'abort').length, 0);
   });
 
@@ -120,13 +126,15 @@ describe('withEither', () => {
     it(`aborts the callback if signal ${which + 1} of 2 is aborted before or during the call`, async () => {
       const reason = new PgcmError('aborted', 'enough');
       const sources = [new AbortController(), new AbortController()] as const;
-      const reasonOf = withEither(sources[0].signal, sources[1].signal, async (on) => {
+      const reasonOf = withLinkedSignal(sources[0].signal, sources[1].signal, async (on) => {
         sources[which as 0 | 1].abort(reason);
         await sleep(60_000, on);
         return on.reason as unknown;
       });
       assert.equal(await reasonOf, reason);
-      const again = withEither(sources[0].signal, sources[1].signal, (on) => Promise.resolve(on.aborted));
+      const again = withLinkedSignal(sources[0].signal, sources[1].signal, (on) =>
+        Promise.resolve(on.aborted),
+      );
       assert.equal(await again, true);
     });
   }

@@ -76,7 +76,7 @@ function given(entitled: readonly string[], options: Partial<EntitlementUpdaterO
 }
 
 const current = () => requireRecord(store.reading);
-const turn = (cached = current()): Promise<boolean> => updater.turn(cached, never);
+const iterate = (cached = current()): Promise<boolean> => updater.iterate(cached, never);
 const entitled = (): readonly string[] => [...store.record.entitled.keys()].slice(1);
 const servingWatch = (keeps = false) => ({
   ...{ cannotServe: false, keepsLastStandby: () => keeps },
@@ -88,7 +88,7 @@ describe('a primary whose standbys match the record', () => {
     const [serving, see, gate] = [servingWatch(), mock.fn(), mock.method(session, 'keepGate')];
     given(['pg02'], { serving, replies: { see } });
     store.failure = new Error('no quorum');
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
     assert.deepEqual(primary.did, []);
     assert.deepEqual(gate.mock.calls[0]?.arguments, [listOf(['pg02']), never]);
     assert.deepEqual(see.mock.calls[0]?.arguments, [primary.look(), performance.now()]);
@@ -99,7 +99,7 @@ describe('a primary whose standbys match the record', () => {
     given(['pg02']);
     primary.set('');
     store.failure = new Error('no quorum');
-    await assert.rejects(turn(), /no quorum/);
+    await assert.rejects(iterate(), /no quorum/);
     assert.equal(primary.names, listOf(['pg02']));
   });
 
@@ -107,7 +107,7 @@ describe('a primary whose standbys match the record', () => {
     given([]);
     const cached = current();
     given(['pg02']);
-    assert.equal(await turn(cached), false);
+    assert.equal(await iterate(cached), false);
     assert.deepEqual(primary.did, []);
   });
 });
@@ -117,7 +117,7 @@ describe('removing a standby', () => {
     const onWritten = mock.fn();
     given(['pg02', 'pg03'], { onWritten, serving: servingWatch(true) });
     primary.goes('pg02');
-    assert.equal(await turn(), true);
+    assert.equal(await iterate(), true);
     assert.deepEqual(primary.did, ['look anew', 'record pg01,pg03', barrier('pg03'), list('pg03')]);
     assert.deepEqual(Object.fromEntries(store.record.entitled), { pg01: 1n, pg03: 3n });
     assert.deepEqual(onWritten.mock.calls[0]?.arguments, [store.reading]);
@@ -128,18 +128,18 @@ describe('removing a standby', () => {
   it('keeps the barrier until the walsender of the removed standby has left the old list', async () => {
     given(['pg02', 'pg03'], { wanted: 1 });
     primary.slow.add('pg03');
-    await assert.rejects(turn(), { code: 'timed-out' });
+    await assert.rejects(iterate(), { code: 'timed-out' });
     assert.equal(primary.names, barrierAround(['pg02']));
     primary.goes('pg03');
     primary.did.length = 0;
-    await turn();
+    await iterate();
     assert.deepEqual(primary.did, ['record pg01,pg02', list('pg02')]);
   });
 
   it('waits for the barrier to be written, however slow the disk is', async () => {
     given(['pg02', 'pg03'], { wanted: 1 });
     session.writeTime = 5_000;
-    await turn();
+    await iterate();
     assert.equal(primary.names, listOf(['pg02']));
   });
 
@@ -147,7 +147,7 @@ describe('removing a standby', () => {
     given(['pg02', 'pg03']);
     primary.goes('pg03');
     primary.names = listOf(['pg02']);
-    await turn();
+    await iterate();
     assert.deepEqual(primary.did, ['look anew', 'record pg01,pg02']);
   });
 
@@ -157,21 +157,21 @@ describe('removing a standby', () => {
     const truth = primary.look();
     primary.lookAnew = () => Promise.resolve(truth);
     primary.goes('pg03');
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
     assert.deepEqual(primary.did, []);
   });
 
   it('tests the setting with its present value before the last standby leaves the record', async () => {
     given(['pg02'], { serving: servingWatch() });
     primary.goes('pg02');
-    await turn();
+    await iterate();
     assert.deepEqual(primary.did, ['look anew', list('pg02'), 'record pg01', list()]);
   });
 
   it('asks for no immediate turn while the last standby has to stay', async () => {
     given(['pg02'], { serving: servingWatch(true) });
     primary.goes('pg02');
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
   });
 
   it('does not take a lost session for an unwritable setting', async () => {
@@ -179,7 +179,7 @@ describe('removing a standby', () => {
     given(['pg02'], { serving });
     primary.goes('pg02');
     setTimeout(() => session.close(), 1);
-    await assert.rejects(turn(), /session was ended/);
+    await assert.rejects(iterate(), /session was ended/);
     assert.equal(serving.noteUnwritable.mock.callCount(), 0);
   });
 
@@ -207,7 +207,7 @@ describe('removing a standby', () => {
       const cached = current();
       primary.goes('pg02');
       arrange();
-      await assert.rejects(turn(cached), { code, message });
+      await assert.rejects(iterate(cached), { code, message });
       assert.deepEqual([primary.names, store.written], [listOf(['pg02']), []]);
     });
   }
@@ -220,7 +220,7 @@ describe('removing a standby', () => {
     };
     given(['pg02'], { seen });
     primary.goes('pg02');
-    await turn();
+    await iterate();
     assert.deepEqual(entitled(), []);
   });
 });
@@ -228,26 +228,26 @@ describe('removing a standby', () => {
 describe('a barrier that was left behind', () => {
   beforeEach(async () => {
     given([], { serving: servingWatch(true) });
-    await turn();
+    await iterate();
     primary.set(barrierAround(['pg02']));
   });
 
   it('is removed while etcd is full, if the list has matched this very record', async () => {
     store.isFull = true;
-    await turn();
+    await iterate();
     assert.equal(primary.names, '');
   });
 
   it('stays while etcd is full, if the record has changed since the list matched it', async () => {
     store.put({ ...store.record, counter: 6 });
     store.isFull = true;
-    await assert.rejects(turn(), { code: 'unavailable' });
+    await assert.rejects(iterate(), { code: 'unavailable' });
     assert.equal(primary.acknowledges, false);
   });
 
   it('stays if another process has written first', async () => {
     store.fates.push('refused');
-    await assert.rejects(turn(), { code: 'conflict' });
+    await assert.rejects(iterate(), { code: 'conflict' });
     assert.equal(primary.acknowledges, false);
   });
 });
@@ -275,7 +275,7 @@ describe('adding a standby', () => {
 
   it('records the proven position for it alone, and changes the list only afterwards', async () => {
     given(['pg02'], { wanted: 2 });
-    assert.equal(await turn(), true);
+    assert.equal(await iterate(), true);
     assert.deepEqual(primary.did, [
       barrier(),
       barrier('pg02', 'pg03'),
@@ -290,14 +290,14 @@ describe('adding a standby', () => {
   it('does not name it in the setting while a walsender uses the old list', async () => {
     given(['pg02'], { wanted: 2 });
     primary.slow.add('pg02');
-    await turn();
+    await iterate();
     assert.deepEqual([primary.did, primary.cancelled], [[barrier()], []]);
   });
 
   it('does not entitle it if it flushes nothing, and lets commits go on before the next attempt', async () => {
     given([]);
     stallFlushes();
-    assert.deepEqual([await turn(), await turn(), await turn()], [true, true, false]);
+    assert.deepEqual([await iterate(), await iterate(), await iterate()], [true, true, false]);
     assert.deepEqual(primary.did, [barrier('pg03'), 'record pg01', list()]);
     assert.deepEqual([primary.cancelled, open.size], [[102], 0]);
   });
@@ -306,49 +306,49 @@ describe('adding a standby', () => {
     given(['pg02'], { preferred: () => 'pg03' });
     primary.onNames = () =>
       store.put({ ...store.record, claim: { member: 'pg02', timeline: 5 }, highest: 5 });
-    await turn();
+    await iterate();
     assert.deepEqual([store.written, primary.names], [[], barrierAround(['pg03'])]);
   });
 
   it('blocks no commit and leaks no connection if it cannot open both test connections', async () => {
     given(['pg02'], { wanted: 2 });
     connectionLimit = 1;
-    await turn();
+    await iterate();
     assert.deepEqual([primary.did, open.size], [[], 0]);
     assert.match(String(log.of(events.entitlementError)[0]?.['error']), /too many clients/);
   });
 
   it('on a slow disk, feeds the watchdog, and gives the standby as much more time as the setting took', async () => {
-    const onTurn = mock.fn();
-    given([], { onTurn });
+    const onIteration = mock.fn();
+    given([], { onIteration });
     session.writeTime = 2_500;
     stallFlushes();
     const began = performance.now();
-    await turn();
+    await iterate();
     assert.equal(Math.round((performance.now() - began) / 100) * 100, 2_500 + 1_500 + 2_500);
-    assert.equal(onTurn.mock.callCount(), 2);
+    assert.equal(onIteration.mock.callCount(), 2);
   });
 
   it('cancels its test transaction and logs no problem if pgcm stops', async () => {
     given([]);
     stallFlushes();
-    await assert.rejects(updater.turn(current(), AbortSignal.timeout(30)));
+    await assert.rejects(updater.iterate(current(), AbortSignal.timeout(30)));
     assert.deepEqual([primary.cancelled.length, log.lines], [1, []]);
   });
 
   it('replaces a standby that has been unable to take over for some seconds', async () => {
     given(['pg02'], { couldTakeOver: (name) => name === 'pg03' });
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
     blockFor(5_000);
-    await turn();
+    await iterate();
     assert.deepEqual(entitled(), ['pg03']);
   });
 
   it('never replaces a fit standby with an equal one', async () => {
     given(['pg02'], { couldTakeOver: () => true });
-    await turn();
+    await iterate();
     blockFor(5_000);
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
   });
 });
 
@@ -358,7 +358,7 @@ describe('the policy of the cluster', () => {
       policy: () => ({ wanted: 2, strict: undefined, rank: (name) => (name === 'pg02' ? 1 : 0) }),
     });
     for (const name of ['pg03', 'pg04']) primary.comes(name);
-    await turn();
+    await iterate();
     assert.deepEqual(entitled(), ['pg03', 'pg04']);
   });
 
@@ -373,7 +373,7 @@ describe('the policy of the cluster', () => {
         policy: () => ({ wanted: undefined, strict: ofCluster, rank: () => 0 }),
       });
       primary.goes('pg02');
-      assert.deepEqual([await turn(), await turn()], [true, false]);
+      assert.deepEqual([await iterate(), await iterate()], [true, false]);
       assert.deepEqual(primary.did, ['look anew', 'record pg01', waits ? barrier() : list()]);
     });
   }
@@ -384,7 +384,7 @@ describe('a standby that stops replying', () => {
   async function noticedAfter(name: string): Promise<number | undefined> {
     primary.comes(name, { flushed: 0n });
     for (let ms = 0; ms <= 4_000; ms += 250) {
-      if (await turn()) return ms;
+      if (await iterate()) return ms;
       await delay(250);
     }
     return undefined;
@@ -398,16 +398,16 @@ describe('a standby that stops replying', () => {
       return Promise.resolve(true);
     };
     assert.equal(await noticedAfter('pg02'), 2_000);
-    await turn();
+    await iterate();
     assert.deepEqual([entitled(), blamed()], [[], ['standby']]);
   });
 
   it('gets more time while disks are slow', async () => {
     given(['pg02'], { patience: () => 3_000 });
     primary.comes('pg02', { state: 'catchup' });
-    await turn();
+    await iterate();
     blockFor(2_000);
-    assert.equal(await turn(), false);
+    assert.equal(await iterate(), false);
     assert.equal(await noticedAfter('pg02'), 3_000);
   });
 
@@ -445,7 +445,7 @@ describe('removing an abandoned claim', () => {
     store.isFull = true;
     await assert.rejects(updater.removeClaim(current(), AbortSignal.abort()));
     await updater.removeClaim(current(), never);
-    await turn();
+    await iterate();
     assert.deepEqual(
       log.lines.map(({ event }) => event),
       [events.entitlementError, events.entitlementRecovered],

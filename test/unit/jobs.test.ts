@@ -49,7 +49,7 @@ const during = (kind: string, phase = 'begin', ...flags: string[]): { operations
 
 describe('which job waits for which', () => {
   it('only these pairs run together, whichever has begun first', () => {
-    const light = ['settings', 'chore'].flatMap((one) =>
+    const light = ['settings', 'housekeeping'].flatMap((one) =>
       ['switchover', 'turn', 'replace-ca', 'move'].map((other) => `${one} ${other}`),
     );
     const withCa = ['restart', 'rebuild', 'restore', 'switchover', 'turn'].map((one) => `${one} replace-ca`);
@@ -61,10 +61,18 @@ describe('which job waits for which', () => {
       'turn move',
       'replace-ca replace-ca',
       'move move',
-      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'move', 'import', 'join'].map(
-        (one) => `${one} join`,
-      ),
-      ...['settings', 'chore', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map(
+      ...[
+        'settings',
+        'housekeeping',
+        'restart',
+        'rebuild',
+        'switchover',
+        'turn',
+        'move',
+        'import',
+        'join',
+      ].map((one) => `${one} join`),
+      ...['settings', 'housekeeping', 'restart', 'rebuild', 'switchover', 'turn', 'import'].map(
         (one) => `${one} import`,
       ),
     ];

@@ -107,7 +107,7 @@ describe('the loop that runs PostgreSQL', () => {
         reports.push(doing);
         failedStarts.push(problem);
       },
-      onTurn: () => (turns += 1),
+      onIteration: () => (turns += 1),
     });
     running = loop.run(stop.signal);
     await eventually(() => reports.length > 0);

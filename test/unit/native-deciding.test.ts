@@ -185,7 +185,7 @@ function member(options: object = {}) {
     replication: postgres,
     record: store,
     strict: false,
-    onTurn: call('turn'),
+    onIteration: call('turn'),
     ...options,
   };
   const { loop, promotion } = decidingParts(

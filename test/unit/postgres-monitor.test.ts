@@ -129,7 +129,7 @@ describe('the PostgreSQL monitor', () => {
         dataDirectory: '',
         log,
       },
-      ...{ onChange: () => undefined, onTurn: () => (turns += 1) },
+      ...{ onChange: () => undefined, onIteration: () => (turns += 1) },
       snapshot,
     });
     running = Promise.all([running, sharing.run(stop.signal)]).then(() => undefined);

@@ -39,7 +39,7 @@ describe('the health checks of a proxy', () => {
     stop = new AbortController();
     proxy = new RouteApplier({
       ...{ routes, bouncers: [bouncer], config, views: new FakeViews(), log: new FakeLog() },
-      ...{ retryInterval: 20, lookInterval: 10, onTurn: () => (turns += 1) },
+      ...{ retryInterval: 20, lookInterval: 10, onIteration: () => (turns += 1) },
     });
     answers = new ProxyAnswers({ proxy, reasons: () => reasons });
     running = proxy.run(stop.signal);

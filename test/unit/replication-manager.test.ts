@@ -691,7 +691,7 @@ describe('the replication manager', () => {
       await delay(360);
       return turns;
     };
-    await steady({ onTurn: () => (turns += 1) });
+    await steady({ onIteration: () => (turns += 1) });
     assert.equal(await count(), 3);
     primary.goes('pg02');
     assert.equal(await count(), 9);
@@ -700,10 +700,10 @@ describe('the replication manager', () => {
   });
 
   it('feeds the watchdog once a second on a standby', async () => {
-    const onTurn = mock.fn();
-    await steady({ onTurn, localName: () => Promise.resolve('pg02') });
+    const onIteration = mock.fn();
+    await steady({ onIteration, localName: () => Promise.resolve('pg02') });
     await delay(2_500);
-    assert.equal(onTurn.mock.callCount(), 3);
+    assert.equal(onIteration.mock.callCount(), 3);
   });
 
   it('takes a closed session for no error, and reconnects after a moment', async () => {

@@ -92,7 +92,14 @@ describe('a copy', () => {
       read: () => Promise.resolve({ kind: 'record', record: { entitled: new Map() } }),
       write: () => Promise.resolve({ kind: 'made' }),
     };
-    const options = { member: 'pg03', shared, server, store, onTurn: () => undefined, log: new FakeLog() };
+    const options = {
+      member: 'pg03',
+      shared,
+      server,
+      store,
+      onIteration: () => undefined,
+      log: new FakeLog(),
+    };
     const repair = new DataRepair(options as unknown as DataRepairOptions, () => false);
     setTimeout(() => (shared.trusted.primary = 'pg02'), 10_000);
     await assert.rejects(

@@ -1,7 +1,7 @@
 import * as grpc from '@grpc/grpc-js';
 import { PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 
 /**
@@ -59,7 +59,7 @@ export async function withinCallerTimeout<T>(
     Math.max(0, span),
   );
   try {
-    return await withEither(gone, over.signal, work);
+    return await withLinkedSignal(gone, over.signal, work);
   } finally {
     clearTimeout(timer);
   }

@@ -210,7 +210,7 @@ function consoleError(
 const IDLE_TIMEOUT: Milliseconds = 1_000;
 
 /** A PAUSE occupies one connection, and the other commands take turns on a second. A login would delay the clients. */
-const MOST_FREE = 2;
+const MAX_FREE = 2;
 
 /** Sends commands to the admin console of a PgBouncer. Reuses connections that are free. */
 export class ConsoleClient {
@@ -286,7 +286,7 @@ export class ConsoleClient {
 
   #keep(connection: ConsoleConnection): void {
     connection.idle = true;
-    if (this.#free.push(connection) > MOST_FREE) this.#free.shift()?.close();
+    if (this.#free.push(connection) > MAX_FREE) this.#free.shift()?.close();
     this.#awaitIdleness();
   }
 

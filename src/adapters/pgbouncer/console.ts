@@ -6,7 +6,7 @@ import type {
   PoolMode,
 } from '../../domain/routing/bouncer.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
+import { runWithDeadline, sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { inLanes } from '../../util/tasks/lanes.js';
 import { until } from '../../util/time/until.js';
 import { PgBouncerConnections } from './connections.js';
@@ -172,7 +172,7 @@ export class PgBouncer implements Bouncer {
       overtake().catch(() => undefined);
     };
     try {
-      await withEither(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
+      await withLinkedSignal(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
     } catch (error) {
       if (enough.signal.aborted && !signal.aborted) return;
       if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;

@@ -93,7 +93,8 @@ interface KeptFile {
 }
 
 async function keep({ path, spare }: KeptFile): Promise<void> {
-  const [found, kept] = [await ifExists(stat(path)), await ifExists(stat(spare))];
+  const found = await ifExists(stat(path));
+  const kept = await ifExists(stat(spare));
   if (found === undefined || found.ino === kept?.ino) return;
   await removeFile(spare);
   await ifExists(link(path, spare));

@@ -15,7 +15,7 @@ const STEP: Milliseconds = 5_000;
 /** The two entries about a pause come from the clocks of two hosts. */
 const CLOCK_SKEW: Milliseconds = 2_000;
 
-const MOST_SHOWN = 6;
+const MAX_SHOWN = 6;
 
 interface HostPause {
   readonly member: string;
@@ -36,7 +36,7 @@ export function pausedHostFindings(
   );
   if (pauses.length < 2) return [];
   const advised = Math.ceil((MARGIN * Math.max(...pauses.map(({ span }) => span))) / STEP) * STEP;
-  const shown = pauses.slice(0, MOST_SHOWN).map(({ member, span }) => `${formatSeconds(span)} on ${member}`);
+  const shown = pauses.slice(0, MAX_SHOWN).map(({ member, span }) => `${formatSeconds(span)} on ${member}`);
   return [
     notice(
       'needless-failovers',

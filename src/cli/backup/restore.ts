@@ -33,10 +33,8 @@ export const run: Command<'restore'> = (context) => unlessRefused(context, resto
 async function restore(context: Context): Promise<number> {
   const { config } = context;
   requireWholeSource(config, context.flags);
-  const [kit, modes] = [
-    config['from-backup'],
-    [config.to !== '', config.undo, config.discard].filter(Boolean),
-  ];
+  const kit = config['from-backup'];
+  const modes = [config.to !== '', config.undo, config.discard].filter(Boolean);
   if (config.into !== '' && modes.length === 0 && kit === '') return startAgain(context);
   if (modes.length !== 1 || (config.into !== '' && config.to === '') || (kit !== '' && config.into === ''))
     throw new PgcmError(

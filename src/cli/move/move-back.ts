@@ -14,7 +14,7 @@ import { titleOf, unfinished } from '../../domain/operations/operation.js';
 import { blockOf } from '../../setup/move/former-unit.js';
 import { setAside } from '../../setup/move/moving-host.js';
 import { ask, isSupervised, lookAgain, type Moving } from '../../setup/move/moving.js';
-import { forgetMove, stepsBack, turning, turnStep } from '../../setup/move/steps-back.js';
+import { forgetMove, stepsBack, reversal, reverseStep } from '../../setup/move/steps-back.js';
 import { reading } from '../../setup/programs/etcd.js';
 import { runSteps } from '../../setup/steps.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
@@ -64,7 +64,7 @@ async function moveBack(
     stdout.write(`${manager.name} runs ${host.name}, and there is nothing to take back.\n`);
     return;
   }
-  const move = (await turning(given))(stored);
+  const move = (await reversal(given))(stored);
   // In a configuration file, this option is meant for pgcm failover.
   refuseFor(await obstaclesTo(given, move, config.force && flags?.has('force') === true));
   const stages = stagesBack(move, host.name);
@@ -78,7 +78,7 @@ async function moveBack(
   const options = { ...given, move, tell: (text: string) => (told += `${text}\n`) };
   const planned =
     isDryRun && steererOf(move, host.name) === 'pgcm' ? (['release', 'restore', 'return'] as const) : stages;
-  const steps = [turnStep(given), ...planned.flatMap((stage) => stepsBack(stage, options))];
+  const steps = [reverseStep(given), ...planned.flatMap((stage) => stepsBack(stage, options))];
   const role = host.name === move.primary ? 'the primary' : 'a standby';
   stdout.write(`The cluster ${cluster.name} goes back to ${manager.name}. ${host.name} is ${role}.\n`);
   if (steererOf(move, host.name) === 'pgcm')

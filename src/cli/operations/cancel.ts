@@ -25,7 +25,8 @@ export const run: Command<'cancel'> = async (context) => {
   requireWords(words, [1, 1], 'pgcm cancel ID. To see the IDs, run: pgcm operations');
   if (await isAppEtcdUser(config)) throw new PgcmError('refused', 'run this command on a database host');
   return withCluster(context, 'schedule', async (opened) => {
-    const [{ etcd, known }, [id = '']] = [opened, words];
+    const { etcd, known } = opened;
+    const [id = ''] = words;
     const job = (await otherJobs(context, opened)).find((one) => one.id === id);
     const ofImport = unfinished(known.operations).find(
       ({ kind }) => job?.kind === 'import' && kind === 'import',

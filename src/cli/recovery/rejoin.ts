@@ -7,7 +7,7 @@ import { removeDurably } from '../../adapters/postgres/files.js';
 import { installedNotices, ownLoss, storedLostCommits } from '../../operations/recovery/installed.js';
 import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
 import { takeOwnSeat } from '../../operations/recovery/repair-etcd.js';
-import { admitHost, requireAdmissible } from '../../setup/join/admission.js';
+import { enrolHost, requireEnrollable } from '../../setup/join/enrolment.js';
 import { keyHash } from '../../setup/join/app-names.js';
 import { startBouncer } from '../../setup/programs/bouncer.js';
 import { publicKeyOf } from '../../setup/certificates/certificates.js';
@@ -54,8 +54,8 @@ export const run: Command<'rejoin'> = async (context) => {
         `${host.name} keeps no commits that the primary lacks. It has not heard that pgcm recover declared it lost, or has rejoined already. See: pgcm status. To copy the data of a standby anew, run: pgcm rebuild MEMBER`,
       );
     const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
-    const admission = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
-    await requireAdmissible(access, admission, signal);
+    const enrolment = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
+    await requireEnrollable(access, enrolment, signal);
     const found = lost && (await storedLostCommits(places.state));
     if (lost !== undefined)
       stdout.write(
@@ -67,7 +67,7 @@ export const run: Command<'rejoin'> = async (context) => {
         what: `admit this host as ${host.name}`,
         run: async () => {
           await system.write(places.rejoining, '', worldReadable);
-          await admitHost(access, admission, false, signal);
+          await enrolHost(access, enrolment, false, signal);
           if (lost === undefined || host.name === lost.name) return;
           // By default, the proxy has the name of the machine, which a new host may have too.
           await editConfig(system, (text) =>

@@ -37,7 +37,8 @@ export async function listClusters(
 ): Promise<ClusterList> {
   const { found, isComplete } = await findNamespaces(etcd, config['etcd-namespace'], signal);
   const read = async (namespace: string): Promise<ListedCluster> => {
-    const [name, own] = [clusterIn(namespace), etcd.within(namespace)];
+    const name = clusterIn(namespace);
+    const own = etcd.within(namespace);
     const { topology, entitlements, coordination, proxies, routes } = statusSources(
       own,
       config,

@@ -88,7 +88,7 @@ export interface ProxyParts {
   readonly firstReadTimeout: Milliseconds;
   /** See RouteApplierOptions. */
   readonly lookInterval?: Milliseconds | undefined;
-  readonly onTurn?: (() => void) | undefined;
+  readonly onIteration?: (() => void) | undefined;
 }
 
 /** What is needed to hold clients (make them wait) while the primary is lost. */
@@ -187,7 +187,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
     log,
     retryInterval,
     lookInterval: parts.lookInterval,
-    onTurn: parts.onTurn,
+    onIteration: parts.onIteration,
     afterReload,
   });
   const { verified } = proxy;

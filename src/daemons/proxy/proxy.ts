@@ -33,7 +33,7 @@ import { isRestarting, runtimeFolder } from './runtime.js';
 import { stagedFiles } from './staging.js';
 import { installedNotices } from '../../operations/recovery/installed.js';
 import { places } from '../../setup/places.js';
-import { proxyLookout } from './recovery.js';
+import { proxyRecoveryWatch } from './recovery.js';
 import { version } from '../../util/version.js';
 import { proxyTrials } from '../trials.js';
 import { extraSilence } from '../../domain/cluster/host-probe.js';
@@ -113,14 +113,14 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     pause: () => extraSilence(silence()),
   });
   try {
-    const lookout = notices && (await proxyLookout(etcd, notices, daemon.topology, etcdTls));
+    const recoveryWatch = notices && (await proxyRecoveryWatch(etcd, notices, daemon.topology, etcdTls));
     return await runDaemon(
       [
         ...daemon.services,
         ...staged.services,
         abilities,
         choosing,
-        lookout,
+        recoveryWatch,
         ...servers,
         http,
         watchdog,

@@ -1,6 +1,6 @@
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { Lookout, type Peer } from '../../operations/recovery/lookout.js';
+import { RecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
 import type { Notices } from '../../operations/recovery/notices.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { clientUrl } from '../../setup/programs/configuration.js';
@@ -10,12 +10,12 @@ import type { Latest } from '../../util/tasks/latest.js';
 import { ANSWER_LIMIT, exchanger, hears, hostOf, isOpen } from '../recovery-contact.js';
 
 /** A proxy asks a member's etcd instead of its API, which could not take the calls of a thousand proxies. */
-export function proxyLookout(
+export function proxyRecoveryWatch(
   etcd: Etcd,
   notices: Notices,
   topology: Latest<PublishedTopology | undefined>,
   tls: Pem | undefined,
-): Promise<Lookout> {
+): Promise<RecoveryWatch> {
   const peers = (): readonly Peer[] | undefined =>
     topology.value?.members
       .filter(({ address }) => /^[\d.]+$/.test(address))
@@ -26,7 +26,7 @@ export function proxyLookout(
     const mayAnswer = etcd.knows(url) || (await isOpen(hostOf(api), ports.etcdClients, signal));
     return mayAnswer && etcd.meet(url, ANSWER_LIMIT, signal);
   };
-  return Lookout.open({
+  return RecoveryWatch.open({
     notices,
     ask,
     tell: exchanger(notices, { tls }),

@@ -16,7 +16,7 @@ import { proxyRounds } from '../../util/tasks/rounds.js';
 import { entitlementStore, pauseRequests, routeStore, topologyStore } from '../parts.js';
 import { monotonic } from '../../util/time/clock.js';
 
-/** For the probe that decides whether an abandoned pause may end. */
+/** The time limit of the probe that decides whether an abandoned pause may end. */
 const PAUSED_PROBE_TIMEOUT: Milliseconds = 1_000;
 
 /** A standby whose host has not answered for this long loses its readers, unless silence-timeout is longer. */
@@ -110,7 +110,7 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
     retryInterval: config['pgbouncer-retry-interval'],
     firstReadTimeout: config['etcd-get-timeout'].span,
     lookInterval: config['http-address'] === 'off' ? undefined : HEALTH_POLL_INTERVAL,
-    onTurn: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout'].span),
+    onIteration: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout'].span),
   });
   return { daemon, choosing: choosingEtcdMember(etcd, daemon), silence };
 }

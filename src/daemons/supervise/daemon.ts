@@ -226,7 +226,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     onLost: () => {
       if (native?.acting.handover.isUnderWay !== true) topologies.onLost();
     },
-    onTurn: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * spanOf(postgresTimeout)),
+    onIteration: vitals.watch('asking PostgreSQL', STUCK_AFTER + 10 * spanOf(postgresTimeout)),
   });
   const topologies = new TopologyPublisher({
     routes,
@@ -259,7 +259,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     standbyHosts: native?.observing.standbyHosts,
     serving: native?.observing.serving,
     onConfirmed: () => publisher.hurry(),
-    onTurn: vitals.watch(
+    onIteration: vitals.watch(
       'managing the standbys',
       STUCK_AFTER + LONG_CHECKPOINT + 20 * spanOf(postgresTimeout) + 2 * spanOf(etcdTimeout),
     ),
@@ -273,7 +273,7 @@ function publishingParts(outside: SuperviseAdapters, control: ClusterControl): P
     manager: control,
     writer: topologies,
     promotion: manager && watchedPromotion(monitor, replication),
-    onTurn: vitals.watch('publishing', STUCK_AFTER + control.maxSilence + 10 * spanOf(etcdTimeout)),
+    onIteration: vitals.watch('publishing', STUCK_AFTER + control.maxSilence + 10 * spanOf(etcdTimeout)),
   });
   return { cluster, monitor, publisher, topologies, replication };
 }

@@ -52,7 +52,7 @@ export function healthWatch(
     () => (hadUrls = isOn = true),
     () => undefined,
   );
-  const turn = async (signal: AbortSignal): Promise<void> => {
+  const iterate = async (signal: AbortSignal): Promise<void> => {
     isOn = known()
       ? known()?.notify !== undefined
       : await etcd.get(notifyKeys.state, signal).then(
@@ -65,7 +65,10 @@ export function healthWatch(
   };
   const schedule = { first: FIRST, interval: () => untilBeat(INTERVAL[known() ? 'known' : 'asked']) };
   return {
-    services: [feed, { name: 'health', run: (signal) => periodically(schedule, signal, () => turn(signal)) }],
+    services: [
+      feed,
+      { name: 'health', run: (signal) => periodically(schedule, signal, () => iterate(signal)) },
+    ],
     samples: () => {
       scrapedAt = monotonic();
       const newest = isWanted ? feed.read() : undefined;

@@ -112,6 +112,6 @@ export function wireMember(config: ConfigOf<'supervise'>, adapters: MemberAdapte
       hosts: new EtcdHostReports(etcd),
       ...rest.operations,
     },
-    onTurn: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
+    onIteration: vitals.watch('running PostgreSQL', STUCK_AFTER + LONGEST_ITERATION),
   };
 }

@@ -52,7 +52,7 @@ import { hostSize } from '../../adapters/postgres/settings/host-size.js';
 
 type NativeConfig = ConfigOf<'supervise'>;
 
-/** For a piece of a file. */
+/** In an upgrade, a standby fetches the primary's files in chunks. This is the time limit for one chunk. */
 const TRANSFER_TIMEOUT = 30_000;
 
 interface NativeAdapters {

@@ -10,7 +10,7 @@ import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { stop } from '../../adapters/postgres/process/stop.js';
 import { copyEtcd, CopyKeeper } from '../../operations/recovery/etcd-copy.js';
 import { declaredLost } from '../../operations/recovery/installed.js';
-import { Lookout, type Peer } from '../../operations/recovery/lookout.js';
+import { RecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
 import { Notices } from '../../operations/recovery/notices.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { places } from '../../setup/places.js';
@@ -67,7 +67,7 @@ export async function memberRecovery(
       .map(({ name, api }) => ({ api, isPresent: reports.some((one) => one.name === name) }));
   };
   const contact = exchanger(notices, identity);
-  const lookout = await Lookout.open({
+  const recoveryWatch = await RecoveryWatch.open({
     notices,
     peers,
     self: self.api,
@@ -98,14 +98,14 @@ export async function memberRecovery(
   return {
     keeper,
     stopIfLost,
-    services: [lookout, fence, ...(keeper ? [keeper] : [])],
+    services: [recoveryWatch, fence, ...(keeper ? [keeper] : [])],
     async clearance(signal) {
       // Any other etcd is still the cluster's, and keeps a lost host out by itself.
       if (
         isOwnEtcd(config) &&
         (await findPostmaster(options.dataDirectory).catch(() => undefined)) === undefined
       )
-        await lookout.hearOut(signal);
+        await recoveryWatch.hearOut(signal);
       if (isLost()) await untilAborted(signal);
     },
     async answer(notice) {

@@ -87,7 +87,7 @@ export function remoteDaemon(outside: RemoteDaemonParts): RemoteDaemon {
     retryInterval,
     etcdTimeout,
     writer: topologies,
-    onTurn: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * spanOf(etcdTimeout)),
+    onIteration: vitals.watch('publishing', STUCK_AFTER + manager.maxSilence + 10 * spanOf(etcdTimeout)),
   });
   const janitor = new Janitor({ manager, lock: outside.lock, log, etcdTimeout });
   const node = new RemoteNodes(outside, cluster);

@@ -69,7 +69,8 @@ export function surplusOf(
 function lastOlderThan(span: Milliseconds, { every }: Retention, backups: readonly Backup[]): number {
   const usual = Math.max(every, DAY);
   const times = backups.map(({ endedAt }) => Date.parse(endedAt));
-  let [age, pauses] = [0, 0];
+  let age = 0;
+  let pauses = 0;
   for (let at = times.length - 2; at > 0; at -= 1) {
     const interval = (times[at + 1] ?? 0) - (times[at] ?? 0);
     if (interval <= 1.5 * usual) age += Math.max(0, interval);

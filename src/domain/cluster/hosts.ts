@@ -3,7 +3,7 @@ import type { ListedMember } from './coordination.js';
 export type HostKind = 'database' | 'app';
 
 /** A host that the join service has admitted. */
-export interface HostAdmission {
+export interface HostEnrolment {
   readonly kind: HostKind;
   readonly name: string;
   /** A hash of the host's public key. It tells the host from an earlier or later one with the same name. */
@@ -35,7 +35,7 @@ export interface FormerStandby {
 }
 
 export interface HostRecords {
-  readonly admitted: readonly HostAdmission[];
+  readonly admitted: readonly HostEnrolment[];
   readonly removed: readonly Removal[];
 }
 

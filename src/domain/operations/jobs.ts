@@ -12,14 +12,14 @@ import type { Turn } from './upkeep.js';
 /**
  * What an operation does to the cluster at the moment.
  * - `settings`: it stops nothing.
- * - `chore`: it stops no PostgreSQL. For each restart of other services, a host takes a turn.
+ * - `housekeeping`: it stops no PostgreSQL. For each restart of other services, a host takes a turn.
  * - `restart`: it stops members, or moves the primary.
  * - `rebuild`: a standby is away for long.
  */
-const OPERATIONS = ['settings', 'chore', 'restart', 'rebuild', 'restore', 'upgrade'] as const;
+const OPERATIONS = ['settings', 'housekeeping', 'restart', 'rebuild', 'restore', 'upgrade'] as const;
 
 /**
- * These have a record in etcd while they run. In a `turn`, one host reboots, restarts its services, or leaves. In a
+ * The jobs that have a record in etcd while they run. In a `turn`, one host reboots, restarts its services, or leaves. In a
  * `join`, a member without data reports that its copy advances.
  */
 export const jobKinds = [
@@ -35,14 +35,15 @@ export const jobKinds = [
 type Recorded = (typeof jobKinds)[number];
 
 /**
- * Nothing waits for these. An `overdue-turn` is a reboot that cannot wait much longer. It runs as a `turn`, and so does a
+ * These jobs wait for others, but have no record of their own kind.
+ * An `overdue-turn` is a reboot that cannot wait much longer. It runs as a `turn`, and so does a
  * `leave`. An `etcd-change` removes or replaces a member of etcd, and stops no PostgreSQL.
  */
 type OnlyAsking = 'backup' | 'app-join' | 'overdue-turn' | 'leave' | 'etcd-change';
 
 const WAITS_FOR: Readonly<Record<Recorded | OnlyAsking, readonly Recorded[]>> = {
   settings: OPERATIONS,
-  chore: OPERATIONS,
+  housekeeping: OPERATIONS,
   restart: [...OPERATIONS, 'switchover', 'turn', 'move'],
   rebuild: [...OPERATIONS, 'turn', 'move'],
   restore: [...OPERATIONS, 'switchover', 'turn', 'move', 'import', 'join'],
@@ -54,7 +55,7 @@ const WAITS_FOR: Readonly<Record<Recorded | OnlyAsking, readonly Recorded[]>> = 
   move: ['restart', 'rebuild', 'restore', 'upgrade', 'switchover', 'replace-ca', 'import'],
   // It lasts from the copy to its end. Each of its commands is an operation.
   import: ['restore', 'upgrade', 'replace-ca', 'move'],
-  backup: ['chore', 'restart', 'rebuild', 'restore', 'upgrade'],
+  backup: ['housekeeping', 'restart', 'rebuild', 'restore', 'upgrade'],
   join: ['restore', 'upgrade', 'replace-ca'],
   'app-join': ['replace-ca'],
   'overdue-turn': ['switchover', 'turn'],
@@ -72,7 +73,7 @@ export interface WantedJob {
   readonly partOf?: string | undefined;
   /** The host that this job removes or repairs. */
   readonly host?: string;
-  /** What it is, for `ClusterJob.letsPass`. */
+  /** A running job may let jobs with certain traits pass: see `ClusterJob.letsPass`. */
   readonly traits?: readonly Trait[];
 }
 
@@ -91,7 +92,7 @@ export interface ClusterJob extends WantedJob {
 
 /** The running job that `wanted` must wait for, if there is one. */
 export function jobInWay(wanted: WantedJob, jobs: readonly ClusterJob[]): ClusterJob | undefined {
-  // A job that has its place goes on, even if --force or an earlier release has put another one beside it.
+  // A job that has already begun goes on, even if --force or an earlier release has put another one beside it.
   if (jobs.some(({ id, kind }) => id === wanted.id && kind === wanted.kind)) return undefined;
   return jobs.find((job) => WAITS_FOR[wanted.kind].includes(job.kind) && !passes(wanted, job));
 }
@@ -170,11 +171,11 @@ export function jobKindOf(operation: Operation): Recorded {
     case 'reload':
       return 'settings';
     case 'backup-setup':
-      return 'chore';
+      return 'housekeeping';
     case 'restart':
-      return operation.phase === 'hosts' ? 'chore' : 'restart';
+      return operation.phase === 'hosts' ? 'housekeeping' : 'restart';
     case 'maintain':
-      return operation.action === 'off' ? 'chore' : 'restart';
+      return operation.action === 'off' ? 'housekeeping' : 'restart';
     case 'switchover':
       return 'restart';
     case 'import':
@@ -183,7 +184,7 @@ export function jobKindOf(operation: Operation): Recorded {
     case 'rebuild':
       return 'rebuild';
     case 'restore':
-      return operation.action === 'discard' ? 'chore' : 'restore';
+      return operation.action === 'discard' ? 'housekeeping' : 'restore';
     case 'upgrade':
       if (operation.action === 'finish') return 'rebuild';
       if (operation.action === 'back') return 'restore';

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 
 /** An action that Pacemaker requests, such as start or promote. The resource agent forwards it to pgcm. */
 export interface AgentOrder {
@@ -46,7 +46,7 @@ export function serveAgent(
     if (text.length > MAX_REQUEST_LENGTH) socket.destroy();
     if (socket.destroyed || !text.endsWith('\n\n')) return;
     socket.off('data', read);
-    const answer = withEither(ending, gone.signal, (on) => take(parseOrder(text), on));
+    const answer = withLinkedSignal(ending, gone.signal, (on) => take(parseOrder(text), on));
     void answer.then(({ status, text: said = '' }) => {
       if (ending.aborted) socket.destroy();
       else socket.end(`${status}\n${said.replaceAll(/[^\x20-\x7e]+/g, ' ')}\n`);

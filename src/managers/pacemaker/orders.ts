@@ -4,7 +4,7 @@ import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
+import { runWithDeadline, sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { periodically } from '../../util/tasks/periodically.js';
@@ -167,7 +167,7 @@ export class AgentOrders implements Director {
     while (!signal.aborted) {
       for (let work = this.#queue.shift(); work !== undefined; work = this.#queue.shift()) await work();
       this.#interrupt = new AbortController();
-      await withEither(signal, this.#interrupt.signal, (on) => loop.run(on));
+      await withLinkedSignal(signal, this.#interrupt.signal, (on) => loop.run(on));
     }
   }
 

@@ -90,7 +90,7 @@ export const formerPatroni: FormerManager = {
     await ask(host, launch, isPaused ? 'pause' : 'resume');
   },
 
-  // Patroni saves this file after the turn of its loop in which it has read the change.
+  // Patroni saves this file after the iteration of its loop in which it has read the change.
   async hasSeenPause(host, dataDirectory) {
     return /"pause": *true/.test((await host.read(join(dataDirectory, 'patroni.dynamic.json'))) ?? '');
   },

@@ -5,7 +5,13 @@ import type { ClusterView } from '../../domain/cluster/cluster.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { abortError, runWithDeadline, sleep, untilAborted, withEither } from '../../util/time/deadline.js';
+import {
+  abortError,
+  runWithDeadline,
+  sleep,
+  untilAborted,
+  withLinkedSignal,
+} from '../../util/time/deadline.js';
 import { multipliedBy, spanOf } from '../../util/time/limits.js';
 import { SharedQuestions } from '../../util/tasks/shared-questions.js';
 import { Addresses } from '../addresses.js';
@@ -167,7 +173,8 @@ export class PatroniMembers {
    * undefined until pgcm has observed the primary for 30 seconds.
    */
   get writtenLately(): number | undefined {
-    const [first, last] = [this.#positions[0], this.#positions.at(-1)];
+    const first = this.#positions[0];
+    const last = this.#positions.at(-1);
     if (first === undefined || last === undefined || last.at - first.at < WAL_SAMPLES.atLeast)
       return undefined;
     return Math.round(((last.position - first.position) * WAL_SAMPLES.span) / (last.at - first.at));
@@ -235,7 +242,7 @@ export class PatroniMembers {
   async #askAny<T>(page: string, parse: (body: string, url: string) => T, signal: AbortSignal): Promise<T> {
     const [first, ...others] = this.#urlsByTrust();
     const enough = new AbortController();
-    return await withEither(signal, enough.signal, async (on) => {
+    return await withLinkedSignal(signal, enough.signal, async (on) => {
       const ask = async (url: string): Promise<T> => {
         const { status, body } = await this.#rest.get(`${url}${page}`, on);
         if (status === 200) return parse(body, `${url}${page}`);

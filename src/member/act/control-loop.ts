@@ -131,14 +131,14 @@ export class ControlLoop implements Service {
 
   async #run(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      this.#options.onTurn();
+      this.#options.onIteration();
       if (this.#options.shared.clientsWaitForAnother && this.#options.handover?.due === undefined) {
         await this.#wake.wait(INTERVAL, signal);
         continue;
       }
       try {
         const action = await this.#runIteration(signal);
-        if (this.#problems.settle('turn')) this.#failures = 0;
+        if (this.#problems.settle('iteration')) this.#failures = 0;
         [this.#problem, this.#isTimeout] = [undefined, false];
         if (action === 'wait') {
           if (this.#options.observer.acceptsQueries) this.#slots.keep();
@@ -175,7 +175,7 @@ export class ControlLoop implements Service {
   /** While an action advances, the other members and the watchdog hear of it. */
   async #showProgress(): Promise<void> {
     if (!(await this.#progress.seeWork())) return;
-    this.#options.onTurn();
+    this.#options.onIteration();
     if (this.#reported !== undefined && !this.#isOutdated) this.#publish(...this.#reported);
   }
 
@@ -305,10 +305,10 @@ export class ControlLoop implements Service {
         await this.#data.rebuild(primary, local, signal);
         return;
       case 'hand-over':
-        await withHeartbeat(this.#options.onTurn, this.#options.handover?.shutDown(signal));
+        await withHeartbeat(this.#options.onIteration, this.#options.handover?.shutDown(signal));
         return;
       case 'settle':
-        await withHeartbeat(this.#options.onTurn, this.#options.upgrading?.settle(signal));
+        await withHeartbeat(this.#options.onIteration, this.#options.upgrading?.settle(signal));
         return;
       case 'follow': {
         const from = upstreamOf(shared, primary);
@@ -351,7 +351,8 @@ export class ControlLoop implements Service {
    */
   async #promote(local: LocalView, request: MoveRequest | undefined, signal: AbortSignal): Promise<void> {
     const { member, shared, observer, promotion, chronicle, log } = this.#options;
-    const [old, loss] = [shared.trusted?.primary, request === undefined ? observer.loss : undefined];
+    const old = shared.trusted?.primary;
+    const loss = request === undefined ? observer.loss : undefined;
     // Without its request, a switchover cannot be confirmed. Its claim must then keep nobody out.
     const report = (): void => {
       const isPromoting = request === undefined || shared.requested?.id === request.id;
@@ -384,7 +385,7 @@ export class ControlLoop implements Service {
     this.#problem = text;
     this.#isTimeout = hasCode(error, 'timed-out');
     this.#report(this.#local, text);
-    if (this.#problems.isNew('turn', text)) this.#options.log.warn(events.nativeError, { error: text });
+    if (this.#problems.isNew('iteration', text)) this.#options.log.warn(events.nativeError, { error: text });
     // A failed attempt can itself change keys in etcd, such as this member's status report. Such a change would end
     // `#wake.wait()` early, and cut the backoff short. So use `sleep()` here.
     await sleep(delay, signal);

@@ -16,7 +16,7 @@ import type { Director } from '../director.js';
 import { leaveRecord } from './leave-record.js';
 import type { Orders } from './orders.js';
 import type { SharedState } from '../shared.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import type { ReplacePermit } from '../../domain/permits/member-data.js';
 import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import type { Decision } from '../decide/decide.js';
@@ -37,7 +37,7 @@ export interface DataRepairOptions {
   /** Called after each check of the cluster's state, and while this member copies data. */
   readonly onReport: (local: LocalView, doing: string, problem?: string) => void;
   /** Tells systemd's watchdog that the loop is alive: in each iteration, and every second during a copy or rewind. */
-  readonly onTurn: () => void;
+  readonly onIteration: () => void;
   readonly log: Log;
 }
 
@@ -116,7 +116,7 @@ export class DataRepair {
     old: OldData,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const { member, shared, backups, server, orders, chronicle, onReport, onTurn, log } = this.#options;
+    const { member, shared, backups, server, orders, chronicle, onReport, onIteration, log } = this.#options;
     const known = shared.coordination;
     const policy = known?.spec?.backup;
     if (backups === undefined || policy?.isOn !== true || !newsOf(known ?? {}).state?.backups.length)
@@ -130,7 +130,7 @@ export class DataRepair {
       const tool = await backups();
       await tool.configure(policy, signal);
       const isFilled = await withHeartbeat(
-        onTurn,
+        onIteration,
         server.replacing(
           () => tool.data.fill(upstreamOf(shared, primary), onProgress, signal, permit, old, this.#onDrop),
           signal,
@@ -312,10 +312,11 @@ export class DataRepair {
 
   /** A copy or a rewind sits out a silent primary, but not one that the cluster has replaced. */
   #transfer(signal: AbortSignal, work: (signal: AbortSignal) => Promise<void>): Promise<void> {
-    const { shared, onTurn } = this.#options;
-    const [source, replaced] = [shared.trusted?.primary, new AbortController()];
+    const { shared, onIteration } = this.#options;
+    const source = shared.trusted?.primary;
+    const replaced = new AbortController();
     const beat = (): void => {
-      onTurn();
+      onIteration();
       const now = shared.trusted?.primary;
       if (source && now && now !== source)
         replaced.abort(
@@ -325,7 +326,7 @@ export class DataRepair {
           ),
         );
     };
-    return withHeartbeat(beat, withEither(signal, replaced.signal, work));
+    return withHeartbeat(beat, withLinkedSignal(signal, replaced.signal, work));
   }
 
   #leaveRecord(signal: AbortSignal): Promise<void> {

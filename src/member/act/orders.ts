@@ -13,7 +13,7 @@ import {
 } from '../../domain/operations/operation.js';
 import { configurationOf, type Configuration, type Configurator } from '../../domain/operations/spec.js';
 import { monotonic } from '../../util/time/clock.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { LayoutWatch } from '../observe/layout-watch.js';
@@ -36,7 +36,7 @@ export interface OrdersOptions {
 }
 
 /** A report must stay small. */
-const MOST_WARNINGS = 5;
+const MAX_WARNINGS = 5;
 
 const PLAIN = { problem: '', pending: [], lowered: [], isOldProgram: false, revision: 0 };
 
@@ -138,7 +138,7 @@ export class Orders {
     const withdrawn = new AbortController();
     this.#obeying = { id, withdrawn };
     try {
-      await withEither(signal, withdrawn.signal, work);
+      await withLinkedSignal(signal, withdrawn.signal, work);
       await this.#options.memory.write(id);
       this.#answer = { ...PLAIN, order: id };
     } catch (error) {
@@ -226,7 +226,8 @@ export class Orders {
   async #run({ local, upgrade }: View, signal: AbortSignal): Promise<void> {
     const { log, onAnswer } = this.#options;
     // Both are read at the same moment, so that the answer is about the spec that came with the order.
-    const [order, wanted] = [this.#isAsked() ? this.open : undefined, this.#wanted()];
+    const order = this.#isAsked() ? this.open : undefined;
+    const wanted = this.#wanted();
     let answer: Omit<Answer, 'order'> = PLAIN;
     try {
       if (order?.kind === 'look') await this.#options.layout?.look(signal);
@@ -265,7 +266,7 @@ export class Orders {
         addresses,
         signal,
       );
-      return { ...PLAIN, pending, warnings: warnings.slice(0, MOST_WARNINGS) };
+      return { ...PLAIN, pending, warnings: warnings.slice(0, MAX_WARNINGS) };
     }
     if (wanted !== undefined) {
       this.#applied = { text: JSON.stringify(wanted), at: monotonic() };

@@ -21,7 +21,7 @@ interface Evidencing {
   readonly shared: Pick<SharedState, 'trusted' | 'coordination' | 'source'>;
   readonly observer: Pick<Observer, 'commits' | 'hasOwnChanges'>;
   readonly chronicle?: Pick<Chronicle, 'note'> | undefined;
-  readonly onTurn: () => void;
+  readonly onIteration: () => void;
 }
 
 export interface RepairCause {
@@ -65,7 +65,7 @@ export async function mustStartSealed(parts: Evidencing, view: View, signal: Abo
 }
 
 async function examine(
-  { shared, observer, chronicle, onTurn }: Evidencing,
+  { shared, observer, chronicle, onIteration }: Evidencing,
   primary: Upstream,
   hasDiverged: boolean,
   signal: AbortSignal,
@@ -73,7 +73,10 @@ async function examine(
   const record = shared.trusted;
   if (record === undefined) return { kind: 'unreadable', why: 'etcd has no record to trust' };
   const wasKept = (await observer.commits.kept()) !== undefined;
-  const found = await withHeartbeat(onTurn, observer.commits.examine(record, primary, hasDiverged, signal));
+  const found = await withHeartbeat(
+    onIteration,
+    observer.commits.examine(record, primary, hasDiverged, signal),
+  );
   if (found.kind === 'kept' && !wasKept)
     chronicle?.note('repair', `pgcm keeps data: ${describeLostCommits(found.commits)}`);
   return found;

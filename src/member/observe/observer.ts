@@ -62,7 +62,7 @@ export interface ObserverOptions extends AccessWatchOptions {
   readonly dataDirectory: string;
 }
 
-/** Promotable standbys take turns trying to become the primary. This is the delay between their attempts. */
+/** Promotable standbys try to become the primary one after another. This is the delay between their attempts. */
 const PROMOTION_STAGGER: Milliseconds = 300;
 
 /**
@@ -209,7 +209,7 @@ export class Observer {
       ...(this.#backlog.isShrinking(local.position, local.replayed, monotonic()) && { hasBacklog: true }),
       needsRestart: fitness.needsRestart === true,
       isClaimed,
-      // If the target has not managed to replace a primary that has shut down, it takes turns with the others.
+      // If the target has not managed to replace a primary that has shut down, it loses its head start over the others.
       isRequested: shared.requested !== undefined && (shared.isMoveYoung || primary === 'works'),
       isReserved: shared.isMoveYoung || (shared.returning ?? member) !== member,
       ...(upgrade && { upgrade }),
@@ -372,8 +372,8 @@ export class Observer {
       return state;
     }
     const now = monotonic();
-    // Each standby waits for its turn before it reports the primary as lost. The wait starts at `#lostSince`. While a
-    // promotion is in progress, keep restarting the wait. If that promotion fails, the standbys then take turns again
+    // Each standby waits for those ahead of it before it reports the primary as lost. The wait starts at `#lostSince`. While a
+    // promotion is in progress, keep restarting the wait. If that promotion fails, the standbys then try again
     // from the beginning, in a new order.
     if (this.#lostSince === undefined || isClaimed) this.#lostSince = now;
     return now - this.#lostSince >= this.#place(record) * PROMOTION_STAGGER ? 'lost' : 'unknown';

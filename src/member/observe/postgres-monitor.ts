@@ -24,7 +24,7 @@ export interface PostgresMonitorOptions {
   readonly log: Log;
   readonly onChange: () => void;
   /** Called after each check, even if PostgreSQL did not answer. */
-  readonly onTurn?: () => void;
+  readonly onIteration?: () => void;
   /** Called when PostgreSQL was the primary and can no longer be reached. */
   readonly onLost?: () => void;
 }
@@ -192,7 +192,7 @@ export class PostgresMonitor implements Service {
       }
       const took = monotonic() - began;
       await this.#checkReplication(signal);
-      this.#options.onTurn?.();
+      this.#options.onIteration?.();
       // If the check was slow, poll less often. Otherwise the queries could delay the promotion.
       const often = Math.min(INTERVAL, Math.max(FAST_POLLING.interval, 2 * took));
       // A failed check closes the connection, and a closed connection triggers an immediate check through `now()`.
@@ -208,7 +208,7 @@ export class PostgresMonitor implements Service {
    * the loop is busy, for example with a promotion.
    */
   async #followSnapshots(signal: AbortSignal): Promise<'aborted' | undefined> {
-    const { snapshot, onTurn } = this.#options;
+    const { snapshot, onIteration } = this.#options;
     while (snapshot?.value !== undefined && !this.#mustAsk && monotonic() >= this.#expectingUntil) {
       const { inRecovery, receives, lag, at } = snapshot.value;
       const left = at + SNAPSHOT_MAX_AGE - monotonic();
@@ -217,7 +217,7 @@ export class PostgresMonitor implements Service {
         this.#noteAnswer(inRecovery, at);
         if (inRecovery) this.#replication = { kind: 'known', replication: { receiving: receives, lag }, at };
       }
-      onTurn?.();
+      onIteration?.();
       if ((await anyChanged([snapshot, this.#checkNow], signal, Math.ceil(left))) === 'aborted')
         return 'aborted';
     }

@@ -75,7 +75,7 @@ export class MemberRehearser implements Chore {
     this.#count();
   }
 
-  /** True in the turn that is nearest to the end of the interval. */
+  /** True in the iteration that is nearest to the end of the interval. */
   get #isDue(): boolean {
     const interval = this.#result.failures.length > 0 ? RETRY_INTERVAL : superviseRounds.rehearsal;
     return monotonic() - this.#triedAt > interval - superviseRounds.standing / 2;

@@ -15,7 +15,7 @@ export function decidingParts(
   { handover, readers, settings, upgrading, orders, chronicle }: Acting,
   { observer, peers, host, opinion, promotion: own }: Observing,
 ): Deciding {
-  const { server, replication, record: store, director, onTurn } = options;
+  const { server, replication, record: store, director, onIteration } = options;
   const promotion: PromotionOptions = {
     member,
     store,
@@ -59,7 +59,7 @@ export function decidingParts(
     orders,
     chronicle,
     upgrading,
-    onTurn,
+    onIteration,
     backups: options.backups.local,
     onReport: (...report) => news.reported.tell(report),
   });

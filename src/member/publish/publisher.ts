@@ -45,7 +45,7 @@ export interface PublisherOptions {
   /** The timeout for one request to etcd. */
   readonly etcdTimeout: Limit;
   /** Called after each attempt to publish, even if the attempt failed. */
-  readonly onTurn?: () => void;
+  readonly onIteration?: () => void;
 }
 
 /** One attempt to get a view of the cluster, together with the route that was known at its start. */
@@ -186,7 +186,7 @@ export class Publisher implements Service {
         if (isUrgent) this.#options.manager.hint?.(isRight || waitsForRecord ? 'outdated' : 'clients-wait');
         if (isUrgent && waitsForRecord) this.#isUrgent = true;
       }
-      this.#options.onTurn?.();
+      this.#options.onIteration?.();
       await this.#decideAgain.wait(undefined, signal);
     }
   }

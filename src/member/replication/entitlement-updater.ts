@@ -54,7 +54,7 @@ export interface EntitlementUpdaterOptions {
   readonly couldTakeOver?: ((member: string) => boolean) | undefined;
   readonly standbyHosts?: StandbyHostCheck | undefined;
   readonly serving?: ServingWatch | undefined;
-  /** Asks for the next `turn()` at once. */
+  /** Asks for the next `iterate()` at once. */
   readonly onHostLost: () => void;
   /** The standby that a switchover wants as its target, if any. */
   readonly preferred: () => string | undefined;
@@ -74,7 +74,7 @@ export interface EntitlementUpdaterOptions {
   readonly patience?: (() => Milliseconds) | undefined;
   readonly log: ReplicationLog;
   /** Feeds the watchdog. */
-  readonly onTurn?: () => void;
+  readonly onIteration?: () => void;
   /** Called after pgcm has written the entitlement record to etcd. */
   readonly onWritten: (reading: EntitlementReading & { readonly kind: 'record' }) => void;
 }
@@ -123,7 +123,7 @@ export class EntitlementUpdater {
    * Checks the walsenders once, and adds or removes synchronous standbys if necessary.
    * @returns true if the caller should check again at once, because another change may be needed
    */
-  async turn(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
+  async iterate(own: ReadRecord, signal: AbortSignal): Promise<boolean> {
     const { log, serving } = this.#options;
     const look = await this.#session.look(signal);
     this.#options.replies?.see(look, monotonic());
@@ -182,7 +182,7 @@ export class EntitlementUpdater {
   async #setNames(names: string, signal: AbortSignal): Promise<void> {
     const { serving } = this.#options;
     try {
-      await withHeartbeat(() => this.#options.onTurn?.(), this.#session.setNames(names, signal));
+      await withHeartbeat(() => this.#options.onIteration?.(), this.#session.setNames(names, signal));
       serving?.noteUnwritable(undefined);
     } catch (error) {
       if (error instanceof UnwritableNames) serving?.noteUnwritable(error.message);
@@ -205,7 +205,7 @@ export class EntitlementUpdater {
     try {
       await this.#grow(read, plan, signal);
     } catch (error) {
-      // The barrier may still be blocking commits. `turn()` returns true, so it is called again at once. That call
+      // The barrier may still be blocking commits. `iterate()` returns true, so it is called again at once. That call
       // resets synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
       for (const name of plan.added) standbys.failed(name, look, monotonic());
       signal.throwIfAborted();
@@ -407,7 +407,7 @@ export class EntitlementUpdater {
 
   /**
    * Writes the record to etcd. Throws `conflict` if the record has changed since it was read, or `in-doubt` if the
-   * outcome is unknown. After either error, the next `turn()` retries the change if it is still needed.
+   * outcome is unknown. After either error, the next `iterate()` retries the change if it is still needed.
    */
   async #write(
     { record, revision }: ReadRecord,

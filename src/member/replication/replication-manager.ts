@@ -53,7 +53,7 @@ export interface ReplicationManagerOptions {
   /** Whether the promotion that the record announces is known to advance. */
   readonly isClaimRenewed?: (() => boolean) | undefined;
   readonly log: Log;
-  readonly onTurn?: () => void;
+  readonly onIteration?: () => void;
   /** Called when the entitlement record first confirms this node as the primary of a timeline. */
   readonly onConfirmed?: () => void;
 }
@@ -171,7 +171,7 @@ export class ReplicationManager implements Service {
   async #loop(signal: AbortSignal): Promise<void> {
     const aborted = (): boolean => signal.aborted;
     for (let failures = 0; !aborted();) {
-      this.#options.onTurn?.();
+      this.#options.onIteration?.();
       try {
         const isDue = (await this.#isRecordedPrimary(signal)) && this.#options.knowsPolicy?.() !== false;
         if (isDue) await this.#manage(signal, () => (failures = 0));
@@ -234,8 +234,8 @@ export class ReplicationManager implements Service {
       while (!signal.aborted) {
         const own = this.#own();
         if (own === undefined || !this.#matchesRecord(session)) break;
-        this.#options.onTurn?.();
-        const hasMore = !this.#mustWait(own) && (await updater.turn(own, signal));
+        this.#options.onIteration?.();
+        const hasMore = !this.#mustWait(own) && (await updater.iterate(own, signal));
         if (!hasMore && this.#isAbandoned(own)) await updater.removeClaim(own, signal);
         onSuccess();
         const isEager = own.record.entitled.size === 1 && monotonic() < eagerUntil;
@@ -275,7 +275,7 @@ export class ReplicationManager implements Service {
     return monotonic() - this.#claimed.since < CLAIM_LIFETIME || this.#options.isClaimRenewed?.() === true;
   }
 
-  /** True at most once in each `CLAIM_ABANDONED_AFTER`, so that a failing write is not repeated in every turn. */
+  /** True at most once in each `CLAIM_ABANDONED_AFTER`, so that a failing write is not repeated in every iteration. */
   #isAbandoned({ record: { claim } }: Own): boolean {
     const claimed = this.#claimed;
     if (claim === undefined || claimed === undefined || this.#options.isClaimRenewed?.() === true)

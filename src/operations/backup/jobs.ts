@@ -5,7 +5,7 @@ import type { Log } from '../../domain/log.js';
 import type { Journal } from '../../domain/operations/operation.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep, withEither } from '../../util/time/deadline.js';
+import { sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { BackgroundJob } from '../../util/tasks/background-job.js';
 import type { OnProgress } from '../restore/recover.js';
 
@@ -67,7 +67,7 @@ export class Jobs {
     const warn = (error: unknown): void =>
       log.warn(events.backupError, { error: describeError(error) }, 'pgcm could not record a result');
     this.#last = { kind, policy };
-    this.#job.start((ended) => withEither(signal, ended, work).catch(warn), onEnd);
+    this.#job.start((ended) => withLinkedSignal(signal, ended, work).catch(warn), onEnd);
   }
 
   /** Like `start`, but shows the progress, and records the result. */

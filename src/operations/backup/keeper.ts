@@ -88,14 +88,15 @@ export class BackupKeeper implements Service {
     let pause: Milliseconds | undefined;
     const onError = (error: string): void =>
       log.warn(events.backupError, { error }, 'pgcm could not look after the backups, and tries again');
-    const [interval, backoff] = [() => pause, { min: RETRY, max: RETRY }];
+    const interval = () => pause;
+    const backoff = { min: RETRY, max: RETRY };
     await periodically(
       { interval, first: 'at once', wake: this.#wake, onError, backoff },
       signal,
       async () => {
         const known = shared.coordination;
         const policy = known?.spec?.backup;
-        pause = known && policy && (await this.#turn(known, policy, signal));
+        pause = known && policy && (await this.#iterate(known, policy, signal));
       },
     );
     await this.#jobs.running?.done;
@@ -129,8 +130,8 @@ export class BackupKeeper implements Service {
     );
   }
 
-  /** @returns the time until the next turn */
-  async #turn(known: Coordination, policy: BackupPolicy, signal: AbortSignal): Promise<Milliseconds> {
+  /** @returns the time until the next iteration */
+  async #iterate(known: Coordination, policy: BackupPolicy, signal: AbortSignal): Promise<Milliseconds> {
     const local = await this.#options.local();
     const wanted = JSON.stringify([policy.repository, policy.keep, policy.toolOptions]);
     if (wanted !== this.#configured) {
@@ -157,7 +158,7 @@ export class BackupKeeper implements Service {
         policy.repository,
         news.state,
       );
-      isSettled = await role.term.turn(policy, news, signal);
+      isSettled = await role.term.iterate(policy, news, signal);
     }
     this.#startVerification(local, policy, signal);
     return Math.min(

@@ -46,7 +46,7 @@ export interface Pace {
 
 const PACE: Pace = { look: superviseRounds.repository, beat: BEAT_INTERVAL, retry: 5_000 };
 
-const TURN_LIMIT: Milliseconds = 120_000;
+const ITERATION_LIMIT: Milliseconds = 120_000;
 
 /**
  * Shows in the repository that this cluster lives, and how it is set up. Every member writes a heartbeat, whatever its
@@ -123,10 +123,10 @@ export class Presence implements Service {
     return this.#pace.look;
   }
 
-  /** @param turn returns the time until the next one */
+  /** @param iterate returns the time until the next one */
   async #repeat(
     what: string,
-    turn: (signal: AbortSignal) => Promise<Milliseconds>,
+    iterate: (signal: AbortSignal) => Promise<Milliseconds>,
     signal: AbortSignal,
   ): Promise<void> {
     const { self, log } = this.#options;
@@ -143,7 +143,7 @@ export class Presence implements Service {
       { interval: () => untilBeat(pause), onError, reportFrom, backoff },
       signal,
       async () => {
-        pause = await runWithDeadline(`${self.name} tried to ${what}`, TURN_LIMIT, signal, turn);
+        pause = await runWithDeadline(`${self.name} tried to ${what}`, ITERATION_LIMIT, signal, iterate);
       },
     );
   }

@@ -72,16 +72,16 @@ export class Term {
 
   /**
    * Looks at the repository, publishes its state, and starts the job that is due.
-   * @returns false if another turn should follow soon
+   * @returns false if another iteration should follow soon
    */
-  async turn(policy: BackupPolicy, news: BackupNews, signal: AbortSignal): Promise<boolean> {
+  async iterate(policy: BackupPolicy, news: BackupNews, signal: AbortSignal): Promise<boolean> {
     const { jobs, local, store } = this.#options;
     const flush = openRequest(news, 'archive', this.#state.flushed);
     if (flush !== undefined) {
       await local.flush(signal);
       this.#update({ flushed: flush.id });
     }
-    // What a job does from here on may be missing in the survey. Its end brings another turn.
+    // What a job does from here on may be missing in the survey. Its end brings another iteration.
     const [job, { last }] = [jobs.running, this.#state];
     // Half-deleted WAL would look like a gap.
     const survey = job?.kind === 'expire' ? undefined : await this.#survey(policy, news, signal);

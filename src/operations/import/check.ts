@@ -2,7 +2,7 @@ import { statfs } from 'node:fs/promises';
 import { describeError } from '../../domain/errors.js';
 import { IMPORTED_NAME, isImporting, type ImportState } from '../../domain/operations/import.js';
 import { roundedSize } from '../../util/text/sizes.js';
-import { CLIENTS, DATABASE_RIGHTS } from './admission.js';
+import { CLIENTS, DATABASE_RIGHTS } from './connect-rights.js';
 import { databaseIn, propertiesOf } from './databases.js';
 import { rolesOf } from './roles.js';
 import { FUNCTIONS, NO_IDENTITY, RELATIONS, renumberedTypes, TABLES, typesWarning } from './schema.js';

@@ -134,7 +134,8 @@ async function copyDatabase(
   flow: Flow,
   roles: readonly string[],
 ): Promise<DropDatabasePermit | undefined> {
-  const [{ source, cluster, signal }, { database, slot }] = [task, flow];
+  const { source, cluster, signal } = task;
+  const { database, slot } = flow;
   const size = Number(await source.value(database, 'SELECT pg_database_size(current_database())'));
   await task.say(`copying ${database} (${roundedSize(size)})`);
   await unsubscribe(flow);

@@ -1,5 +1,5 @@
 import type { DropDatabasePermit, FoundDatabase } from '../../domain/permits/import-copy.js';
-import { DATABASE_RIGHTS } from './admission.js';
+import { DATABASE_RIGHTS } from './connect-rights.js';
 import { FUNCTIONS, RELATIONS } from './schema.js';
 import { ident, literal, OWN, some, type ImportServer, type ImportServers } from './servers.js';
 

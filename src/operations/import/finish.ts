@@ -4,7 +4,7 @@ import type { ImportState } from '../../domain/operations/import.js';
 import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { removeFile } from '../../util/files/folders.js';
 import { AUTHORITY_FILE } from './addresses.js';
-import { openingOf } from './admission.js';
+import { openingOf } from './connect-rights.js';
 import { databaseIn, describeDropped, dropDatabase } from './databases.js';
 import { ident, OWN, reversed, type Flow } from './servers.js';
 import { setPatience, unpublish, unsubscribe } from './stream.js';

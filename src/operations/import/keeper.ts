@@ -7,7 +7,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import type { LocalImport } from './local.js';
 
 export interface ImportKeeperOptions {
@@ -38,7 +38,8 @@ export class ImportKeeper implements Service {
   /** Call this when something has changed in etcd. */
   wake(): void {
     const { known, isPrimary } = this.#options;
-    const [due, current] = [this.#due, this.#current];
+    const due = this.#due;
+    const current = this.#current;
     if (
       due?.id !== current?.operation.id ||
       due?.isCancelled !== current?.operation.isCancelled ||
@@ -60,7 +61,7 @@ export class ImportKeeper implements Service {
     const watching = (): Milliseconds | undefined =>
       isImporting(known()?.imported) ? WATCH_INTERVAL : undefined;
     await Promise.all([
-      periodically({ interval: working, wake: this.#work, onError }, signal, () => this.#turn(signal)),
+      periodically({ interval: working, wake: this.#work, onError }, signal, () => this.#iterate(signal)),
       periodically({ interval: watching, wake: this.#watch, onError }, signal, async () => {
         const state = known()?.imported;
         if (state !== undefined && isImporting(state))
@@ -80,7 +81,7 @@ export class ImportKeeper implements Service {
     return this.#options.known()?.imported?.isSettled === false;
   }
 
-  async #turn(signal: AbortSignal): Promise<void> {
+  async #iterate(signal: AbortSignal): Promise<void> {
     const { isPrimary, local, known } = this.#options;
     if (!isPrimary()) return;
     const operation = this.#due;
@@ -89,7 +90,9 @@ export class ImportKeeper implements Service {
     this.#current = { operation, stop };
     const addresses = known()?.members.map(({ address }) => address) ?? [];
     try {
-      await withEither(signal, stop.signal, async (on) => (await local()).carryOut(operation, addresses, on));
+      await withLinkedSignal(signal, stop.signal, async (on) =>
+        (await local()).carryOut(operation, addresses, on),
+      );
       this.#lastEnded = operation.id;
     } catch (error) {
       if (!stop.signal.aborted) throw error;

@@ -21,13 +21,16 @@ import { troubleOf } from './watch.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 
-/** For a few short statements. They are repeated if a server hangs. */
+/** The time limit for a few short statements. If a server hangs, they are repeated later. */
 const SHORT_WORK: Milliseconds = 60_000;
 
-/** Long enough for a restart of the source. After it, the operation ends, and the keeper goes on trying. */
+/**
+ * How long a failed operation tries to clean up, which is enough for a restart of the source. The operation then ends,
+ * and `ImportKeeper` goes on trying.
+ */
 const SETTLE_PATIENCE: Milliseconds = 20_000;
 
-const MOST_STEPS = 150;
+const MAX_STEPS = 150;
 
 const TARGETS: { readonly [Action in ImportAction]?: ImportSide } = { switch: 'cluster', back: 'source' };
 
@@ -80,7 +83,7 @@ export class LocalImport {
     if (isPrimary) await saveAuthority(this.#options, state.source);
     if (state.pausedFor !== '' && this.#unsettled === '') return;
     if (!isPrimary) {
-      // A former primary would keep WAL for its slots forever. A server that is down has its turn later.
+      // A former primary would keep WAL for its slots forever. A server that is down is cleaned up later.
       const sql = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
         WHERE pg_is_in_recovery() AND slot_type = 'logical' AND slot_name ~ '^${OWN}_'`;
       await this.#briefly(state, 'watch', signal, ({ cluster }) => cluster.rows('postgres', sql)).catch(
@@ -184,7 +187,8 @@ export class LocalImport {
       signal,
       () => monotonic() < end,
     ).catch(() => undefined);
-    const [state, side] = [await this.#store.read(signal), TARGETS[action]];
+    const state = await this.#store.read(signal);
+    const side = TARGETS[action];
     const why = state?.isSettled === false ? `${error}. ${this.#unsettled}` : error;
     if (state === undefined || (target !== undefined && state.access !== target)) return ['refused', error];
     if (action === 'copy') return ['stopped', `${why}. Repeat the command, or run: pgcm cancel import`];
@@ -201,7 +205,7 @@ export class LocalImport {
       say: (...lines) =>
         this.#store.tell(
           id,
-          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MOST_STEPS), waitsFor: '' }),
+          ({ steps }) => ({ steps: [...steps, ...lines.map(oneLine)].slice(0, MAX_STEPS), waitsFor: '' }),
           signal,
         ),
       progress: async (what, share) => {

@@ -1,5 +1,5 @@
 import type { ImportStore } from '../../domain/operations/import-store.js';
-import { admit, endEarlierSessions } from './admission.js';
+import { admit, endEarlierSessions } from './connect-rights.js';
 import { OWN, reversed, type ImportServers } from './servers.js';
 import { isSubscribed, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, namesIn } from './task.js';

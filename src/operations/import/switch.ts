@@ -6,7 +6,7 @@ import type { Limit, Milliseconds } from '../../domain/time.js';
 import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
 import { until } from '../../util/time/until.js';
 import { conninfo, subscriptionAddress } from './addresses.js';
-import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './admission.js';
+import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './connect-rights.js';
 import { wayBackObstacles } from './check.js';
 import { compareContents, requireEqual, type Unproven } from './contents.js';
 import { scramHash } from './passwords.js';
@@ -120,7 +120,7 @@ async function requireReady(
   if (problems.length > 0) throw new PgcmError('refused', problems.join('; '));
 }
 
-/** One may have been created since the copy. */
+/** Names the databases of the source that are not imported. Some may have been created since the copy. */
 async function nameOtherDatabases({ source, say }: ImportTask, names: readonly string[]): Promise<void> {
   const sql = `SELECT datname FROM pg_database WHERE datname <> ALL ($1) AND datname !~ '^(postgres|template[01])$' ORDER BY 1`;
   const others = await source.list(names[0] ?? '', sql, names);

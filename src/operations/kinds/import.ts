@@ -12,7 +12,7 @@ export const importing: Planner<'import'> = {
     if (primary === '') return end('refused', 'the cluster has no primary. See: pgcm status');
     if (new Set(reports.map(({ build }) => build)).size > 1)
       return end('refused', 'the members run different builds of pgcm. Complete their update first');
-    // A member that is down may return with a build that knows no import. The ways out of one must stay open.
+    // A member that is down may return with a build that knows no import. But an import that has begun must be able to end.
     const needed = world.operation.action === 'check' || world.operation.action === 'copy' ? members : [];
     return refuseAbsent(world, needed) ?? step(world, 'work', '');
   },

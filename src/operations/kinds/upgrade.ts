@@ -20,7 +20,7 @@ import { checks, planOf, startPause } from './upgrade-checks.js';
 import { beginEnding, endings, returnToReserve } from './upgrade-endings.js';
 import { formatSeconds } from '../../domain/spans.js';
 
-/** The time that an undo needs. The start of the new version needs about as much. */
+/** The end of the pause is kept free for this long: for an undo, or for the start of the new version. */
 const UNDO_TIME: Milliseconds = 3_000;
 
 /** The longest time for which clients wait for rough statistics. */

@@ -83,7 +83,7 @@ export class Notices implements Replacements {
 
   /** Ignores an older notice, and one of another cluster. Never throws. */
   learn(signed: string): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       const { authorities, log } = this.#options;
       try {
         const notice = noticeIn(signed);
@@ -103,10 +103,10 @@ export class Notices implements Replacements {
 
   /** Repeats a write that has failed, for example on a full disk. */
   keep(): Promise<void> {
-    return this.#inTurn(() => this.#store());
+    return this.#serially(() => this.#store());
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #serially(work: () => Promise<void>): Promise<void> {
     const done = this.#last.then(work);
     this.#last = done.catch(() => undefined);
     return done;

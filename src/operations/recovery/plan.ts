@@ -7,7 +7,7 @@ import type { Lineage, LostHost, RecoveryNotice } from '../../domain/replication
 import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { listedMember } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
-import { admissionKey, removal, removalKey } from '../../adapters/etcd/stores/hosts/host-store.js';
+import { enrolmentKey, removal, removalKey } from '../../adapters/etcd/stores/hosts/host-store.js';
 import { careKeys, keys, memberKeys, operationKeys, recoveryKeys } from '../../adapters/etcd/stores/keys.js';
 import { clusterSpec, operationRecord } from '../../adapters/etcd/stores/operations/operation-records.js';
 import { sortOrderRecord } from '../../adapters/etcd/stores/cluster/sort-order-store.js';
@@ -77,8 +77,8 @@ const COUNTERS_AHEAD = 1_000_000_000;
 const TIMELINES_AHEAD = 16;
 
 /** The notice must fit into one request of the API. */
-const MOST_LOST = 16;
-const MOST_TIMELINES = 8;
+const MAX_LOST = 16;
+const MAX_TIMELINES = 8;
 
 export interface RecoveryDecision {
   readonly self: ListedMember;
@@ -123,7 +123,7 @@ export function planFor(decision: RecoveryDecision): Omit<RecoveryPlan, 'isStric
     ...all
       .map(([key]) => key)
       .filter((key) => key.startsWith(operationKeys.operations) || key.startsWith(memberKeys.moves)),
-    ...lost.flatMap(({ name }) => [memberKeys.members + name, admissionKey({ kind: 'database', name })]),
+    ...lost.flatMap(({ name }) => [memberKeys.members + name, enrolmentKey({ kind: 'database', name })]),
   ];
   const plan = { notice, lost: lost.map(({ name }) => name), puts, deletions };
   if (replaced === undefined) return plan;
@@ -149,7 +149,7 @@ function noticeFor(
   { self, lost, data, replaced, now }: RecoveryDecision,
   earlier: RecoveryNotice | undefined,
 ): RecoveryNotice {
-  const kept = data.lineage.slice(-MOST_TIMELINES);
+  const kept = data.lineage.slice(-MAX_TIMELINES);
   const hosts = lost.flatMap(({ member }): readonly LostHost[] =>
     member === undefined
       ? []
@@ -161,6 +161,6 @@ function noticeFor(
     by: { name: self.name, host: self.host },
     etcd: replaced?.url ?? '',
     replaced: [...(earlier?.replaced ?? []), ...(replaced === undefined ? [] : [replaced.cluster])],
-    lost: [...(earlier?.lost ?? []), ...hosts].slice(-MOST_LOST),
+    lost: [...(earlier?.lost ?? []), ...hosts].slice(-MAX_LOST),
   };
 }

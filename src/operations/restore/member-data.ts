@@ -99,7 +99,8 @@ export class MemberData {
     onDrop?: OnDrop,
   ): Promise<boolean> {
     const options = this.#options;
-    const [resumes, hasFiles] = [await hasDelta(options), await hasFilesToReuse(options)];
+    const resumes = await hasDelta(options);
+    const hasFiles = await hasFilesToReuse(options);
     // This is how an upgrade or a restore of the cluster leaves a member. The backups are from before that.
     if (old === 'unusable' && !hasFiles && !resumes) return false;
     const { systemIdentifier: system, timeline } = await readPrimaryWal(options, from, signal);
@@ -327,8 +328,10 @@ export class MemberData {
 
   /** After a failure, the caller deletes the data. */
   async #build(data: string, { reserve, use, ...how }: Build, signal: AbortSignal): Promise<void> {
-    const [options, tool] = [this.#options, this.#tool];
-    const [server, ground] = [await this.#serverOn(data), await memberGround(options, data)];
+    const options = this.#options;
+    const tool = this.#tool;
+    const server = await this.#serverOn(data);
+    const ground = await memberGround(options, data);
     const room = new Room('the restore', options.member, reserve);
     await room.watching(signal, async (on) => {
       await recover({ options, tool, server, ground, room, ...how }, on);

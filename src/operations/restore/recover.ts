@@ -97,7 +97,8 @@ async function recoverFrom(
   before?: bigint,
 ): Promise<boolean> {
   const { options, tool, route, server, ground, room, as, written = 0n, onProgress } = recovery;
-  const [{ data }, { target }] = [server, route];
+  const { data } = server;
+  const { target } = route;
   const places = await copyFiles(recovery, backup, signal);
   const control = await readControlFile(
     data,

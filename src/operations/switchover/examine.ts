@@ -52,9 +52,9 @@ export async function examine(
   const { apis, routes, topology, proxies, history, lockView, coordination, alarms, options } = context;
   const { probeHost: probe, ofCaller = [] } = context;
   if (blockingFindings(ofCaller, options).length > 0) return (context.findings = ofCaller);
-  const lookout = probe && { probe, known: context.facts?.absent ?? [] };
+  const absences = probe && { probe, known: context.facts?.absent ?? [] };
   const observing = observe(
-    { apis, routes, topology, proxies, history, lockView, coordination, alarms, lookout },
+    { apis, routes, topology, proxies, history, lockView, coordination, alarms, absences },
     {
       etcd: options.etcdTimeout,
       inspection: inspectionTimeout(options),

@@ -19,7 +19,8 @@ interface Task {
 /** Filling a segment takes dozens of commits. */
 const FILL_EXCHANGES = 8;
 
-const [COLD, LONGER] = ['the new primary may be slow at first', 'clients may wait longer'];
+const COLD = 'the new primary may be slow at first';
+const LONGER = 'clients may wait longer';
 
 type Saving = Exclude<PreparationTask, 'flush'>;
 

@@ -4,7 +4,7 @@ import { events } from '../../domain/events.js';
 import type { Route } from '../../domain/routing/route.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep, withEither } from '../../util/time/deadline.js';
+import { sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import { planOf, type SwitchoverContext } from './context.js';
 import { apiOf } from './nodes.js';
@@ -39,11 +39,13 @@ export async function untilPrimary(
   );
   const published = new AbortController();
   const prober = new TargetProber(context, target);
-  void withEither(signal, published.signal, (on) => prober.run(on));
+  void withLinkedSignal(signal, published.signal, (on) => prober.run(on));
   const returned = new AbortController();
-  void withEither(signal, published.signal, (on) => watchOldPrimary(context, returned, on));
+  void withLinkedSignal(signal, published.signal, (on) => watchOldPrimary(context, returned, on));
   try {
-    const route = await withEither(signal, returned.signal, (on) => untilPublished(context, target, on));
+    const route = await withLinkedSignal(signal, returned.signal, (on) =>
+      untilPublished(context, target, on),
+    );
     if (!prober.isFresh) await untilTakesWrites(context, target, signal);
     return route;
   } finally {

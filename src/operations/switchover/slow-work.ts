@@ -77,6 +77,6 @@ export function whileMembersAdvance(
   };
 }
 
-/** For the dry run. */
+/** Describes a limit in the plan that a dry run prints. */
 export const describePatience = (limit: Limit): string =>
   `${formatDuration(spanOf(limit))}${adapts(limit) ? ' (longer while it advances)' : ''}`;

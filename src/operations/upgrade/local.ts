@@ -129,7 +129,8 @@ export class LocalUpgrade {
     { id, from, spared, upgrade }: OperationOf<'upgrade'>,
     { members }: Coordination,
   ): Promise<UpgradeFindings> {
-    const [{ member }, { server }] = [this.#options, this.#parts];
+    const { member } = this.#options;
+    const { server } = this.#parts;
     const bundle = join(tools.folders.bundle, id);
     if (from === member) return convertPrimary(tools, bundle, server.oldPrimary, upgrade?.limit);
     const api = members.find(({ name }) => name === from)?.api ?? '';

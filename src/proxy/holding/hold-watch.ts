@@ -9,7 +9,7 @@ import type { ProxyPause } from '../../domain/cluster/switchover.js';
 import type { Milliseconds } from '../../domain/time.js';
 import type { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic, timerSpan } from '../../util/time/clock.js';
-import { runWithDeadline, sleep, withEither } from '../../util/time/deadline.js';
+import { runWithDeadline, sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -267,7 +267,7 @@ export class HoldWatch implements Service {
     const timer =
       left === undefined ? undefined : setTimeout(() => changed.abort(), timerSpan(Math.max(0, left)));
     try {
-      return await withEither(signal, changed.signal, async (on) => {
+      return await withLinkedSignal(signal, changed.signal, async (on) => {
         if (delay > 0) await sleep(delay, on);
         const began = monotonic();
         const finding = await probe.find(address, on);
@@ -334,7 +334,7 @@ export class HoldWatch implements Service {
     const { isHostSilent, cut } = this.#options;
     if (isHostSilent === undefined || this.#closing !== undefined) return;
     const closing = (this.#closing = new AbortController());
-    const isSilent = await withEither(signal, closing.signal, (on) => isHostSilent(address, on));
+    const isSilent = await withLinkedSignal(signal, closing.signal, (on) => isHostSilent(address, on));
     if (closing.signal.aborted) return;
     if (isSilent) await cut(address, signal);
     else this.#closing = undefined;

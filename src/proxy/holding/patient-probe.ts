@@ -3,7 +3,7 @@ import { PgcmError } from '../../domain/errors.js';
 import type { HostProbe } from '../../domain/cluster/host-probe.js';
 import type { PrimaryProbe, ProbeFinding } from '../../domain/routing/route-probe.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { abortError, sleep, withEither } from '../../util/time/deadline.js';
+import { abortError, sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { describeLimit } from '../../util/time/limits.js';
 
 /** How long a PostgreSQL whose port still answers may take for a probe. After this time, it hangs. */
@@ -80,7 +80,7 @@ export class PatientProbe implements PrimaryProbe {
 
   #ask(address: Address, signal: AbortSignal): Promise<ProbeFinding | 'port-silent'> {
     const decided = new AbortController();
-    return withEither(signal, decided.signal, (on) =>
+    return withLinkedSignal(signal, decided.signal, (on) =>
       Promise.race([this.#options.postgres.find(address, on), this.#untilPortFails(address, on)]).finally(
         () => decided.abort(DECIDED),
       ),

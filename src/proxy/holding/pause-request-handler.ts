@@ -14,7 +14,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import type { PauseReason } from '../../adapters/pgbouncer/pausing/active-pauses.js';
 import type { PauseManager } from '../../adapters/pgbouncer/pausing/pause-manager.js';
 import { monotonic } from '../../util/time/clock.js';
-import { sleep, withEither } from '../../util/time/deadline.js';
+import { sleep, withLinkedSignal } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import { anyChanged, Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -145,7 +145,7 @@ export class PauseRequestHandler implements Service {
       const reading = this.#reading.value;
       if (reading !== undefined) {
         this.#handling = new AbortController();
-        await withEither(signal, this.#handling.signal, (on) => this.#handle(reading, on));
+        await withLinkedSignal(signal, this.#handling.signal, (on) => this.#handle(reading, on));
         this.#setReady();
       }
       if (this.#reading.value === reading) await this.#reading.changed(undefined, signal);

@@ -5,7 +5,7 @@ import type { Output } from '../../domain/routing/output.js';
 import type { Route } from '../../domain/routing/route.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -127,7 +127,7 @@ export class OutputUpdater implements Service {
     };
     const watching = watch();
     try {
-      return await withEither(signal, newer.signal, work);
+      return await withLinkedSignal(signal, newer.signal, work);
     } finally {
       done.abort();
       await watching;

@@ -8,7 +8,7 @@ import type { RouteStore } from '../../domain/stores.js';
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { withEither } from '../../util/time/deadline.js';
+import { withLinkedSignal } from '../../util/time/deadline.js';
 import { formatDuration } from '../../domain/spans.js';
 import { Latest } from '../../util/tasks/latest.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
@@ -66,7 +66,7 @@ export interface RouteApplierOptions {
   readonly standbyInterval?: Milliseconds;
   readonly afterReload?: AfterReload;
   /** Called in each iteration of the loop that applies routes, even if the previous attempt failed. */
-  readonly onTurn?: (() => void) | undefined;
+  readonly onIteration?: (() => void) | undefined;
 }
 
 /**
@@ -165,9 +165,9 @@ export class RouteApplier implements Service {
   async #applyForever(signal: AbortSignal): Promise<void> {
     let attempt = 0;
     const { latest } = this.#published;
-    const { lookInterval = LOOK_INTERVAL, onTurn } = this.#options;
+    const { lookInterval = LOOK_INTERVAL, onIteration } = this.#options;
     while (!signal.aborted) {
-      onTurn?.();
+      onIteration?.();
       const route = latest.value;
       if (route === undefined) {
         await latest.changed(lookInterval, signal);
@@ -175,7 +175,7 @@ export class RouteApplier implements Service {
       }
       this.#applying = new AbortController();
       const number = attempt;
-      const succeeded = await withEither(signal, this.#applying.signal, (on) =>
+      const succeeded = await withLinkedSignal(signal, this.#applying.signal, (on) =>
         this.#attempt(route, number, on),
       );
       attempt = succeeded ? 0 : attempt + 1;

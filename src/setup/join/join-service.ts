@@ -6,7 +6,7 @@ import type { z } from 'zod';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
-import { admitHost } from './admission.js';
+import { enrolHost } from './enrolment.js';
 import { appIdentity, isAppIdentity, keyHash } from './app-names.js';
 import { sign, type Authority } from '../certificates/certificates.js';
 import type { ClusterSecrets } from '../certificates/cluster-secrets.js';
@@ -124,7 +124,7 @@ async function admit(
       requireVersions(options, request);
       if (request.isWitness !== true) tree = await readConfigTree(secrets.place, signal);
     }
-    await admitHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
+    await enrolHost(options, { kind, name, key: keyHash(publicKey), address }, hasUsedToken, signal);
   });
   const endpoints = await endpointsOf(options, signal);
   const text = `${name} joins as ${kind === 'app' ? 'an application host' : 'a database host'}`;

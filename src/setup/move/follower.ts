@@ -6,7 +6,7 @@ import { places } from '../places.js';
 import { insist, type Step } from '../steps.js';
 import type { System } from '../system.js';
 import type { Moving } from './moving.js';
-import { turning } from './steps-back.js';
+import { reversal } from './steps-back.js';
 
 /**
  * In the middle of a move, no manager replaces a lost primary, and each host can only start its own. So between two
@@ -43,9 +43,9 @@ export function retreat(given: Moving): Step {
   return {
     what: `take all members back to ${manager.name}, so that a lost primary is replaced`,
     run: async (report) => {
-      const turn = await turning(given);
+      const reverse = await reversal(given);
       await store.change((move) => {
-        if (move.direction === 'back' || isUnderWay(move)) return turn(move);
+        if (move.direction === 'back' || isUnderWay(move)) return reverse(move);
         throw new PgcmError('conflict', 'another standby has just joined, so the move goes on');
       }, signal);
       await startFollower(system);

@@ -38,7 +38,7 @@ export interface MovingBack extends Moving {
 const isPrimary = ({ move, host }: MovingBack): boolean => move.primary === host.name;
 
 /** What pgcm knows of the cluster now, as a change to the record. */
-export async function turning(given: Moving): Promise<(move: MoveIn) => MoveIn> {
+export async function reversal(given: Moving): Promise<(move: MoveIn) => MoveIn> {
   const { etcd, log, signal } = given;
   const found = await new EtcdEntitlementStore(etcd, reading, log).read(signal);
   if (found.kind === 'bad')
@@ -55,10 +55,10 @@ export async function turning(given: Moving): Promise<(move: MoveIn) => MoveIn> 
   return (move) => turnedBack(move, record?.primary, known);
 }
 
-export function turnStep(given: Moving): Step {
+export function reverseStep(given: Moving): Step {
   return {
     what: 'note the way back in etcd',
-    run: async () => given.store.change(await turning(given), given.signal, jobGate(given, moveJob('back'))),
+    run: async () => given.store.change(await reversal(given), given.signal, jobGate(given, moveJob('back'))),
   };
 }
 
@@ -103,12 +103,12 @@ function release(given: MovingBack): Step {
       await system.run('sync', ['--', '/etc/systemd/system/multi-user.target.wants']);
       try {
         // Until a moment ago, this member could be promoted or replaced.
-        const turn = await turning(given);
+        const reverse = await reversal(given);
         await store.change((move) => {
-          if (turn(move).primary === given.move.primary) return turn(move);
+          if (reverse(move).primary === given.move.primary) return reverse(move);
           throw new PgcmError(
             'refused',
-            `${turn(move).primary} has just become the primary. Run this command again`,
+            `${reverse(move).primary} has just become the primary. Run this command again`,
           );
         }, signal);
       } catch (error) {

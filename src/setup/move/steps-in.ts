@@ -37,7 +37,7 @@ export async function stepsIn(stage: StageIn, given: MovingIn): Promise<readonly
     case 'join': {
       const standby = { takeOver: takeOverStandby(given), keepsCertificate: () => keepsCertificate(given) };
       const steps = databaseSteps({ ...given, ...standby }, given.tell);
-      return [...steps.slice(0, 1).map(admission), ...steps.slice(1), tidy(given)];
+      return [...steps.slice(0, 1).map(enrolment), ...steps.slice(1), tidy(given)];
     }
     case 'finish':
       return given.move.needsStrict ? [strictCommits(given)] : [];
@@ -102,7 +102,7 @@ function firstSettings(given: MovingIn): Step {
 }
 
 /** A mistyped or expired token is no reason to take the move back. */
-const admission = (step: Step): Step => ({
+const enrolment = (step: Step): Step => ({
   ...step,
   run: (report) =>
     step.run(report).catch((error: unknown) => {

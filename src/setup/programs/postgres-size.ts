@@ -57,7 +57,7 @@ export function describeFirstSettings({ name, size }: SizedHost): string {
   return `${name} has ${describeSize(size)}. PostgreSQL gets these settings:\n${lines.join('')}To change one, run: pgcm config set NAME=VALUE\n`;
 }
 
-/** Only before the cluster exists. */
+/** Writes the spec directly, which is safe only before the cluster exists. */
 export async function storeFirstSettings(
   etcd: Etcd,
   { name, size }: SizedHost,
@@ -89,7 +89,7 @@ export async function fitSettings(
     if (Object.keys(lowered).length === 0) return true;
     need = `${name} has only ${describeSize(size)}, so it needs settings of its own: ${assignments(lowered).join(' ')}`;
     const own = operations.find(({ id }) => id === asked?.id);
-    // A proposal ends with its revision, as when two small hosts join at once.
+    // A proposal is outdated once the spec has changed, as when two small hosts join at once.
     const isCurrent = own?.kind === 'configure' && own.proposal?.revision === spec.revision;
     if (isCurrent && own.outcome !== undefined)
       throw new PgcmError(

@@ -7,7 +7,7 @@ import { startAwakeTimer } from '../time/awake-timer.js';
 const INTERVAL: Milliseconds = 50;
 
 /** Each attempt keeps a file open, so a long wait spreads them out. */
-const MOST_ATTEMPTS = 100;
+const MAX_ATTEMPTS = 100;
 
 const NO_ROUTE: readonly (string | undefined)[] = ['EHOSTUNREACH', 'EHOSTDOWN', 'ENETUNREACH', 'ETIMEDOUT'];
 
@@ -39,7 +39,7 @@ export function probeHost(
       sockets.push(socket);
     };
     const dropTimer = startAwakeTimer(within, () => end('silent')).cancel;
-    const attempts = setInterval(attempt, Math.max(INTERVAL, within / MOST_ATTEMPTS));
+    const attempts = setInterval(attempt, Math.max(INTERVAL, within / MAX_ATTEMPTS));
     signal.addEventListener('abort', onAbort, { once: true });
     attempt();
   });

@@ -1,4 +1,4 @@
-import { withEither } from '../time/deadline.js';
+import { withLinkedSignal } from '../time/deadline.js';
 
 /**
  * Calls `work` for each item. At most `atOnce` calls run at the same time. The first error aborts all other calls. When
@@ -24,6 +24,8 @@ export async function inLanes<T>(
     }
   };
   const lanes = Math.min(atOnce, items.length);
-  await withEither(signal, failed.signal, (on) => Promise.all(Array.from({ length: lanes }, () => lane(on))));
+  await withLinkedSignal(signal, failed.signal, (on) =>
+    Promise.all(Array.from({ length: lanes }, () => lane(on))),
+  );
   if (failures.length > 0) throw failures[0];
 }

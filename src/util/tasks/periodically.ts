@@ -5,28 +5,28 @@ import { LogOnce } from './log-once.js';
 import type { WakeUp } from './wake-up.js';
 
 export interface Schedule {
-  /** The pause between two turns. A function is asked before each pause. With undefined, only `wake` ends the pause. */
+  /** The pause between two iterations. A function is asked before each pause. With undefined, only `wake` ends the pause. */
   readonly interval: Milliseconds | (() => Milliseconds | undefined);
-  /** The pause before the first turn. The default is `interval`. */
+  /** The pause before the first iteration. The default is `interval`. */
   readonly first?: Milliseconds | 'at once';
   /** Ends a pause early. */
   readonly wake?: WakeUp;
   /**
-   * Gets each error once, until a turn succeeds, and none after an abort. Without this function, an error ends the task.
-   * @param failures how many turns in a row have failed
+   * Gets each error once, until an iteration succeeds, and none after an abort. Without this function, an error ends the task.
+   * @param failures how many iterations in a row have failed
    */
   readonly onError?: (error: string, failures: number) => void;
-  /** `onError` hears nothing until this many turns in a row have failed. */
+  /** `onError` hears nothing until this many iterations in a row have failed. */
   readonly reportFrom?: number;
-  /** Replaces `interval` after a turn that has failed. */
+  /** Replaces `interval` after an iteration that has failed. */
   readonly backoff?: Backoff;
 }
 
-/** Runs `turn` again and again, until the signal is aborted. Turns never overlap, and none begins after the abort. */
+/** Runs `iterate` again and again, until the signal is aborted. Iterations never overlap, and none begins after the abort. */
 export async function periodically(
   { interval, first, wake, onError, reportFrom = 1, backoff }: Schedule,
   signal: AbortSignal,
-  turn: () => Promise<unknown>,
+  iterate: () => Promise<unknown>,
 ): Promise<void> {
   const problems = new LogOnce();
   let failures = 0;
@@ -39,8 +39,8 @@ export async function periodically(
   for (let pause = first ?? next(); ; pause = next()) {
     if (pause !== 'at once') await (wake?.wait(pause, signal) ?? sleep(pause ?? Infinity, signal));
     if (signal.aborted) return;
-    if (onError === undefined) await turn();
-    else if ((await problems.attempt('turn', turn, report, isExpected)) === undefined) failures = 0;
+    if (onError === undefined) await iterate();
+    else if ((await problems.attempt('iteration', iterate, report, isExpected)) === undefined) failures = 0;
     else failures += 1;
   }
 }

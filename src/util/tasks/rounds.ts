@@ -111,7 +111,7 @@ export const proxyRounds = {
 /** Both daemons. They also renew their leases, poll etcd (etcd-stream-poll-interval), and notify systemd (WatchdogSec). */
 export const commonRounds = {
   /** Asks absent members whether the cluster was recovered. */
-  lookout: 1_000,
+  recoveryWatch: 1_000,
   /** Asks etcd for the progress of the watches, to notice a frozen member. */
   etcdWatch: 2_000,
   /** Looks for new certificates. */

@@ -5,7 +5,7 @@ import { monotonic, timerSpan } from './clock.js';
 import { DeadlinePassed, runWatched, runWithDeadline, type Watchdog } from './deadline.js';
 
 /** However busy the host is, work that has taken this many times its limit hangs. */
-const MOST_LIMITS = 8;
+const MAX_LIMITS = 8;
 
 /** The limit is counted in this many steps. However long the machine is paused, that uses up only one of them. */
 const STEPS = 10;
@@ -32,7 +32,7 @@ export function runUnlessHung<T>(
   work: (signal: AbortSignal, longest: Milliseconds) => Promise<T>,
   waited: () => Milliseconds = cpuWait,
 ): Promise<T> {
-  const longest = timerSpan(MOST_LIMITS * limit);
+  const longest = timerSpan(MAX_LIMITS * limit);
   const counting = { step: limit / STEPS, clock: (): Milliseconds => monotonic() - waited() };
   const watchdog: Watchdog = (giveUp) =>
     startAwakeTimer(limit, () => giveUp(new DeadlinePassed(what, limit)), counting).cancel;

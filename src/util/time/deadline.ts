@@ -111,7 +111,7 @@ export async function runUntil<T>(
  * AbortSignal.any if a signal lives as long as the daemon. In Node 20, AbortSignal.any leaks memory with long-lived
  * signals.
  */
-export async function withEither<T>(
+export async function withLinkedSignal<T>(
   one: AbortSignal,
   other: AbortSignal,
   work: (signal: AbortSignal) => Promise<T>,

@@ -1,4 +1,4 @@
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from './clock.js';
 
@@ -8,9 +8,9 @@ const BUSY_THRESHOLD: Milliseconds = 5;
 /** Waits up to `ms` milliseconds for this process to become idle. Call this before work that is not urgent. */
 export async function untilIdle(ms: Milliseconds): Promise<void> {
   const end = monotonic() + ms;
-  for (let turn = monotonic(), now = turn; now < end; turn = now) {
-    await nextTurn();
+  for (let last = monotonic(), now = last; now < end; last = now) {
+    await nextIteration();
     now = monotonic();
-    if (now - turn < BUSY_THRESHOLD) return;
+    if (now - last < BUSY_THRESHOLD) return;
   }
 }

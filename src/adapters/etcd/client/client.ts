@@ -60,7 +60,7 @@ export interface EtcdCall {
   readonly what: string;
   /** If true, the call is sent only to the etcd leader. The leader must be among the endpoints. */
   readonly byLeader?: boolean;
-  /** For a call that takes longer than usual. */
+  /** Replaces the usual time limit, for a call that takes longer. */
   readonly timeout?: Limit;
 }
 

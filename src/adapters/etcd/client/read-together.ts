@@ -8,7 +8,7 @@ interface PendingRead<R> {
 }
 
 /**
- * Batches all reads from the same turn of the event loop into a single etcd call. This reduces the load on etcd: after
+ * Batches all reads from the same iteration of the event loop into a single etcd call. This reduces the load on etcd: after
  * an outage, thousands of pgcm processes may reread all their keys at the same moment.
  */
 export class ReadTogether<R> {

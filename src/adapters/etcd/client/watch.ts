@@ -189,7 +189,8 @@ class Follower {
   /** @returns the etcd revision at which the keys were read. A watch must start at that revision plus 1. */
   async #read(signal: AbortSignal): Promise<Revision> {
     const { range, getTimeout, log } = this.#options;
-    const [before, written] = [this.#view.asOf, this.#options.written?.()];
+    const before = this.#view.asOf;
+    const written = this.#options.written?.();
     const { kvs, revision } = await this.#etcd.readTogether(range, signal, getTimeout);
     if (signal.aborted) throw abortError(signal, nameOf(range));
     switch (this.#view.replace(kvs, revision, before, written)) {

@@ -41,7 +41,7 @@ export class ConfigLoader {
       await this.#console.ask('RELOAD', signal);
     };
     if (source === undefined) return reload();
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       if (await this.#loadCopy(source, reload, signal)) return;
       await this.#useFile(source, signal);
       await source.untilSaved(signal);
@@ -51,7 +51,7 @@ export class ConfigLoader {
 
   /** Points PgBouncer to its own file again, unless that is outdated. This needs no RELOAD. */
   leaveCopy(signal: AbortSignal): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serially(async () => {
       if (this.source !== undefined && this.source.copy === undefined)
         await this.#useFile(this.source, signal);
     });
@@ -96,7 +96,7 @@ export class ConfigLoader {
     await this.#console.ask(`SET ${name}='${value.replaceAll("'", "''")}'`, signal);
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #serially(work: () => Promise<void>): Promise<void> {
     const done = this.#queue.then(work);
     this.#queue = done.catch(() => undefined);
     return done;

@@ -5,7 +5,7 @@ import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { abortError, runWithDeadline, withEither } from '../../../util/time/deadline.js';
+import { abortError, runWithDeadline, withLinkedSignal } from '../../../util/time/deadline.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import type { ActivePause } from './active-pauses.js';
@@ -138,7 +138,7 @@ export class PauseExecutor {
       await this.#hold(bouncer, on);
       timer ??= setTimeout(() => enough.abort(), WAIT_FOR_OTHERS);
     };
-    const results = await withEither(signal, enough.signal, (on) =>
+    const results = await withLinkedSignal(signal, enough.signal, (on) =>
       Promise.allSettled(this.#options.bouncers.map((bouncer) => hold(bouncer, on))),
     );
     clearTimeout(timer);

@@ -4,7 +4,7 @@ import type { ArchiveKeeping, ArchiveStanding } from '../../../domain/backup/arc
 import type { Permit } from '../../../domain/permits/permit.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import { monotonic } from '../../../util/time/clock.js';
-import { withEither } from '../../../util/time/deadline.js';
+import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { backoffDelay, type Backoff } from '../../../util/time/retry.js';
 import { periodically } from '../../../util/tasks/periodically.js';
 import { PauseEnder } from './archive-resume.js';
@@ -123,7 +123,7 @@ export class ArchiveKeeper implements ArchiveKeeping {
   ): Promise<false> {
     if (this.#operations > 0 || monotonic() < this.#restsUntil) return false;
     const abort = new AbortController();
-    const done = withEither(signal, abort.signal, async (on) => {
+    const done = withLinkedSignal(signal, abort.signal, async (on) => {
       const spool = await WalSpool.of(this.#options);
       if (spool !== undefined) await work(spool, on);
     });

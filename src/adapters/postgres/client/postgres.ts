@@ -49,7 +49,7 @@ export const LAG = `
          THEN GREATEST(r.latest_end_lsn, r.flushed_lsn)
     END, pg_last_wal_replay_lsn())::float8 AS lag`;
 
-/** One row, with or without a walreceiver. */
+/** A FROM clause that yields exactly one row, even if no walreceiver runs. */
 export const RECEIVER = '(SELECT) AS one LEFT JOIN pg_stat_wal_receiver AS r ON true';
 
 const REPLICATION = `

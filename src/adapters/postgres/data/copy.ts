@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { describeError } from '../../../domain/errors.js';
 import { NoRoom, type CopyProgress, type Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { withEither } from '../../../util/time/deadline.js';
+import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { checkSameCluster } from './compare.js';
 import { conninfoTo } from '../settings/conninfo.js';
 import { readControlFile } from './control-file.js';
@@ -206,7 +206,7 @@ async function runBackup(
     saving.start((on) => saveSlot(options, from, target, on).catch(() => undefined));
     checking ??= checkRoom(target, progress).catch((error: unknown) => refusal.abort(error));
   };
-  const result = await withEither(
+  const result = await withLinkedSignal(
     signal,
     refusal.signal,
     (on) => runOnData(options, 'pg_basebackup', [...args, ...how], { signal: on, timeout, onError }),

@@ -2,7 +2,7 @@ import { stat, statfs } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { NoRoom } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { withEither } from '../../../util/time/deadline.js';
+import { withLinkedSignal } from '../../../util/time/deadline.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { roundedSize } from '../../../util/text/sizes.js';
 import { periodically } from '../../../util/tasks/periodically.js';
@@ -81,7 +81,7 @@ export class Room {
     const check = (): Promise<void> => this.require([...this.#watched].map((folder) => [folder, 0]));
     periodically({ interval: INTERVAL }, ended.signal, check).catch((error: unknown) => full.abort(error));
     try {
-      return await withEither(signal, full.signal, work);
+      return await withLinkedSignal(signal, full.signal, work);
     } finally {
       ended.abort();
     }

@@ -9,7 +9,7 @@ import { conninfoTo } from '../settings/conninfo.js';
 import type { ServerOptions } from '../options.js';
 import { programOf } from './programs.js';
 import { LARGE_MESSAGE, losesLargePackets } from '../client/large-packets.js';
-import { sleep, withEither } from '../../../util/time/deadline.js';
+import { sleep, withLinkedSignal } from '../../../util/time/deadline.js';
 
 /** The kernel answers for the port, however busy PostgreSQL is. */
 const PORT_TIMEOUT: Milliseconds = 1_000;
@@ -45,7 +45,7 @@ export class PostgresAdmission implements AdmissionProbes {
     const ended = new AbortController();
     const [error, isLossy] = await Promise.all([
       this.#login(member, {}, signal).finally(() => ended.abort()),
-      withEither(signal, ended.signal, (on) => sleep(USUAL_LOGIN, on)).then(
+      withLinkedSignal(signal, ended.signal, (on) => sleep(USUAL_LOGIN, on)).then(
         async (how) => how === 'elapsed' && losesLargePackets(address, port, signal),
       ),
     ]);

@@ -20,7 +20,7 @@ export async function remainingTransactions(
     : transactions;
 }
 
-const MOST_NAMED = 3;
+const MAX_NAMED = 3;
 
 /** Says which transactions have outlasted a pause of the length `limit`. Never throws. */
 export async function nameBlockers(
@@ -33,8 +33,8 @@ export async function nameBlockers(
   // A failed transaction shows only the time since its last statement.
   const blockers = transactions.filter(({ age, state }) => age >= limit || state.endsWith('(aborted)'));
   if (blockers.length === 0) return `pgcm sees no transaction on ${primary} that has been open since then`;
-  const more = blockers.length > MOST_NAMED ? [`and ${blockers.length - MOST_NAMED} more`] : [];
-  return `on ${primary}, ${[...blockers.slice(0, MOST_NAMED).map(describeTransaction), ...more].join('; ')}`;
+  const more = blockers.length > MAX_NAMED ? [`and ${blockers.length - MAX_NAMED} more`] : [];
+  return `on ${primary}, ${[...blockers.slice(0, MAX_NAMED).map(describeTransaction), ...more].join('; ')}`;
 }
 
 export async function transactionsOn(

@@ -11,7 +11,7 @@ import { expectedMove } from './pace.js';
 import { describeWeighed, finding, type Finding } from '../../../domain/checks/finding.js';
 import { spanOf } from '../../../util/time/limits.js';
 
-/** With such flushes, all default limits suffice. */
+/** If a disk flush takes at most this long, all default limits suffice. */
 const QUICK: Milliseconds = 10;
 
 const MEASURE_LIMIT: Milliseconds = 20_000;

@@ -116,7 +116,8 @@ async function repeatedly(
     retry(timed, { min: 100, max: 100 }, withTimeout(signal, retryFor), (error) =>
       hasCode(error, 'unavailable', 'timed-out'),
     );
-  let [before, last] = [await once(), await once()];
+  let before = await once();
+  let last = await once();
   while (last > SHORT && last < before / 1.5 && monotonic() + 2 * last < end)
     [before, last] = [last, await once()];
   context.pace = { ...context.pace, checkpoint: last };

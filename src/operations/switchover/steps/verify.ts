@@ -19,11 +19,10 @@ export const verify: SwitchoverStep<SwitchoverContext> = withStepTimeout({
   async run(context, signal) {
     const { move, facts: before } = context;
     if (move.kind !== 'done' || before === undefined) return;
-    const [old, target] = [planOf(context).primary, move.target.name];
-    const [earlier, now] = [
-      failuresIn(before),
-      failuresIn(await rehearseAgain(context, before, [old, target], signal)),
-    ];
+    const old = planOf(context).primary;
+    const target = move.target.name;
+    const earlier = failuresIn(before);
+    const now = failuresIn(await rehearseAgain(context, before, [old, target], signal));
     const worse = now.filter(
       (one) =>
         one.member === target &&

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import type { ListedMember } from '../../../../domain/cluster/coordination.js';
 import { MEMBER_NAME } from '../../../../domain/replication/entitlement.js';
 import { events } from '../../../../domain/events.js';
-import type { HostAdmission, HostRecords, HostStore, Removal } from '../../../../domain/cluster/hosts.js';
+import type { HostEnrolment, HostRecords, HostStore, Removal } from '../../../../domain/cluster/hosts.js';
 import type { Log } from '../../../../domain/log.js';
 import { LogOnce } from '../../../../util/tasks/log-once.js';
 import type { Etcd } from '../../client/client.js';
@@ -18,8 +18,8 @@ const host = {
   name: z.string().regex(MEMBER_NAME).meta({ description: 'The name of the host.' }),
 };
 
-export const admission = new StoredRecord<HostAdmission>(
-  'admission',
+export const enrolment = new StoredRecord<HostEnrolment>(
+  'enrolment',
   4_096,
   object({
     ...host,
@@ -42,11 +42,11 @@ export const removal = new StoredRecord<Removal>(
 
 /** These keys lie among those of the members, so that the etcd roles of existing clusters cover them. */
 
-const admissionId = ({ kind, name }: Pick<HostAdmission, 'kind' | 'name'>): string => `${kind}/${name}`;
+const enrolmentId = ({ kind, name }: Pick<HostEnrolment, 'kind' | 'name'>): string => `${kind}/${name}`;
 const removalId = ({ kind, name, identity }: Removal): string => `${kind}/${name}/${identity}`;
 
-export const admissionKey = (admitted: Pick<HostAdmission, 'kind' | 'name'>): string =>
-  hostKeys.admitted + admissionId(admitted);
+export const enrolmentKey = (admitted: Pick<HostEnrolment, 'kind' | 'name'>): string =>
+  hostKeys.admitted + enrolmentId(admitted);
 export const removalKey = (removed: Removal): string => hostKeys.removed + removalId(removed);
 
 /** Stores which hosts have been admitted, and which have been removed. */
@@ -54,7 +54,7 @@ export class EtcdHostStore implements HostStore {
   readonly #etcd: Etcd;
   readonly #options: ReadOptions;
   readonly #log: Log;
-  readonly #admitted = new RecordReader(admission, hostKeys.admitted, admissionId);
+  readonly #admitted = new RecordReader(enrolment, hostKeys.admitted, enrolmentId);
   readonly #removed = new RecordReader(removal, hostKeys.removed, removalId);
   readonly #logged = new LogOnce();
 
@@ -74,20 +74,20 @@ export class EtcdHostStore implements HostStore {
   }
 
   /**
-   * Records an admission, unless `check` throws. If another database host admits a host at the same moment, `check` runs
-   * again, and sees that admission.
+   * Records an enrolment, unless `check` throws. If another database host admits a host at the same moment, `check` runs
+   * again, and sees that enrolment.
    */
   async admit(
-    admitted: HostAdmission,
+    admitted: HostEnrolment,
     check: (records: HostRecords) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
-    const put = admissionKey(admitted);
+    const put = enrolmentKey(admitted);
     for (;;) {
       const { kvs, revision } = await this.#etcd.getPrefix(hostKeys.all, signal);
       kvs.forEach(refuseNewer);
       await check(this.#parse(kvs));
-      const value = admission.stored(
+      const value = enrolment.stored(
         admitted,
         kvs.find(({ key }) => key === put),
       );
@@ -96,9 +96,9 @@ export class EtcdHostStore implements HostStore {
     }
   }
 
-  /** Deletes an admission, so that another host can take the name. */
-  async release(admitted: Pick<HostAdmission, 'kind' | 'name'>, signal: AbortSignal): Promise<void> {
-    const { kv } = await this.#etcd.get(admissionKey(admitted), signal);
+  /** Deletes an enrolment, so that another host can take the name. */
+  async release(admitted: Pick<HostEnrolment, 'kind' | 'name'>, signal: AbortSignal): Promise<void> {
+    const { kv } = await this.#etcd.get(enrolmentKey(admitted), signal);
     refuseNewer(kv);
     await this.#delete(kv, signal);
   }

@@ -83,7 +83,8 @@ export class EtcdImportStore implements ImportStore {
   }
 
   async change(change: Partial<ImportState>, signal: AbortSignal): ReturnType<ImportStore['change']> {
-    const [{ etcd, masterKey }, key] = [this.#parts, importKeys.state];
+    const { etcd, masterKey } = this.#parts;
+    const key = importKeys.state;
     for (;;) {
       const [{ kv }, { kv: route }, asPrimary] = await Promise.all([
         etcd.get(key, signal),
@@ -136,7 +137,8 @@ export class EtcdImportStore implements ImportStore {
   }
 
   async #asPrimary(signal: AbortSignal): Promise<readonly Compare[]> {
-    const [{ etcd, member }, key] = [this.#parts, keys.entitlement];
+    const { etcd, member } = this.#parts;
+    const key = keys.entitlement;
     const { kv } = await etcd.get(key, signal);
     const record = kv && entitlement.parse(kv.value, key);
     if (kv === undefined || record?.primary !== member || record.claim !== undefined)

@@ -66,7 +66,7 @@ export class EtcdFailoverLock implements FailoverLock {
       },
       signal,
     );
-    const own = await this.#waitForTurn(key, lease, signal);
+    const own = await this.#waitUntilFirst(key, lease, signal);
     return new EtcdHeldLock(this.#etcd, lease, own, this.#log);
   }
 
@@ -74,7 +74,7 @@ export class EtcdFailoverLock implements FailoverLock {
    * Waits until we hold the lock. Each process that wants the lock writes its own key, and the oldest key wins.
    * @throws PgcmError with the code `lock-held` (`signal` aborted the wait) or `lock-lost` (our lease or key is gone)
    */
-  async #waitForTurn(key: string, lease: Lease, signal: AbortSignal): Promise<KeyValue> {
+  async #waitUntilFirst(key: string, lease: Lease, signal: AbortSignal): Promise<KeyValue> {
     const { lost } = lease;
     const done = new AbortController();
     const stop = (): void => done.abort();

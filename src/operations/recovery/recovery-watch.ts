@@ -22,7 +22,7 @@ export interface Peer {
 /** @returns whether the host has answered */
 type Contact = (api: string, signal: AbortSignal) => Promise<boolean>;
 
-export interface LookoutOptions {
+export interface RecoveryWatchOptions {
   readonly notices: Pick<Notices, 'latest' | 'keep'>;
   /** The other members. Undefined while etcd does not answer. */
   readonly peers: () => readonly Peer[] | undefined;
@@ -39,7 +39,7 @@ export interface LookoutOptions {
 const AFTER_TELLING: Milliseconds = 30_000;
 
 /** Long enough for every host of a recovered cluster to call, even if its first attempt is lost. */
-export const CALL_TIME: Milliseconds = 3 * commonRounds.lookout;
+export const CALL_TIME: Milliseconds = 3 * commonRounds.recoveryWatch;
 
 const apis = z.array(z.string().regex(/^[\w.:[\]-]+:\d+$/));
 
@@ -47,25 +47,25 @@ const apis = z.array(z.string().regex(/^[\w.:[\]-]+:\d+$/));
  * Spreads the notice of a recovery. A member that has been recovered has left the etcd of the others, so it is enough to
  * ask the absent ones. In a healthy cluster, nobody is asked.
  */
-export class Lookout implements Service {
+export class RecoveryWatch implements Service {
   readonly name = 'looking out for a recovery';
-  readonly #options: LookoutOptions;
+  readonly #options: RecoveryWatchOptions;
   /** The calls that are running or resting. */
   readonly #busy = new Map<string, Promise<unknown>>();
   #known: readonly string[] = [];
   #stored = '';
 
-  private constructor(options: LookoutOptions) {
+  private constructor(options: RecoveryWatchOptions) {
     this.#options = options;
   }
 
-  static async open(options: LookoutOptions): Promise<Lookout> {
-    const lookout = new Lookout(options);
+  static async open(options: RecoveryWatchOptions): Promise<RecoveryWatch> {
+    const recoveryWatch = new RecoveryWatch(options);
     const read = async (): Promise<readonly string[]> =>
       apis.parse(JSON.parse(await readFile(options.file, 'utf8')));
-    lookout.#known = await onDisk(options.file, read).catch(() => []);
-    lookout.#stored = JSON.stringify(lookout.#known);
-    return lookout;
+    recoveryWatch.#known = await onDisk(options.file, read).catch(() => []);
+    recoveryWatch.#stored = JSON.stringify(recoveryWatch.#known);
+    return recoveryWatch;
   }
 
   /** Waits until every known member has answered, or until the hosts that this one does not know had time to call. */
@@ -81,13 +81,13 @@ export class Lookout implements Service {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    await periodically({ interval: onBeat(commonRounds.lookout), first: 'at once' }, signal, () =>
-      this.#turn(signal),
+    await periodically({ interval: onBeat(commonRounds.recoveryWatch), first: 'at once' }, signal, () =>
+      this.#iterate(signal),
     );
     await Promise.all(this.#busy.values());
   }
 
-  async #turn(signal: AbortSignal): Promise<void> {
+  async #iterate(signal: AbortSignal): Promise<void> {
     const { notices, self, ask, tell } = this.#options;
     const peers = this.#options.peers();
     const notice = notices.latest.value;
@@ -102,7 +102,7 @@ export class Lookout implements Service {
       });
     }
     if (peers !== undefined) this.#known = peers.map(({ api }) => api);
-    // The next turn tries again.
+    // The next iteration tries again.
     await this.#keep().catch(() => undefined);
   }
 

@@ -1,6 +1,6 @@
 import { slotOf } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
-import type { HostAdmission, HostRecords } from '../../domain/cluster/hosts.js';
+import type { HostEnrolment, HostRecords } from '../../domain/cluster/hosts.js';
 import { EtcdAdmin } from '../../adapters/etcd/admin.js';
 import { EtcdProxyRegistry } from '../../adapters/etcd/stores/cluster/proxy-registry.js';
 import { announceAccessChange } from '../../adapters/etcd/stores/cluster/recovery-records.js';
@@ -14,9 +14,9 @@ import { hostStore, isRemovedApp, readRoster, type EtcdAccess, type Roster } fro
  * @param hasUsedToken whether this host has been admitted with the same token before
  * @throws PgcmError `refused` if the name is taken, or if the host has been removed
  */
-export async function admitHost(
+export async function enrolHost(
   access: EtcdAccess,
-  host: HostAdmission,
+  host: HostEnrolment,
   hasUsedToken: boolean,
   signal: AbortSignal,
 ): Promise<void> {
@@ -30,10 +30,10 @@ export async function admitHost(
   await announceAccessChange(access.etcd, signal);
 }
 
-/** Makes the checks of `admitHost` for a host that returns, and changes nothing. Such a host replaces no other. */
-export async function requireAdmissible(
+/** Makes the checks of `enrolHost` for a host that returns, and changes nothing. Such a host replaces no other. */
+export async function requireEnrollable(
   access: EtcdAccess,
-  host: HostAdmission,
+  host: HostEnrolment,
   signal: AbortSignal,
 ): Promise<void> {
   await requireWelcome(access, await hostStore(access).read(signal), host, false, signal, false);
@@ -42,7 +42,7 @@ export async function requireAdmissible(
 async function requireWelcome(
   access: EtcdAccess,
   records: HostRecords,
-  host: HostAdmission,
+  host: HostEnrolment,
   hasUsedToken: boolean,
   signal: AbortSignal,
   mayReplace = true,
@@ -55,7 +55,7 @@ async function requireWelcome(
     );
   }
   const roster = await readRoster(access, records, signal);
-  const isSame = (one: HostAdmission): boolean => one.kind === kind && one.name === name && one.key === key;
+  const isSame = (one: HostEnrolment): boolean => one.kind === kind && one.name === name && one.key === key;
   if (records.admitted.some(isSame) || (kind === 'app' && roster.apps.includes(identity))) return;
   if (hasUsedToken) {
     throw refused(
@@ -80,10 +80,10 @@ async function requireWelcome(
  * The name of a host that is in the way. No two names may differ only in case. Two database hosts also need different
  * replication slots.
  */
-function rivalOf(host: HostAdmission, { admitted }: HostRecords, roster: Roster): string | undefined {
+function rivalOf(host: HostEnrolment, { admitted }: HostRecords, roster: Roster): string | undefined {
   const lower = host.name.toLowerCase();
-  // A machine may replace its own admission. Version 0.1.0 leaves it behind in `pgcm leave` and `pgcm remove`.
-  const isOwn = ({ name, address }: HostAdmission): boolean => name === host.name && address === host.address;
+  // A machine may replace its own enrolment. Version 0.1.0 leaves it behind in `pgcm leave` and `pgcm remove`.
+  const isOwn = ({ name, address }: HostEnrolment): boolean => name === host.name && address === host.address;
   const joining = admitted.filter(
     (one) => one.kind === 'database' && !(host.kind === 'database' && isOwn(one)),
   );

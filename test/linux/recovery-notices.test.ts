@@ -6,7 +6,7 @@ import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecoveryNotice } from '../../src/domain/replication/recovery.js';
 import { CopyKeeper, readEtcdCopy, type EtcdCopy } from '../../src/operations/recovery/etcd-copy.js';
-import { CALL_TIME, RecoveryWatch, type Peer } from '../../src/operations/recovery/recovery-watch.js';
+import { CALL_TIME, ClusterRecoveryWatch, type Peer } from '../../src/operations/recovery/recovery-watch.js';
 import { Notices, signNotice } from '../../src/operations/recovery/notices.js';
 import { newAuthority, type Authority } from '../../src/setup/certificates/certificates.js';
 import { FakeLog } from '../fakes/log.js';
@@ -105,7 +105,7 @@ describe('the daemons', () => {
       return Promise.resolve(answering.includes(api));
     };
     const file = join(folder, 'members.json');
-    const made = await RecoveryWatch.open({
+    const made = await ClusterRecoveryWatch.open({
       notices,
       peers,
       file,

@@ -1,6 +1,6 @@
 import type { PublishedTopology } from '../../domain/cluster/published-topology.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
-import { RecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
+import { ClusterRecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
 import type { Notices } from '../../operations/recovery/notices.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { clientUrl } from '../../setup/programs/configuration.js';
@@ -15,7 +15,7 @@ export function proxyRecoveryWatch(
   notices: Notices,
   topology: Latest<PublishedTopology | undefined>,
   tls: Pem | undefined,
-): Promise<RecoveryWatch> {
+): Promise<ClusterRecoveryWatch> {
   const peers = (): readonly Peer[] | undefined =>
     topology.value?.members
       .filter(({ address }) => /^[\d.]+$/.test(address))
@@ -26,7 +26,7 @@ export function proxyRecoveryWatch(
     const mayAnswer = etcd.knows(url) || (await isOpen(hostOf(api), ports.etcdClients, signal));
     return mayAnswer && etcd.meet(url, ANSWER_LIMIT, signal);
   };
-  return RecoveryWatch.open({
+  return ClusterRecoveryWatch.open({
     notices,
     ask,
     tell: exchanger(notices, { tls }),

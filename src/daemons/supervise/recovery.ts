@@ -10,7 +10,7 @@ import { findPostmaster } from '../../adapters/postgres/process/processes.js';
 import { stop } from '../../adapters/postgres/process/stop.js';
 import { copyEtcd, CopyKeeper } from '../../operations/recovery/etcd-copy.js';
 import { declaredLost } from '../../operations/recovery/installed.js';
-import { RecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
+import { ClusterRecoveryWatch, type Peer } from '../../operations/recovery/recovery-watch.js';
 import { Notices } from '../../operations/recovery/notices.js';
 import { recoveryFiles } from '../../operations/recovery/places.js';
 import { places } from '../../setup/places.js';
@@ -67,7 +67,7 @@ export async function memberRecovery(
       .map(({ name, api }) => ({ api, isPresent: reports.some((one) => one.name === name) }));
   };
   const contact = exchanger(notices, identity);
-  const recoveryWatch = await RecoveryWatch.open({
+  const recoveryWatch = await ClusterRecoveryWatch.open({
     notices,
     peers,
     self: self.api,

@@ -22,7 +22,7 @@ export interface Peer {
 /** @returns whether the host has answered */
 type Contact = (api: string, signal: AbortSignal) => Promise<boolean>;
 
-export interface RecoveryWatchOptions {
+export interface ClusterRecoveryWatchOptions {
   readonly notices: Pick<Notices, 'latest' | 'keep'>;
   /** The other members. Undefined while etcd does not answer. */
   readonly peers: () => readonly Peer[] | undefined;
@@ -47,20 +47,20 @@ const apis = z.array(z.string().regex(/^[\w.:[\]-]+:\d+$/));
  * Spreads the notice of a recovery. A member that has been recovered has left the etcd of the others, so it is enough to
  * ask the absent ones. In a healthy cluster, nobody is asked.
  */
-export class RecoveryWatch implements Service {
+export class ClusterRecoveryWatch implements Service {
   readonly name = 'looking out for a recovery';
-  readonly #options: RecoveryWatchOptions;
+  readonly #options: ClusterRecoveryWatchOptions;
   /** The calls that are running or resting. */
   readonly #busy = new Map<string, Promise<unknown>>();
   #known: readonly string[] = [];
   #stored = '';
 
-  private constructor(options: RecoveryWatchOptions) {
+  private constructor(options: ClusterRecoveryWatchOptions) {
     this.#options = options;
   }
 
-  static async open(options: RecoveryWatchOptions): Promise<RecoveryWatch> {
-    const recoveryWatch = new RecoveryWatch(options);
+  static async open(options: ClusterRecoveryWatchOptions): Promise<ClusterRecoveryWatch> {
+    const recoveryWatch = new ClusterRecoveryWatch(options);
     const read = async (): Promise<readonly string[]> =>
       apis.parse(JSON.parse(await readFile(options.file, 'utf8')));
     recoveryWatch.#known = await onDisk(options.file, read).catch(() => []);

@@ -84,10 +84,13 @@ describe("the privileges of pgcm's roles on a hardened server", () => {
       database: 'postgres',
       tls: undefined,
     };
-    assert.equal(
-      await new PostgresRouteProbe({ ...login, timeout: 20_000 }).takesWrites(address, never),
-      true,
-    );
+    const takesWrites = () =>
+      new PostgresRouteProbe({ ...login, timeout: 20_000 }).takesWrites(address, never);
+    assert.equal(await takesWrites(), true);
+    // The proxy of release 0.3.0 did not use this function, and a primary of that release does not grant it.
+    await primary.ask('REVOKE ALL ON FUNCTION pg_backend_pid FROM pgcm_proxy');
+    assert.equal(await takesWrites(), true);
+    assert.match((await connected(grant)).join(), /pg_backend_pid\(\) TO pgcm_proxy/);
     await connected(async (proxy) => {
       assert.deepEqual(await askClients(proxy), [{ name: 'a', secret: 'b' }]);
       assert.equal((await closedLogins(proxy, [{ user: 'pgcm', database: 'template1' }])).length, 1);

@@ -114,7 +114,7 @@ export function newClient(login: Login, more: ClientConfig = {}): NewClient {
       throw isTlsTrouble(error) ? noTls(login, error) : error;
     }
     isLoggedIn = true;
-    if (mayBePooled) await client.query(finishingStatements(pid));
+    if (mayBePooled) await finishLogin(client, pid);
     else if (version >= TRANSACTION_TIMEOUT_MIN_VERSION) await client.query(NO_TRANSACTION_TIMEOUT);
   };
   const close = (): void => {
@@ -166,4 +166,15 @@ function noTls({ host, port }: Login, cause: unknown): PgcmError {
     'refused',
     `PostgreSQL at ${host}, port ${port}: TLS failed: ${describeError(cause)}. Check postgres-tls and postgres-tls-ca`,
   );
+}
+
+/** On a hardened server, the role may lack the functions for this. Its session then keeps the server's defaults. */
+async function finishLogin(client: Client, announcedPid: number): Promise<void> {
+  try {
+    await client.query(finishingStatements(announcedPid));
+  } catch (error) {
+    const isDenied = error instanceof DatabaseError && error.code === '42501';
+    if (!isDenied) throw error;
+    await client.query('ROLLBACK');
+  }
 }

@@ -34,7 +34,12 @@ const STANDBY: CatalogNeeds = {
 
 const PROXY: CatalogNeeds = {
   tables: ['pg_database', 'pg_roles'],
-  functions: [...COMMON_FUNCTIONS, 'pg_current_xact_id', 'has_database_privilege(oid, oid, text)'],
+  functions: [
+    ...COMMON_FUNCTIONS,
+    'pg_backend_pid',
+    'pg_current_xact_id',
+    'has_database_privilege(oid, oid, text)',
+  ],
 };
 
 /** For the role `pgcm`, as the option postgres-user. Of its many functions, only those that sites tend to revoke. */
@@ -48,7 +53,13 @@ const MONITOR: CatalogNeeds = {
     ...COMMON_FUNCTIONS,
     ...WAL_FUNCTIONS,
     ...['pg_current_xact_id', 'pg_last_wal_receive_lsn', 'pg_is_wal_replay_paused', 'pg_terminate_backend'],
-    ...['pg_lock_status', 'pg_prepared_xact', 'pg_show_all_settings', 'pg_stat_get_activity'],
+    ...[
+      'pg_lock_status',
+      'pg_prepared_xact',
+      'pg_show_all_settings',
+      'pg_stat_get_activity',
+      'pg_backend_pid',
+    ],
     ...['pg_stat_get_archiver', 'pg_stat_get_wal_receiver', 'pg_stat_get_wal_senders', 'pg_blocking_pids'],
   ],
 };

@@ -9,11 +9,12 @@ import type { ReaderDrain } from '../act/reader-drain.js';
 import type { SecondOpinion } from '../observe/second-opinion.js';
 import type { SharedState } from '../shared.js';
 import type { HostLimits } from '../observe/layout-watch.js';
+import { running } from '../../domain/operations/operation.js';
 
 export interface ReporterOptions {
   /** The name of this member. */
   readonly member: string;
-  readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report'>;
+  readonly shared: Pick<SharedState, 'trusted' | 'seen' | 'report' | 'coordination'>;
   readonly opinion: Pick<SecondOpinion, 'question' | 'answer' | 'isUnanswered'>;
   /** Why the others should treat this member as lost. Only a primary reports this. */
   readonly loss: () => 'hanging' | 'giving-up' | undefined;
@@ -47,12 +48,11 @@ export class Reporter {
   /** Reports what the control loop has found, and what it is doing. */
   report(local: LocalView, doing: string, problem?: string): void {
     const { member: name, shared, orders } = this.#options;
-    const { state, timeline, streams, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } =
-      local;
+    const { state, timeline, position, isKnown, unfit, isOldProgram, exposure, sortsOtherwise } = local;
     this.#notePosition(position);
     this.#lastReport = {
       name,
-      streams,
+      streams: local.streams && !this.#lacksRestoredData(local),
       position: this.#position,
       doing: doing.slice(0, MAX_DOING_LENGTH),
       state: isKnown ? state : UNKNOWN,
@@ -76,6 +76,13 @@ export class Reporter {
       problem: problem?.slice(0, MAX_DOING_LENGTH),
     };
     this.publish();
+  }
+
+  /** A standby with the data from before a restore can connect to the primary, but only on its old timeline. */
+  #lacksRestoredData({ received }: LocalView): boolean {
+    const { coordination, trusted } = this.#options.shared;
+    if (running(coordination?.operations)?.kind !== 'restore') return false;
+    return received !== undefined && trusted !== undefined && received < trusted.timeline;
   }
 
   showLimits(limits: HostLimits): void {

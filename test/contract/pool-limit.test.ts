@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it, type TestContext } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { Client } from 'pg';
 import { settingsOf } from '../../src/adapters/pgbouncer/endpoints/derive.js';
 import { PoolKeeper } from '../../src/proxy/pools/pool-keeper.js';
@@ -32,7 +33,11 @@ describe("the limit for all pools, with the values of pgcm's template", () => {
   const backends = async (): Promise<number> =>
     (await admin.query("SELECT FROM pg_stat_activity WHERE usename <> 'postgres'")).rows.length;
 
-  async function start(t: TestContext, version: PgBouncerVersion): Promise<PgBouncerServer> {
+  async function start(
+    t: TestContext,
+    version: PgBouncerVersion,
+    areLoginsSlow = () => false,
+  ): Promise<PgBouncerServer> {
     await eventually(async () => (await backends()) === 0);
     const server = await startPgBouncer({
       version,
@@ -49,6 +54,7 @@ describe("the limit for all pools, with the values of pgcm's template", () => {
       bouncer,
       reader: bouncer.poolReader,
       isPaused: () => false,
+      areLoginsSlow,
     });
     const running = poolRound([keeper], 200).run(stop.signal);
     t.after(async () => {
@@ -71,6 +77,27 @@ describe("the limit for all pools, with the values of pgcm's template", () => {
   }
 
   for (const version of ['old', 'new'] as const) {
+    it(`a client outlasts a lock that blocks logins, also if its pool has tried to grow (${version} PgBouncer)`, async (t) => {
+      let isLocked = false;
+      const server = await start(t, version, () => isLocked);
+      const lifetime = async () => (await server.bouncer.poolReader.read(t.signal)).settings.server_lifetime;
+      await server.console('SET server_connect_timeout = 1');
+      await as(server, ['t0', 'app'], async (client) => {
+        await admin.query('BEGIN; LOCK pg_database');
+        isLocked = true;
+        await eventually(async () => (await lifetime()) > 60);
+        const hold = (one: Client) => one.query('SELECT pg_sleep(0.3)');
+        await Promise.all([hold(client), as(server, ['t0', 'app'], hold)]);
+        await setTimeout(2_000);
+        await admin.query('COMMIT');
+        isLocked = false;
+        await eventually(async () => (await lifetime()) === 60);
+        // From now on, each connection has reached its age when it is released.
+        await server.console('SET server_lifetime = 0');
+        for (let count = 0; count < 4; count += 1) assert.equal((await client.query('SELECT')).rowCount, 1);
+      });
+    });
+
     it(`holds for many roles, and for many databases, all at once (${version} PgBouncer)`, async (t) => {
       const server = await start(t, version);
       await admin.query('SELECT pg_advisory_lock(1)');

@@ -6,6 +6,7 @@ import {
   tuningFor,
   type PoolSettings,
   type PoolUse,
+  whileLoginsWait,
 } from '../../src/domain/routing/pool-limit.js';
 import { PoolKeeper } from '../../src/proxy/pools/pool-keeper.js';
 import { newTemplate } from '../../src/setup/programs/bouncer.js';
@@ -21,6 +22,7 @@ useVirtualTime();
 
 const usual: PoolSettings = {
   ...{ default_pool_size: 20, min_pool_size: 0, server_idle_timeout: 600, server_lifetime: 60 },
+  server_connect_timeout: 15,
   ...{ max_db_connections: 40, max_user_connections: 40 },
 };
 const pool = (use: Partial<PoolUse>): PoolUse => ({
@@ -103,9 +105,16 @@ describe('the keeper of the limit', () => {
   const hasSize = (state: State, size: number): Promise<unknown> =>
     eventually(() => state.settings.default_pool_size === size);
 
+  it('extends no timeout for a PgBouncer without connections', () => {
+    assert.deepEqual(whileLoginsWait(usual, [{ ownSize: undefined, active: 0, idle: 0, waiting: 3 }]), {});
+  });
+
   it('lets no connection expire while logins wait', async () => {
     await keeping(async (state) => {
-      Object.assign(state, { pools: [], areLoginsSlow: true });
+      Object.assign(state, {
+        pools: [{ ownSize: undefined, active: 0, idle: 1, waiting: 0 }],
+        areLoginsSlow: true,
+      });
       await eventually(() => state.settings.server_lifetime === 86_400, { limit: 3_000 });
       state.areLoginsSlow = false;
       await eventually(() => state.settings.server_lifetime === 60, { limit: 3_000 });

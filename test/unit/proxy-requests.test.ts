@@ -649,6 +649,7 @@ describe('a proxy during a switchover', () => {
         min_pool_size: 0,
         server_idle_timeout: 600,
         server_lifetime: 3_600,
+        server_connect_timeout: 15,
         max_db_connections: 40,
         max_user_connections: 40,
       };

@@ -24,6 +24,7 @@ export class PgBouncerPools implements PoolReader {
       min_pool_size: valueOf('min_pool_size'),
       server_idle_timeout: valueOf('server_idle_timeout'),
       server_lifetime: valueOf('server_lifetime'),
+      server_connect_timeout: valueOf('server_connect_timeout'),
       max_db_connections: valueOf('max_db_connections'),
       max_user_connections: valueOf('max_user_connections'),
     };

@@ -3,12 +3,13 @@
  * make one limit of the two. See "Connections to PostgreSQL" in docs/connect.md.
  */
 
-/** The settings of PgBouncer that pgcm lowers while the pools are at their limit. */
+/** The settings of PgBouncer that pgcm changes while the pools are at their limit, or while logins wait. */
 export const tunedSettings = [
   'default_pool_size',
   'min_pool_size',
   'server_idle_timeout',
   'server_lifetime',
+  'server_connect_timeout',
 ] as const;
 
 export type TunedSetting = (typeof tunedSettings)[number];
@@ -75,8 +76,20 @@ export function tuningFor(usual: PoolSettings, pools: readonly PoolUse[]): Parti
 /** In seconds. */
 const LONG_LIFETIME = 86_400;
 
-/** While logins wait, for example for a lock, PgBouncer must not close working connections because of their age. */
-export function withoutRenewal({ server_lifetime: usual }: PoolSettings): Partial<PoolSettings> {
-  // With 0, the administrator wants no connection to be used twice.
-  return usual === 0 ? {} : { server_lifetime: Math.max(usual, LONG_LIFETIME) };
+/** Just below PostgreSQL's usual authentication_timeout, whose error PgBouncer could pass on to waiting clients. */
+const LONG_CONNECT_TIMEOUT = 55;
+
+/**
+ * While logins wait, for example for a lock, PgBouncer must not close working connections because of their age. It also
+ * waits longer for a login: it would remember a failure, and refuse a client as soon as the pool's last connection closes.
+ */
+export function whileLoginsWait(usual: PoolSettings, pools: readonly PoolUse[]): Partial<PoolSettings> {
+  // Without any connection, the primary may be gone, and clients should get their errors in the usual time.
+  if (pools.every(({ active, idle }) => active + idle === 0)) return {};
+  // A lifetime of 0 uses no connection twice, and a timeout of 0 is no limit.
+  const extended = (seconds: number, least: number): number => (seconds === 0 ? 0 : Math.max(seconds, least));
+  return {
+    server_lifetime: extended(usual.server_lifetime, LONG_LIFETIME),
+    server_connect_timeout: extended(usual.server_connect_timeout, LONG_CONNECT_TIMEOUT),
+  };
 }

@@ -3,7 +3,7 @@ import {
   mostConnections,
   totalLimit,
   tunedSettings,
-  withoutRenewal,
+  whileLoginsWait,
   tuningFor,
   type PoolReader,
   type PoolSettings,
@@ -75,7 +75,10 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
     const usual = this.#usualSettings(settings);
     this.#limit = totalLimit(usual);
     this.most.set(mostConnections(usual, pools));
-    const tuning = { ...tuningFor(usual, pools), ...(areLoginsSlow?.() === true && withoutRenewal(usual)) };
+    const tuning = {
+      ...tuningFor(usual, pools),
+      ...(areLoginsSlow?.() === true && whileLoginsWait(usual, pools)),
+    };
     this.#recent = [...this.#recent, tuning].slice(-LOOKS);
     for (const name of tunedSettings) {
       // A short lifetime costs logins, so it ends at once.

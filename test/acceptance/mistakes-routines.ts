@@ -320,7 +320,9 @@ const standbys = [
   ),
   routine('ALTER SYSTEM RESET ALL on a standby', sql('ALTER SYSTEM RESET ALL', RELOAD, HOLD)),
   routine('pg_ctl stop -m smart on a standby', 'pg_ctl stop -m smart -t 20'),
-  routine('pg_ctl restart on a standby', 'pg_ctl restart -t 20 --log ~/server.log'),
+  routine('pg_ctl restart on a standby', 'pg_ctl restart -t 20 --log ~/server.log', {
+    differs: '`pg_ctl restart` can report a failure',
+  }),
   routine('pg_ctl promote', 'pg_ctl promote -t 20'),
 ].map((one): Routine => ({ ...one, isOnStandby: true, isAlone: true }));
 
@@ -328,7 +330,9 @@ const stops = [
   ...['smart', 'fast', 'immediate'].map((mode) =>
     routine(`pg_ctl stop -m ${mode}`, `pg_ctl stop -m ${mode} -t 20`),
   ),
-  routine('pg_ctl restart', 'pg_ctl restart -t 20 --log ~/server.log'),
+  routine('pg_ctl restart', 'pg_ctl restart -t 20 --log ~/server.log', {
+    differs: '`pg_ctl restart` can report a failure',
+  }),
   routine(
     'pg_ctl kill KILL of a backend',
     sql('SELECT pg_backend_pid()', String.raw`\! pg_ctl kill KILL \$(cat pid)`) + ' >pid',

@@ -23,6 +23,7 @@ import type { Member } from './server-member.js';
 import { Members } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { delayStartup } from './slow-start.js';
+import { removeStalePidFile } from '../../src/adapters/postgres/process/pid-file.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -151,6 +152,13 @@ describe('starting and stopping the local PostgreSQL', () => {
     assert.equal((await server.look(never)).kind, 'stopped');
     await server.start(undefined, never);
     assert.deepEqual(await server.look(never), { kind: 'running', isGuarded: true });
+  });
+
+  it('a server that has started in the meantime keeps its postmaster.pid', async () => {
+    await server.start(undefined, never);
+    const running = postmaster();
+    await assert.rejects(removeStalePidFile(member.options), { code: 'conflict' });
+    assert.equal(postmaster(), running);
   });
 
   it('pgcm replaces unsafe values of settings such as fsync and wal_sender_timeout', async () => {

@@ -26,6 +26,7 @@ import { WHILE_ADVANCING } from '../../../util/exec.js';
 import { assignments } from '../../../domain/operations/sizing.js';
 import { affordableBuffers } from '../process/start-settings.js';
 import type { ReplacePermit } from '../../../domain/permits/member-data.js';
+import { removeStalePidFile } from '../process/pid-file.js';
 
 /**
  * How long to wait for a checkpoint on the primary. A busy primary can need minutes. If this wait times out, pgcm
@@ -107,7 +108,8 @@ async function ensureCleanShutdown(
   checkSameCluster(options, control.systemIdentifier, primary.systemIdentifier, from);
   if (isClean(control)) return control;
   // If one of these files exists, PostgreSQL may refuse to start in single-user mode.
-  for (const name of ['standby.signal', 'recovery.signal', 'postmaster.pid']) {
+  await removeStalePidFile(options);
+  for (const name of ['standby.signal', 'recovery.signal']) {
     await removeDurably(join(options.dataDirectory, name));
   }
   // The checkpoint after the recovery must not remove the older WAL, because pg_rewind needs it.

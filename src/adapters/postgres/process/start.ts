@@ -7,7 +7,6 @@ import { hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Log } from '../../../domain/log.js';
 import type { Upstream } from '../../../domain/server.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { removeFile } from '../../../util/files/folders.js';
 import { until } from '../../../util/time/until.js';
 import { forgetAcknowledgements } from '../archive/backup-archive.js';
 import { readControlFile, type DataControlFile } from '../data/control-file.js';
@@ -29,6 +28,7 @@ import { portInUse, StartupLog } from './startup-log.js';
 import { rememberPostmaster } from '../data/state-files.js';
 import { resetPriority } from '../../../util/service-children.js';
 import { statusIn } from './process-table.js';
+import { removeStalePidFile } from './pid-file.js';
 
 /**
  * How long `start` waits for PostgreSQL to accept connections. If recovery takes longer, `start` returns without an
@@ -99,7 +99,7 @@ async function prepare(
   await dropTornLines(dataDirectory);
   const how = await launchOf(options, log, signal);
   await forgetAcknowledgements(options);
-  await removeFile(join(dataDirectory, 'postmaster.pid'));
+  await removeStalePidFile(options);
   await prepareWal(options, log, signal);
   await makeStandby(options, from);
   return how;

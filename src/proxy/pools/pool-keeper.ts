@@ -82,8 +82,8 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
     this.#recent = [...this.#recent, tuning].slice(-LOOKS);
     for (const name of tunedSettings) {
       // A short lifetime costs logins, so it ends at once.
-      const lower = (name === 'server_lifetime' ? [tuning] : this.#recent).flatMap((one) => one[name] ?? []);
-      const value = lower.length === 0 ? usual[name] : Math.min(...lower);
+      const wanted = (name === 'server_lifetime' ? [tuning] : this.#recent).flatMap((one) => one[name] ?? []);
+      const value = wanted.length === 0 ? usual[name] : Math.min(...wanted);
       if (value !== settings[name]) {
         this.#changed.set(name, { usual: usual[name], values: [settings[name], value] });
         await bouncer.set(name, String(value), signal);

@@ -74,7 +74,7 @@ export async function readControlFile(
   const args = ['LC_ALL=C', program, '-D', dataDirectory];
   const { stdout, stderr } = await execOk('env', args, {
     signal,
-    timeout: timeout,
+    timeout,
   });
   return parseControlData(`${stdout}\n${stderr}`, dataDirectory);
 }

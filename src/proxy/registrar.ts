@@ -216,7 +216,7 @@ export class Registrar implements Service {
       longestWait: isPaused ? (this.#published?.longestWait ?? 0) : status.longestWait,
       repeatsPauses: true,
       knowsOutage: true,
-      ...(this.#options.importError && { importError: this.#options.importError() }),
+      ...(this.#options.importError && { importError: this.#options.importError(), knowsSourceNames: true }),
       waits: requests.waits.value,
       bouncers: inspections.map(({ inspection }) => inspection),
       ...(endpoints.length > 0 ? { endpoints: endpoints.map(({ value }) => value) } : {}),

@@ -34,6 +34,10 @@ const CONTENTS = `SET TimeZone = UTC; SELECT json_object_agg(name, query_to_xml(
   END, false, true, '')) FROM (SELECT oid::regclass::text AS name, relkind FROM pg_class
   WHERE relkind::text = ANY ('KINDS') AND relnamespace::regnamespace::text !~ '^(pg|information)') c`;
 
+/** The tables of a `Writer`. */
+export const WRITTEN = `CREATE TABLE written (id bigserial PRIMARY KEY, port int DEFAULT inet_server_port());
+  CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0)`;
+
 export type EndpointKind = 'pooled' | 'session' | 'read-only';
 type Side = 'source' | 'cluster';
 
@@ -206,12 +210,7 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
   /** It has the table `written`, for a `Writer`. */
   async createDatabase(name: string, schema = ''): Promise<void> {
     await this.sql('source', 'postgres', `CREATE DATABASE "${name}" OWNER app`);
-    await this.sql(
-      'source',
-      name,
-      `SET ROLE app; CREATE TABLE written (id bigserial PRIMARY KEY, port int DEFAULT inet_server_port());
-      CREATE TABLE hot (id int PRIMARY KEY, n int); INSERT INTO hot VALUES (1, 0); ${schema}`,
-    );
+    await this.sql('source', name, `SET ROLE app; ${WRITTEN}; ${schema}`);
   }
 
   async socketOf(side: Side): Promise<{ readonly host: string; readonly port: number }> {
@@ -326,7 +325,7 @@ server_login_retry = 0.1\nserver_tls_sslmode = verify-full\nserver_tls_ca_file =
       database,
       `SELECT ARRAY(SELECT name::text FROM (SELECT slot_name FROM pg_replication_slots
       UNION ALL SELECT pubname FROM pg_publication UNION ALL SELECT subname FROM pg_subscription
-      UNION ALL SELECT nspname FROM pg_namespace UNION ALL SELECT rolname FROM pg_roles) n (name) WHERE name ~ 'pgcm_import')`,
+      UNION ALL SELECT nspname FROM pg_namespace UNION ALL SELECT rolname FROM pg_roles) n (name) WHERE name ~ 'pgcm_import|_sync_')`,
     );
   }
 

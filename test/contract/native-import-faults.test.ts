@@ -17,7 +17,7 @@ const STOPS = {
   opening: ['cluster', 'postgres', 'GRANT TEMP ON DATABASE app TO pgcm_proxy'],
 } as const;
 
-/** The restore of `still` waits while the cluster has the role `waiting`. */
+/** The copy of `still` waits while the cluster has the role `waiting`. */
 const SCHEMA = `CREATE FUNCTION passes() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
     WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'waiting') LOOP PERFORM pg_sleep(0.1); END LOOP; RETURN true; END $$;
   CREATE TABLE still (id serial PRIMARY KEY CHECK (passes())); INSERT INTO still DEFAULT VALUES;
@@ -88,7 +88,7 @@ describe('pgcm import, when something dies', () => {
     primary.start();
   }
 
-  /** Causes a fault while pg_dump runs. */
+  /** Causes a fault while a table is copied. */
   async function copyWith(status: number, fault: () => Promise<unknown>): Promise<string> {
     await site.sql('cluster', 'postgres', 'CREATE ROLE waiting');
     const disturb = async (): Promise<void> => {
@@ -112,9 +112,11 @@ describe('pgcm import, when something dies', () => {
     );
   });
 
-  it('stops a copy during which the source crashes, and leaves no slot there', async () => {
-    assert.match(await copyWith(5, crashSource), /pg_dump: error.*Repeat the command/);
-    assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '0');
+  it('completes a copy during which the source crashes, and keeps only one slot there', async () => {
+    await copyWith(0, crashSource);
+    await site.becomesEqual('app');
+    assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '1');
+    await site.pgcm(0, 'cancel', 'import');
   });
 
   it('does not begin a copy again because etcd was away', async () => {

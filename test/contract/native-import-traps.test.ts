@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { rootCertificates } from 'node:tls';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '../support/eventually.js';
-import { ImportSite, untilItBlocks, Writer } from './import-site.js';
+import { ImportSite, untilItBlocks, Writer, WRITTEN } from './import-site.js';
 import { askOnce, clientOf } from './postgres-client.js';
 import { becomeServerUser } from './server-process.js';
+import { stirring } from './import-pair.js';
 
 becomeServerUser();
 
@@ -114,6 +117,16 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     assert.match(said, /may not end the sessions of postgres/);
   });
 
+  it('does not let a password work again that the source has changed', async () => {
+    await site.sql('source', 'postgres', `CREATE ROLE leaked LOGIN PASSWORD 'old'`);
+    site.setPasswords('# The applications', 'app: app  ', 'leaked:"old" # for reports');
+    await site.pgcm(0, 'import', 'copy', ...site.from());
+    site.setPasswords('app:app');
+    await site.sql('source', 'postgres', 'ALTER ROLE leaked PASSWORD NULL');
+    assert.match(await site.pgcm(3, ...SWITCH), /leaked has another password/);
+    await site.sql('source', 'postgres', 'DROP ROLE leaked');
+  });
+
   it('waits longer for a silent source than for a silent member', async () => {
     const sender = (): Promise<unknown> =>
       site.sql('source', 'postgres', 'SELECT active_pid FROM pg_replication_slots');
@@ -129,7 +142,7 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     for (const side of ['cluster', 'source'] as const)
       await site.sql(side, 'app', 'SET ROLE app; CREATE TABLE added (id int PRIMARY KEY)');
     await site.sql('source', 'app', 'ALTER PUBLICATION pgcm_import ADD TABLE added');
-    assert.match(await site.pgcm(3, ...SWITCH), /does not receive public\.added.*REFRESH PUBLICATION/);
+    assert.match(await site.pgcm(3, ...SWITCH), /does not receive public\.added.*pgcm import copy/);
     await site.sql('source', 'app', 'INSERT INTO added VALUES (1)');
     await site.sql('cluster', 'app', 'ALTER SUBSCRIPTION pgcm_import REFRESH PUBLICATION');
     const isReady = `SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel`;
@@ -153,16 +166,11 @@ describe('pgcm import, with what logical replication cannot carry', () => {
 
   it('finds a missing row that changes all the time', async () => {
     await site.sql('cluster', 'app', 'DELETE FROM hot');
-    // pgcm writes its marker between any two looks at a row.
-    await site.sql(
-      'source',
-      'app',
-      `CREATE FUNCTION pgcm_import.heat() RETURNS trigger LANGUAGE plpgsql
-      AS 'BEGIN UPDATE public.hot SET n = n + 1; RETURN NULL; END';
-      CREATE TRIGGER heat AFTER UPDATE ON pgcm_import.marker EXECUTE FUNCTION pgcm_import.heat()`,
-    );
+    const client = site.client('source', 'app');
+    await client.connect();
+    const stirred = assert.rejects(client.query(stirring('UPDATE hot SET n = n + 1')), /terminating/);
     assert.match(await site.pgcm(4, ...SWITCH), /Pausing.*public\.hot differs/s);
-    await site.sql('source', 'app', 'DROP FUNCTION pgcm_import.heat CASCADE');
+    await stirred;
     await site.sql('cluster', 'app', 'INSERT INTO hot VALUES (1, 0)');
     await staysOnSource();
   });
@@ -238,5 +246,36 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     assert.equal(await site.sql('cluster', 'postgres', 'SHOW wal_receiver_timeout'), '5s');
     await site.sql('source', 'postgres', opening);
     await askOnce(site.client('source', 'two'), 'DELETE FROM hot');
+  });
+
+  it('brings the database postgres under another name, with a pasted URI and a large bundle of CAs', async () => {
+    await writer?.stop();
+    await site.sql(
+      'source',
+      'postgres',
+      `ALTER DATABASE postgres OWNER TO app; SET ROLE app; ${WRITTEN}; CREATE TABLE keyless (n int)`,
+    );
+    const uri = new URL(site.uri);
+    const ca = readFileSync(uri.searchParams.get('sslrootcert') ?? '', 'utf8');
+    writeFileSync(site.file('bundle'), [...rootCertificates, ca].join('\r\n'));
+    const pasted = `postgres://mover@${uri.host}/postgres?sslmode=require&channel_binding=require&sslrootcert=${site.file('bundle')}`;
+    const from = [pasted, 'postgres=main', '--passwords-file', site.file('passwords')];
+    const { stdout, stderr } = await site.cluster.member('pg02').pgcm('import', 'check', '--sql', ...from);
+    assert.match(stdout, /^-- Read this.*\\connect "postgres".*keyless REPLICA IDENTITY FULL;/s, stderr);
+    await site.sql('source', 'postgres', stdout.replace(/^\\.*/gm, ''));
+    await site.allowWayBack();
+    await site.pgcm(0, 'import', 'copy', ...from);
+    writer = new Writer(site, 'main');
+    for (const [action, side] of [
+      ['switch', 'cluster'],
+      ['back', 'source'],
+      ['switch', 'cluster'],
+    ] as const) {
+      await writer.goesOn();
+      await site.pgcm(0, 'import', action);
+      assert.equal(await site.sideOf('pooled', 'main'), side);
+    }
+    await site.pgcm(0, 'import', 'finish');
+    assert.deepEqual([writer.errors, await writer.lostOn('cluster')], [[], []]);
   });
 });

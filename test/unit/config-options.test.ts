@@ -72,6 +72,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     'passwords-file': '/root/passwords',
     'one-way': 'true',
     'accept-new-types': 'true',
+    'accept-differences': 'true',
+    sql: 'true',
     'backup-every': '6h',
     'backup-time': '03:00',
     'full-every': '3d',

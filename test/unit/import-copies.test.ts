@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { ImportSide, ImportState } from '../../src/domain/operations/import.js';
-import { mayDropDatabase } from '../../src/domain/permits/import-copy.js';
+import { mayDropDatabase, mayRenewCopy } from '../../src/domain/permits/import-copy.js';
 import { databaseIn } from '../../src/operations/import/databases.js';
 import { finish } from '../../src/operations/import/finish.js';
 import { ImportServer, OWN } from '../../src/operations/import/servers.js';
@@ -16,7 +16,7 @@ class Server extends ImportServer {
   silent = '';
 
   constructor(side: ImportSide) {
-    super(side, { host: side, port: 0, user: '', password: '' }, '');
+    super(side, { login: { host: side, port: 0, user: '', password: '' }, tag: '' });
   }
 
   override rows<R>(database: string, sql: string, name?: unknown): Promise<readonly R[]> {
@@ -75,4 +75,15 @@ it('only a new copy replaces an empty database, and none replaces one with data 
       (one) => mayDropDatabase(one, one, { action, side: 'source', isOnSource: true })?.scope ?? [],
     );
   assert.deepEqual([permitted('copy'), permitted('cancel')], [['copy', 'empty'], ['copy']]);
+});
+
+it('renews tables only in a closed copy that has nothing of its own, while the source answers and has the clients', () => {
+  const evidence = { action: 'copy', side: 'source', isOnSource: true } as const;
+  assert.deepEqual(
+    NAMES.filter((found) => mayRenewCopy('a', found, [], evidence)),
+    ['copy'],
+  );
+  assert.equal(mayRenewCopy('a', 'copy', ['notes'], evidence), undefined);
+  for (const change of [{ side: 'cluster' }, { isOnSource: false }] as const)
+    assert.equal(mayRenewCopy('a', 'copy', [], { ...evidence, ...change }), undefined);
 });

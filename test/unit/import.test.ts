@@ -6,7 +6,7 @@ import { leadsTo } from '../../src/adapters/pgbouncer/ini.js';
 import { sampleView } from '../../src/adapters/templates/template-names.js';
 import { PgcmError } from '../../src/domain/errors.js';
 import { detourOf, type ImportState } from '../../src/domain/operations/import.js';
-import { parsePasswords, parseSource } from '../../src/operations/import/access.js';
+import { parsePasswords } from '../../src/operations/import/source/access.js';
 import { slotTrouble } from '../../src/operations/import/watch.js';
 import { importing } from '../../src/operations/kinds/import.js';
 import { DetourFeed, type DetourSources } from '../../src/proxy/routing/detour-feed.js';
@@ -15,6 +15,10 @@ import { FakeRoutes } from '../fakes/routes.js';
 import { useVirtualTime } from '../support/virtual-time.js';
 import { operationOf } from '../support/operations.js';
 import type { WorldOf } from '../../src/operations/planning.js';
+import { parseSource } from '../../src/operations/import/source/uri.js';
+import { jobsIn, jobInWay } from '../../src/domain/operations/jobs.js';
+import { workerErrors } from '../../src/adapters/postgres/process/log-reasons.js';
+import { isAbout } from '../../src/operations/import/tables/workers.js';
 
 const STATE: ImportState = {
   ...{ id: '0123abcd', access: 'import-1', stage: 'ready', side: 'source', listed: ['app'] },
@@ -26,16 +30,43 @@ const STATE: ImportState = {
 describe('the source of an import', () => {
   it('is read from a URI', () => {
     assert.deepEqual(parseSource('postgres://a%40b@[::1]/shop?sslrootcert=/ca'), {
-      ...{ host: '::1', port: 5432, user: 'a@b', tls: 'verify-full', database: 'shop', caFile: '/ca' },
+      host: '::1',
+      port: 5432,
+      user: 'a@b',
+      tls: 'verify-full',
+      database: 'shop',
+      caFile: '/ca',
+      password: '',
+      ignored: [],
+    });
+  });
+
+  it('is read as hosted services print it', () => {
+    for (const [rest, ...expected] of [
+      ['a:p%2F+@h/db?sslmode=require&channel_binding=require', 'require', '', 'p/+'],
+      ['a:p@h:5432/postgres', 'require', '', 'p'],
+      ['h/db?user=a&password=p+q&sslmode=verify-full', 'verify-full', 'system', 'p+q'],
+      ['a@h?sslmode=verify-full&sslrootcert=system', 'verify-full', 'system', ''],
+      ['a@h?sslmode=require&sslrootcert=/ca', 'verify-ca', '/ca', ''],
+    ]) {
+      const { tls, caFile, password } = parseSource(`postgres://${rest}`);
+      assert.deepEqual([tls, caFile, password], expected, rest);
+    }
+  });
+
+  it('has passwords that may end in a blank, or stand among comments', () => {
+    assert.deepEqual(Object.fromEntries(parsePasswords('# roles: two\r\n a :b:c \r\n\r\nd:"e" # f')), {
+      a: ['b:c', 'b:c '],
+      d: ['"e" # f', '"e"', 'e'],
     });
   });
 
   it('is refused without quoting a password', () => {
     const isSilent = (error: PgcmError): boolean => error.code === 'usage' && !error.message.includes('4711');
     for (const rest of [
-      'a:4711@h?sslmode=require',
-      'a@h?sslmode=require&password=4711',
-      'a@h',
+      'a:4711@h?sslmode=4711',
+      'a@h?sslrootcrt=4711',
+      'a:x/4711@h',
       "a@h'x?sslmode=require",
     ])
       assert.throws(() => parseSource(`postgres://${rest}`), isSilent);
@@ -64,6 +95,12 @@ foreign = host=elsewhere dbname=app\n[pgbouncer]\nserver_tls_sslmode = verify-fu
       server_tls_sslmode: 'verify-full',
       server_tls_ca_file: '/etc/import-ca.crt',
     });
+  });
+
+  it('gives a renamed database its old name on the source', () => {
+    const databases = [{ name: 'app', sourceName: 'postgres', admitted: [] }];
+    assert.equal(ini({ databases }).match(/^app(_ro)? = host='old'.* dbname='postgres'/gm)?.length, 2);
+    assert.doesNotMatch(ini({ databases, side: 'cluster' }), /postgres/);
   });
 
   it('relaxes TLS only while the source has the clients, and keeps the line afterwards', () => {
@@ -137,4 +174,34 @@ it('an import does not begin while the build of a member is unknown, but it can 
   };
   for (const action of ['check', 'copy']) assert.match(next(action), /on b is down.*--force/);
   for (const flags of [['copy', 'force'], ['back'], ['finish']]) assert.equal(next(...flags), 'step');
+});
+
+it('a copy lets backups begin, but no switchover', () => {
+  const jobs = jobsIn({ operations: [operationOf('import', { flags: ['copy'], phase: 'work' })] });
+  assert.deepEqual(
+    [jobInWay({ kind: 'backup' }, jobs), jobInWay({ kind: 'switchover' }, jobs)?.kind],
+    [undefined, 'restart'],
+  );
+});
+
+it('only an error of its own subscription, which its rows have caused, costs a table its copy', () => {
+  const table = { oid: 7, name: 'public.t', schema: 'public', table: 't', isReady: true };
+  const blames = (message: string, origin = 'pg_5', pid = 12): boolean =>
+    workerErrors(
+      [
+        `[${pid}] ERROR:  ${message}`,
+        `[${pid}] CONTEXT:  SQL function "f"`,
+        `\tprocessing remote data for replication origin "${origin}" for replication target relation "public.t"`,
+        '[1] LOG:  background worker "logical replication apply worker" (PID 12) exited with exit code 1',
+      ].join('\n'),
+    ).some((error) => isAbout(error, 5, table));
+  assert.deepEqual(
+    [
+      blames('duplicate key'),
+      blames('duplicate key', 'pg_55'),
+      blames('duplicate key', 'pg_5', 13),
+      blames('could not extend file'),
+    ],
+    [true, false, false, false],
+  );
 });

@@ -72,10 +72,10 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
         ]),
     plain('model'),
     plain('simulation'),
-    // A major upgrade needs a second version.
+    // A major upgrade needs a second version, and pgvector needs Debian 13.
     environment['PGCM_POSTGRESQL']
-      ? plain('contract')
-      : { ...plain('contract'), files: /^(?!native-upgrade)/ },
+      ? { ...plain('contract'), files: /^(?!import-extensions)/ }
+      : { ...plain('contract'), files: /^(?!native-upgrade|import-extensions)/ },
     plain('acceptance'),
     ...others.flatMap(({ name }) => [
       repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
@@ -94,11 +94,14 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     repeated('import from 14', 'contract', oneOf('native-import'), {
       PGCM_POSTGRESQL: `${newestPostgresql},14`,
     }),
+    repeated('import with extensions', 'contract', oneOf('import-extensions'), { PGCM_RELEASE: 'trixie' }),
     repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),
     repeated(
       `PostgreSQL ${newestPostgresql}`,
       'contract',
-      oneOf('server-(create|promote|rewind|run)|failover-slots|recovery-wal|native-import(-traps)?'),
+      oneOf(
+        'server-(create|promote|rewind|run)|failover-slots|recovery-wal|native-import(-traps)?|import-(migrations|rights)',
+      ),
       { PGCM_POSTGRESQL: newestPostgresql },
     ),
   ];

@@ -24,8 +24,10 @@ export function withDetour(ini: string, { detour, host, members }: RouteView, co
   const redirected = (key: string, value: string): string | undefined => {
     const given = new Map(parametersOf(value));
     const isOfCluster = (given.get('host') ?? '').split(',').some((one) => own.has(one));
-    if (!isOfCluster || to?.databases.includes(given.get('dbname') ?? unquoted(key)) !== true)
-      return undefined;
+    const name = given.get('dbname') ?? unquoted(key);
+    const sourceName = to?.sourceNames[to.databases.indexOf(name)];
+    if (!isOfCluster || to === undefined || sourceName === undefined) return undefined;
+    if (sourceName !== name) given.set('dbname', sourceName);
     given.set('host', to.host).set('port', String(to.port));
     return `${key} = ${[...given].map(([name, text]) => `${name}='${text.replaceAll("'", "''")}'`).join(' ')}`;
   };

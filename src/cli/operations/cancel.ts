@@ -68,6 +68,8 @@ async function cancelImport(context: Context, { etcd }: Opened): Promise<number>
     target: undefined,
     isOneWay: false,
     acceptsNewTypes: false,
+    acceptsDifferences: false,
+    wantsScript: false,
     maxPause: 0,
     switchoverOptions: {},
   });

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { importKeys } from '../../adapters/etcd/stores/keys.js';
 import { forgetAccess, putAccess } from '../../adapters/etcd/stores/operations/import-store.js';
-import { backupStoreOf } from '../../daemons/parts.js';
+import { backupStoreOf, coordinationStore } from '../../daemons/parts.js';
 import { PgcmError } from '../../domain/errors.js';
-import { readAccess } from '../../operations/import/access.js';
+import { readAccess } from '../../operations/import/source/access.js';
 import type { Command, CommandContext } from '../context.js';
 import { request, requireOperator, unlessRefused, withCluster, type Opened, type Wish } from './request.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
@@ -24,9 +24,17 @@ export const run: Command<'import'> = (context) => {
 };
 
 async function act(context: CommandContext<'import'>, opened: Opened, action: ImportAction): Promise<number> {
-  const { config, signal, flags: typed = new Set<string>(), words: [, uri, ...databases] = [] } = context;
+  const {
+    config,
+    log,
+    signal,
+    stdout,
+    stderr,
+    flags: typed = new Set<string>(),
+    words: [, uri, ...databases] = [],
+  } = context;
   // In a configuration file, these would be a consent to every future import.
-  const isTyped = (name: 'one-way' | 'accept-new-types' | 'force'): boolean =>
+  const isTyped = (name: 'one-way' | 'accept-new-types' | 'accept-differences' | 'sql' | 'force'): boolean =>
     config[name] && typed.has(name);
   const wish: Wish = {
     kind: 'import',
@@ -35,21 +43,33 @@ async function act(context: CommandContext<'import'>, opened: Opened, action: Im
     target: undefined,
     isOneWay: isTyped('one-way'),
     acceptsNewTypes: isTyped('accept-new-types'),
+    acceptsDifferences: isTyped('accept-differences'),
+    wantsScript: isTyped('sql'),
     isForced: isTyped('force'),
     maxPause: config['max-pause'],
     switchoverOptions: unforcedOptionsOf(config, typed),
   };
+  if (wish.wantsScript && action !== 'check')
+    throw new PgcmError('usage', '--sql is only for pgcm import check');
   if (uri === undefined) return request(context, opened, wish);
   await requireOperator(config);
-  const access = await readAccess({ uri, databases, passwordsFile: config['passwords-file'] }, signal);
+  const warn = (text: string): void => stderr.write(`Note: ${text}.\n`);
+  const access = await readAccess({ uri, databases, warn, passwordsFile: config['passwords-file'] }, signal);
   const target = importKeys.access + randomBytes(4).toString('hex');
   await putAccess(backupStoreOf(opened.etcd), target, access, signal);
-  const status = await request(context, opened, {
+  const printsScript = wish.wantsScript && !config.json;
+  const status = await request(printsScript ? { ...context, stdout: stderr } : context, opened, {
     ...wish,
     summary: `${wish.summary} from ${access.source.host}`,
     target,
   });
   // The operation may have been refused before the primary saw it.
   await forgetAccess(opened.etcd, signal);
+  if (printsScript) {
+    const { operations = [] } = await coordinationStore(opened.etcd, config, log).read(signal);
+    for (const one of operations)
+      if (one.kind === 'import' && one.target === target && one.script)
+        stdout.write(`${one.script.join('\n')}\n`);
+  }
   return status;
 }

@@ -209,6 +209,20 @@ export const operationOptions = {
     explain:
       'Switches without replicating to the source, so pgcm import back is not possible. It counts only as a flag.',
   }),
+  sql: option({
+    kind: boolean(),
+    default: false,
+    commands: ['import'],
+    explain:
+      'Makes a check print its remedies as one script for psql. All else goes to stderr. It counts only as a flag.',
+  }),
+  'accept-differences': option({
+    kind: boolean(),
+    default: false,
+    commands: ['import'],
+    explain:
+      'Switches although the two sides differ in rights or objects that the command has named. It counts only as a flag.',
+  }),
   'accept-new-types': option({
     kind: boolean(),
     default: false,

@@ -119,6 +119,8 @@ export interface ProxyState {
   readonly certificateExpires?: string | undefined;
   /** Whether the proxy knows `PauseRequest.isOutage`. */
   readonly knowsOutage?: boolean | undefined;
+  /** Whether the proxy knows `ImportedDatabase.sourceName`. */
+  readonly knowsSourceNames?: boolean | undefined;
   /** Why the proxy cannot follow an import, or ''. */
   readonly importError?: string | undefined;
   /** Set once the clients that a switchover had paused have been served. */

@@ -28,7 +28,7 @@ export interface ImportSource {
 export interface ImportAccess {
   readonly source: ImportSource;
   readonly password: string;
-  /** Empty for all. */
+  /** Each is NAME, or NAME=NEW_NAME. Empty for all. */
   readonly databases: readonly string[];
   /** The SCRAM hashes of the applications' roles, and what has prevented others. */
   readonly hashes: readonly (readonly [role: string, hash: string])[];
@@ -38,7 +38,10 @@ export interface ImportAccess {
 }
 
 export interface ImportedDatabase {
+  /** In the cluster, and for the clients of pgcm. */
   readonly name: string;
+  /** Only if it differs. */
+  readonly sourceName?: string | undefined;
   /** The roles with the privilege CONNECT before the last switch. `public` is everybody. */
   readonly admitted: readonly string[];
 }
@@ -64,19 +67,40 @@ export interface ImportState {
   readonly trouble: string;
 }
 
+export const sourceNameOf = ({ name, sourceName }: ImportedDatabase): string => sourceName ?? name;
+
+/** @param word NAME, or NAME=NEW_NAME */
+export function parseDatabase(word: string): ImportedDatabase {
+  const [, sourceName = word, name = word] = /^(.+)=(.+)$/.exec(word) ?? [];
+  return { name, ...(sourceName !== name && { sourceName }), admitted: [] };
+}
+
+/** Those that the command has named, or else those of the import that it continues. Empty for all. */
+export function chosenDatabases(
+  { databases }: ImportAccess,
+  state: ImportState | undefined,
+): readonly ImportedDatabase[] {
+  return databases.length > 0 || state === undefined || state.stage === 'ended'
+    ? databases.map(parseDatabase)
+    : state.databases;
+}
+
 export const isImporting = (state: ImportState | undefined): boolean =>
   state?.stage === 'copying' || state?.stage === 'ready';
 
 /** What an import changes in pgbouncer.ini. */
 export interface Detour {
   readonly listed: readonly string[];
-  /** Set while the clients of these databases go to the source. */
-  readonly to?: ImportSource & { readonly databases: readonly string[] };
+  /** Set while the clients of these databases go to the source. `sourceNames` has their names there, in the same order. */
+  readonly to?: ImportSource & Readonly<Record<'databases' | 'sourceNames', readonly string[]>>;
 }
 
 export function detourOf({ listed, source, databases, side, isRouted }: ImportState): Detour {
   if (!isRouted || side === 'cluster') return { listed };
-  return { listed, to: { ...source, databases: databases.map(({ name }) => name) } };
+  return {
+    listed,
+    to: { ...source, databases: databases.map(({ name }) => name), sourceNames: databases.map(sourceNameOf) },
+  };
 }
 
 export function describeImport({ stage, side, source }: ImportState): { text: string; advice: string } {
@@ -99,11 +123,14 @@ export function describeImport({ stage, side, source }: ImportState): { text: st
 export function importFindings(state: ImportState | undefined): readonly Finding[] {
   if (state === undefined || state.stage === 'ended') return [];
   const { text, advice } = describeImport(state);
-  const end = state.side === 'source' ? 'pgcm cancel import' : 'pgcm import finish';
+  const remedy =
+    state.side === 'source'
+      ? "after a migration or a failover, repeat pgcm import copy. Otherwise see PostgreSQL's log on both sides, or run: pgcm cancel import"
+      : "see PostgreSQL's log on both sides, or run: pgcm import finish";
   return [
     finding('operation', '', `${text}. ${advice}`),
     ...(state.trouble === '' || !isImporting(state)
       ? []
-      : [finding('import-stalled', '', state.trouble, `see PostgreSQL's log on both sides, or run: ${end}`)]),
+      : [finding('import-stalled', '', state.trouble, remedy)]),
   ];
 }

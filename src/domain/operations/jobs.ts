@@ -139,7 +139,8 @@ export function jobsIn(
 }
 
 function passing(operation: Operation, reports: readonly MemberReport[]): readonly Trait[] {
-  if (stuckOn(operation) === undefined) return [];
+  // An import stops no server, and its copy can take days.
+  if (stuckOn(operation) === undefined) return operation.kind === 'import' ? ['backup'] : [];
   const replacesData =
     holdsClients(operation) || operation.orders.some(({ kind }) => kind === 'halt' || kind === 'swap');
   if (replacesData) return [];

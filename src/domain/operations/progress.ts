@@ -96,6 +96,8 @@ export interface KindProgress {
   import: {
     /** The result in words, also after a success. */
     readonly failure: string;
+    /** The lines of the script for `wantsScript`. */
+    readonly script: readonly string[] | undefined;
   };
   maintain: MoveProgress & WithSpared;
   rebuild: WithSpared;
@@ -140,7 +142,7 @@ const NOT_MOVED: MoveProgress = {
 export const NO_PROGRESS: Readonly<KindProgress> = {
   'backup-setup': { todo: [], to: '', failure: '' },
   configure: { trying: [], settings: [] },
-  import: { failure: '' },
+  import: { failure: '', script: undefined },
   maintain: { ...NOT_MOVED, spared: '' },
   rebuild: { spared: '' },
   reload: {},

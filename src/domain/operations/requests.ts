@@ -72,6 +72,9 @@ export interface KindRequests {
     readonly target: string | undefined;
     readonly isOneWay: boolean;
     readonly acceptsNewTypes: boolean;
+    readonly acceptsDifferences: boolean;
+    /** Whether a check stores its remedies as a script. */
+    readonly wantsScript: boolean;
     readonly maxPause: Milliseconds;
   };
   maintain: WithSwitchover & { readonly action: 'on' | 'off' };

@@ -31,3 +31,17 @@ export function mayDropDatabase(
     return grant('drop-database', 'given-up', 'the import replaces an empty database', name);
   return undefined;
 }
+
+/** Allows dropping the outdated tables and other objects of a copy. The scope is the name of its database. */
+export type RenewCopyPermit = Permit<'renew-copy', string>;
+
+/** @param foreignTables the tables of the copy with rows that the import has not brought */
+export function mayRenewCopy(
+  name: string,
+  found: FoundDatabase,
+  foreignTables: readonly string[],
+  evidence: ImportEvidence,
+): RenewCopyPermit | undefined {
+  if (!givesUpCopies(evidence) || found !== 'copy' || foreignTables.length > 0) return undefined;
+  return grant('renew-copy', 'exists-elsewhere', 'the source has the data and the clients', name);
+}

@@ -1,30 +1,39 @@
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
-import { env } from 'node:process';
-import { programOf } from '../../adapters/postgres/process/programs.js';
-import { PgcmError } from '../../domain/errors.js';
 import {
   describeImport,
   isImporting,
   type ImportSource,
   type ImportState,
+  parseDatabase,
+  type ImportedDatabase,
+  sourceNameOf,
 } from '../../domain/operations/import.js';
-import { mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
-import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
+import type { DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import type { Milliseconds } from '../../domain/time.js';
-import { exec } from '../../util/exec.js';
-import { roundedSize } from '../../util/text/sizes.js';
-import type { Gauge } from '../../util/time/advancing.js';
 import { sleep } from '../../util/time/deadline.js';
 import { until } from '../../util/time/until.js';
-import { AUTHORITY_FILE, conninfo, saveAuthority, sourceAddress, subscriptionAddress } from './addresses.js';
-import { checkImport } from './check.js';
-import { createDatabase, databaseIn, describeDropped, dropDatabase } from './databases.js';
-import { copyRoles, copySettings, rolesOf } from './roles.js';
-import { acceptDifferences, objectsOf } from './schema.js';
-import { literal, OWN, some, type Flow } from './servers.js';
-import { drain, hasSlot, isSubscribed, publish, subscribe, unpublish, unsubscribe } from './stream.js';
-import { beginPause, flowsOf, namesIn, proxyObstacles, type ImportEnding, type ImportTask } from './task.js';
+import { saveAuthority } from './source/addresses.js';
+import { checkImport, type ImportCheck } from './check.js';
+import { describeDropped } from './databases.js';
+import { copyRoles } from './rights/roles.js';
+import { OWN, some } from './servers.js';
+import { isSubscribed, setPatience, stopSubscription } from './stream.js';
+import {
+  beginPause,
+  flowsOf,
+  namesIn,
+  proxyObstacles,
+  type ImportEnding,
+  type ImportTask,
+  persisting,
+} from './task.js';
+import { describeProblem, remedyScript } from './problems.js';
+import { monotonic } from '../../util/time/clock.js';
+import { DatabaseCopy } from './tables/copy-database.js';
+import type { Rehearsed } from './schema/rehearsal.js';
+import { hasSpareWorker } from './capacity.js';
+import { yielding } from './source/yielding.js';
+import { cleanUpAfterWorkers } from './tables/subscribed.js';
 
 /** The proxies copy the password hashes every 5 s. */
 const NEW_ROLES: Milliseconds = 6_000;
@@ -32,11 +41,11 @@ const NEW_ROLES: Milliseconds = 6_000;
 const PROXIES_LIMIT: Milliseconds = 30_000;
 
 const CHANGES = [
-  `On the source, the copy adds to each database: the schema ${OWN} with one row, the publication ${OWN}, and a replication slot`,
+  `On the source, the copy adds to each database: a replication slot, and publications whose names begin with ${OWN}. While it runs, it takes more slots, and lifts the timeouts of its own role`,
   `On the source, a switch adds the subscription ${OWN}, revokes CONNECT on each database, makes it read-only, and ends its sessions`,
 ];
 
-/** `pgcm import check` and `pgcm import copy`. Another copy keeps the databases that have arrived. */
+/** `pgcm import check` and `pgcm import copy`. Another copy keeps the tables that have arrived, unless they have changed. */
 export async function copy(task: ImportTask, stored: ImportState | undefined): Promise<ImportEnding> {
   const { access, operation, say } = task;
   const earlier = stored?.stage === 'ended' ? undefined : stored;
@@ -44,17 +53,30 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
     const { text, advice } = describeImport(earlier);
     return ['refused', `${text}. ${advice}`];
   }
-  const { databases, obstacles, notes } = await checkImport(task, earlier);
+  const { databases, obstacles, notes, rehearsed } = await checkImport(task, earlier);
   const isCheck = operation.action === 'check' || operation.isDryRun;
   if (isCheck)
     notes.push(
-      ...(await beginPause(task, true)('ended')).problems.map(
-        (text) => `a switch would be refused now: ${text}`,
-      ),
+      ...(await beginPause(task, true)('ended')).problems.map((text) => ({
+        text: `a switch would be refused now: ${text}`,
+      })),
     );
-  await say(...notes.map((text) => `Note: ${text}`), ...obstacles.map((text) => `Obstacle: ${text}`));
+  await say(
+    ...notes.map((one) => `Note: ${describeProblem(one)}`),
+    ...obstacles.map((one) => `Obstacle: ${describeProblem(one)}`),
+  );
+  if (operation.wantsScript) {
+    const script = remedyScript(
+      [...obstacles, ...notes.filter(({ statements }) => statements !== undefined)],
+      task.source,
+    );
+    await task.store.tell(operation.id, () => ({ script }), task.signal);
+  }
+  const hint = obstacles.some(({ statements = [] }) => statements.length > 0)
+    ? '. pgcm import check --sql prints the remedies as a script'
+    : '';
   if (obstacles.length > 0)
-    return ['refused', `remove the obstacles above (${obstacles.length}), and try again`];
+    return ['refused', `remove the obstacles above (${obstacles.length}), and try again${hint}`];
   await say(...CHANGES);
   if (isCheck) return ['done', `pgcm import copy can bring ${some(databases)} from ${access.source.host}`];
   const { state } = await task.store.change(
@@ -69,41 +91,51 @@ export async function copy(task: ImportTask, stored: ImportState | undefined): P
       },
       ...(!isImporting(earlier) && {
         id: randomBytes(4).toString('hex'),
-        databases: databases.map((name) => ({ name, admitted: [] })),
+        databases: databases.map((name) => parseDatabase(`${task.source.nameOf(name)}=${name}`)),
       }),
     },
     task.signal,
   );
-  return copyAll(task, state);
+  return copyAll(task, state, rehearsed);
 }
 
 function continues({ access }: ImportTask, state: ImportState): boolean {
   const place = ({ host, port, user }: ImportSource): string => JSON.stringify([host, port, user]);
+  const list = (databases: readonly ImportedDatabase[]): string =>
+    databases
+      .map((one) => `${sourceNameOf(one)}=${one.name}`)
+      .toSorted()
+      .join();
   const isSameList =
-    access.databases.length === 0 || access.databases.toSorted().join() === namesIn(state).toSorted().join();
+    access.databases.length === 0 || list(access.databases.map(parseDatabase)) === list(state.databases);
   return state.side === 'source' && place(access.source) === place(state.source) && isSameList;
 }
 
-async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEnding> {
-  const { store, cluster, signal } = task;
+async function copyAll(
+  task: ImportTask,
+  state: ImportState,
+  rehearsed: ImportCheck['rehearsed'],
+): Promise<ImportEnding> {
+  const { store, source, cluster, signal } = task;
   const names = namesIn(state);
-  await saveAuthority(task.options, state.source);
-  await copyRoles(task, names);
-  const canLogIn = sleep(NEW_ROLES, signal);
-  const roles = (await rolesOf(task, names)).map(({ name }) => name);
+  const flows = flowsOf(task, state);
+  await saveAuthority(task.options.dataDirectory, state.source);
+  await setPatience(cluster, true);
+  const rolesChanged = (await copyRoles(task, names)) ? monotonic() : -Infinity;
   const dropped: DropDatabasePermit[] = [];
-  for (const flow of flowsOf(task, state)) {
-    const address = subscriptionAddress(task.access, flow.database);
-    if ((await isSubscribed(flow)) && (await hasSlot(flow))) {
-      await cluster.rows(flow.database, `ALTER SUBSCRIPTION ${OWN} CONNECTION ${literal(address)}`);
-    } else {
-      const permit = await copyDatabase(task, flow, roles);
-      if (permit !== undefined) dropped.push(permit);
-      await subscribe(flow, address, true);
-    }
+  for (const flow of flows) {
+    const work = new DatabaseCopy(task, flow, names, rehearsed.get(flow.database) as Rehearsed);
+    // Each subscription takes a worker, and copying a table takes another.
+    const resting = (await hasSpareWorker(task, names)) ? [] : flows.filter((other) => other !== flow);
+    for (const other of resting) if (await isSubscribed(other)) await stopSubscription(other, signal);
+    await yielding(task, source, flow.database, () => work.run());
+    if (work.dropped !== undefined) dropped.push(work.dropped);
   }
-  await task.progress('the changes since the copy have arrived');
-  for (const flow of flowsOf(task, state)) await drain(flow, signal);
+  for (const flow of flows)
+    await persisting(task, async () => {
+      await cleanUpAfterWorkers(flow, signal);
+      await cluster.rows(flow.database, `ALTER SUBSCRIPTION ${OWN} ENABLE`);
+    });
   const listed = [...new Set([...state.listed, ...names])];
   const { route } = await store.change({ stage: 'ready', isRouted: true, isSettled: true, listed }, signal);
   const what = 'the proxies send clients to the source';
@@ -111,9 +143,9 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
   const follow = async (): Promise<boolean> =>
     (await store.proxies(signal)).every((proxy) => (proxy.route?.revision ?? 0n) >= route);
   const problems = (await until(follow, { what, every: 200, limit: PROXIES_LIMIT }, signal))
-    ? await proxyObstacles(task)
+    ? await proxyObstacles(task, names)
     : ['not every proxy sends clients to the source. See: pgcm status'];
-  await canLogIn;
+  await sleep(Math.max(0, rolesChanged + NEW_ROLES - monotonic()), signal);
   const copied = [`the cluster has ${some(names)}, and follows the source`, ...describeDropped(dropped)].join(
     '. ',
   );
@@ -122,107 +154,4 @@ async function copyAll(task: ImportTask, state: ImportState): Promise<ImportEndi
     'done',
     `${copied}. Now connect the applications to pgcm, which sends them to the source. Then run: pgcm import switch`,
   ];
-}
-
-/**
- * pg_dump reads the snapshot at which the slot begins. The subscription's own copy would update every index row by row,
- * and would retry a table that fails forever, with the reason only in the server's log.
- * @returns the permit with which it has dropped a database of that name
- */
-async function copyDatabase(
-  task: ImportTask,
-  flow: Flow,
-  roles: readonly string[],
-): Promise<DropDatabasePermit | undefined> {
-  const { source, cluster, signal } = task;
-  const { database, slot } = flow;
-  const size = Number(await source.value(database, 'SELECT pg_database_size(current_database())'));
-  await task.say(`copying ${database} (${roundedSize(size)})`);
-  await unsubscribe(flow);
-  await unpublish(flow, signal);
-  const evidence = { action: 'copy', side: flow.from.side, isOnSource: size > 0 } as const;
-  const permit = mayDropDatabase(database, await databaseIn(cluster, database), evidence);
-  if (permit !== undefined) await dropDatabase(cluster, permit);
-  await createDatabase(task, database);
-  await task.progress('the transactions that are open on the source have ended');
-  await publish(flow);
-  const [created] = await source.command<{ snapshot_name: string }>(
-    database,
-    `CREATE_REPLICATION_SLOT ${slot} LOGICAL pgoutput EXPORT_SNAPSHOT`,
-  );
-  const snapshot = created?.snapshot_name ?? '';
-  await source.rows(
-    database,
-    `BEGIN ISOLATION LEVEL REPEATABLE READ; SET TRANSACTION SNAPSHOT ${literal(snapshot)}`,
-  );
-  const objects = await objectsOf(source, database);
-  await source.rows(database, 'COMMIT');
-  await dumpAndRestore(task, database, snapshot, size);
-  source.disconnect();
-  await acceptDifferences(flow, objects);
-  await copySettings(task, database, roles, 'database');
-  return permit;
-}
-
-const PIPELINE = `"$1" --dbname="$2" --snapshot="$3" --no-password --no-publications --no-subscriptions --no-tablespaces |
-  PGPASSWORD="$LOCAL_PASSWORD" "$4" --dbname="$5" -Xqw -o /dev/null -v ON_ERROR_STOP=1 -v VERBOSITY=terse -f - -c ANALYZE`;
-
-/** The commit of the subscription waits for a standby, and so for all of this. */
-const RESTORING =
-  '-c synchronous_commit=off -c client_min_messages=error -c session_replication_role=replica';
-
-async function dumpAndRestore(
-  task: ImportTask,
-  database: string,
-  snapshot: string,
-  size: number,
-): Promise<void> {
-  const { source, cluster, access, options, signal } = task;
-  const { host, port, user, password } = cluster.login;
-  const authority = join(options.dataDirectory, AUTHORITY_FILE);
-  const programs = [
-    await programOf(options, 'pg_dump'),
-    conninfo({
-      ...sourceAddress(access.source, database, authority),
-      application_name: source.tag,
-      options: '-c role=none',
-    }),
-    snapshot,
-    await programOf(options, 'psql'),
-    conninfo({
-      host,
-      port,
-      user,
-      dbname: database,
-      application_name: cluster.tag,
-      options: `${SESSION_OPTIONS} ${RESTORING}`,
-    }),
-  ];
-  // Both programs are idle while the server builds an index.
-  const working = `SELECT pg_database_size($1::name)::float8 AS size, (SELECT max(now())::text FROM pg_stat_activity
-    WHERE datname = $1 AND application_name = $2 AND state = 'active' AND coalesce(wait_event_type, '') NOT IN ('Client', 'Lock')) AS at`;
-  const gaugeFrom =
-    (effort: Gauge): Gauge =>
-    async (on) => {
-      const [found] = await cluster.rows<{ size: number; at: string | null }>(
-        'postgres',
-        working,
-        database,
-        cluster.tag,
-      );
-      await task.progress(`${database} is copied`, (found?.size ?? 0) / size);
-      return `${String(await effort(on))} ${found?.at ?? ''}`;
-    };
-  const what = `copying ${database} from ${source.title} to ${options.member}`;
-  const { status, stderr } = await exec('bash', ['-o', 'pipefail', '-c', PIPELINE, 'bash', ...programs], {
-    ...{ what, signal, timeout: { advancing: {}, gaugeFrom } },
-    environment: { PATH: env['PATH'], LC_ALL: 'C', PGPASSWORD: access.password, LOCAL_PASSWORD: password },
-  });
-  const reason = stderr
-    .split('\n')
-    .filter((line) => /error|fatal/i.test(line))
-    .slice(0, 2)
-    .join(' ');
-  if (status !== 0)
-    throw new PgcmError('unavailable', `${what}: ${reason.slice(0, 600) || `exit status ${status}`}`);
 }

@@ -1,7 +1,6 @@
 import type { DropDatabasePermit, FoundDatabase } from '../../domain/permits/import-copy.js';
-import { DATABASE_RIGHTS } from './connect-rights.js';
-import { FUNCTIONS, RELATIONS } from './schema.js';
-import { ident, literal, OWN, some, type ImportServer, type ImportServers } from './servers.js';
+import { ident, literal, OWN, some, type ImportServer, type ImportServers, rejectionOf } from './servers.js';
+import { FUNCTIONS, RELATIONS } from './schema/catalog.js';
 
 export async function databaseIn(cluster: ImportServer, name: string): Promise<FoundDatabase> {
   if (!(await cluster.has('postgres', 'pg_database WHERE datname = $1', name))) return 'missing';
@@ -12,6 +11,13 @@ export async function databaseIn(cluster: ImportServer, name: string): Promise<F
   );
   if (admitted.includes(OWN)) return admitted.length === 1 ? 'copy' : 'opened';
   return (await isEmpty(cluster, name)) ? 'empty' : 'used';
+}
+
+/** Managed services close their own databases, by a privilege or in pg_hba.conf. Some have no database postgres. */
+export async function isOpen(source: ImportServer, name: string): Promise<boolean> {
+  const error = await rejectionOf(source.version(name));
+  if (error !== undefined && !['42501', '28000', '55000', '3D000'].includes(error.state)) throw error;
+  return error === undefined;
 }
 
 export const isEmpty = async (server: ImportServer, name: string): Promise<boolean> =>
@@ -56,11 +62,6 @@ export async function createDatabase({ source, cluster }: ImportServers, name: s
     [`${provider}_locale`]: found['datlocale'] ?? found['daticulocale'],
     icu_rules: found['daticurules'],
   }).flatMap(([option, value]) => (value === undefined ? [] : `${option} ${literal(value)}`));
-  const grants = await source.list(
-    name,
-    `SELECT format('GRANT %s ON DATABASE %I TO %I', privilege_type, current_database(), role)
-     FROM ${DATABASE_RIGHTS} r WHERE privilege_type <> 'CONNECT'`,
-  );
   const database = `DATABASE ${ident(name)}`;
   await cluster.rows(
     'postgres',
@@ -68,7 +69,9 @@ export async function createDatabase({ source, cluster }: ImportServers, name: s
   );
   await cluster.rows(
     'postgres',
-    `REVOKE ALL ON ${database} FROM PUBLIC, ${ident(found['owner'] ?? '')}; GRANT CONNECT ON ${database} TO ${OWN};
-     ALTER ${database} CONNECTION LIMIT ${Number(found['datconnlimit'])}; ${grants.join(';')}`,
+    `REVOKE CONNECT ON ${database} FROM PUBLIC, ${ident(found['owner'] ?? '')}; GRANT CONNECT ON ${database} TO ${OWN};
+     ALTER ${database} CONNECTION LIMIT ${Number(found['datconnlimit'])}`,
   );
+  if (!(await source.has(name, `pg_namespace WHERE nspname = 'public'`)))
+    await cluster.rows(name, 'DROP SCHEMA public');
 }

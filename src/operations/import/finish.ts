@@ -1,14 +1,17 @@
 import { join } from 'node:path';
 import { describeError } from '../../domain/errors.js';
-import type { ImportState } from '../../domain/operations/import.js';
+import { type ImportState, sourceNameOf } from '../../domain/operations/import.js';
 import { givesUpCopies, mayDropDatabase, type DropDatabasePermit } from '../../domain/permits/import-copy.js';
 import { removeFile } from '../../util/files/folders.js';
-import { AUTHORITY_FILE } from './addresses.js';
-import { openingOf } from './connect-rights.js';
+import { AUTHORITY_FILE } from './source/addresses.js';
+import { openingOf } from './rights/connect-rights.js';
 import { databaseIn, describeDropped, dropDatabase } from './databases.js';
-import { ident, OWN, reversed, type Flow } from './servers.js';
+import { ident, OWN, reversed } from './servers.js';
 import { setPatience, unpublish, unsubscribe } from './stream.js';
 import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
+import { cleanUpAfterWorkers } from './tables/subscribed.js';
+import { startSchedules } from './tables/extension-rows.js';
+import { unwatchWrites } from './tables/proofs.js';
 
 /** `pgcm import finish` and `pgcm cancel`. The clients stay where they are. */
 export async function finish(task: ImportTask, state: ImportState): Promise<ImportEnding> {
@@ -26,7 +29,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   const action = operation.action === 'finish' ? 'finish' : 'cancel';
   const evidence = { action, side: state.side, isOnSource: silence === '' } as const;
   const dropsCopies = givesUpCopies(evidence);
-  const own = `the schema, publication and subscription ${OWN}, and the slots ${OWN}_${state.id}_*`;
+  const own = `the subscription ${OWN}, the publications ${OWN}*, and the slots ${OWN}_${state.id}_* and pg_*_sync_* of this import`;
   await say(
     silence === '' ? `On the source, pgcm drops ${own}` : `If the source returns, drop there ${own}`,
     ...(dropsCopies
@@ -40,16 +43,27 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     await unsubscribe(flow);
     if (silence === '') {
       await unsubscribe(reversed(flow));
-      await clear(flow, signal);
+      await unpublish(flow, signal);
+      await cleanUpAfterWorkers(flow, signal);
+      // Release 0.3.0 has put a table there.
+      await source.rows(flow.database, `DROP TABLE IF EXISTS ${OWN}.marker; DROP SCHEMA IF EXISTS ${OWN}`);
     }
     const found = await databaseIn(cluster, flow.database);
     if (found !== 'copy' && found !== 'opened') continue;
-    await clear(reversed(flow), signal);
+    await unpublish(reversed(flow), signal);
     const permit = mayDropDatabase(flow.database, found, evidence);
     if (permit !== undefined) {
       await dropDatabase(cluster, permit);
       dropped.push(permit);
-    } else await cluster.rows(flow.database, `REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`);
+    } else {
+      // Without the source, the cluster has the only copy of the schedules.
+      await startSchedules(cluster, flow.database);
+      await unwatchWrites(flow);
+      await cluster.rows(
+        flow.database,
+        `DROP SCHEMA IF EXISTS ${OWN} CASCADE; REVOKE ALL ON DATABASE ${ident(flow.database)} FROM ${OWN}`,
+      );
+    }
   }
   await cluster.rows('postgres', `DROP ROLE IF EXISTS ${OWN}`);
   await removeFile(join(task.options.dataDirectory, AUTHORITY_FILE));
@@ -63,7 +77,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
     'the import has ended',
     ...describeDropped(dropped),
     state.side === 'cluster' &&
-      `The source stays closed to the applications. To open it, run in its database postgres: ${state.databases.map(openingOf).join('; ')}`,
+      `The source stays closed to the applications. To open it, run in its database ${state.databases.some((one) => sourceNameOf(one) === 'postgres') ? 'template1' : 'postgres'}: ${state.databases.map(openingOf).join('; ')}`,
     state.side === 'source' &&
       !dropsCopies &&
       'The cluster keeps its copies, closed. They may lack rows, and their sequences are behind',
@@ -71,12 +85,4 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       'pgcm still sends clients to the source. When they connect to it directly again, run: pgcm import detach',
   ];
   return [operation.action === 'finish' ? 'done' : 'cancelled', ending.filter(Boolean).join('. ')];
-}
-
-async function clear(flow: Flow, signal: AbortSignal): Promise<void> {
-  await unpublish(flow, signal);
-  await flow.from.rows(
-    flow.database,
-    `DROP TABLE IF EXISTS ${OWN}.marker, ${OWN}.differences; DROP SCHEMA IF EXISTS ${OWN}`,
-  );
 }

@@ -1,7 +1,12 @@
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { describeError } from '../../domain/errors.js';
 import { oneLine } from '../../domain/one-line.js';
-import { describeImport, isImporting } from '../../domain/operations/import.js';
+import {
+  describeImport,
+  isImporting,
+  chosenDatabases,
+  sourceNameOf,
+} from '../../domain/operations/import.js';
 import type { ImportAccess, ImportSide, ImportState } from '../../domain/operations/import.js';
 import type { ImportStore } from '../../domain/operations/import-store.js';
 import type { Pauser } from '../../domain/operations/upgrade.js';
@@ -9,7 +14,7 @@ import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { retry } from '../../util/time/retry.js';
-import { saveAuthority } from './addresses.js';
+import { saveAuthority } from './source/addresses.js';
 import { copy } from './copy.js';
 import { finish } from './finish.js';
 import { clusterLogin, ImportServer, OWN, sourceLogin, type ImportServers } from './servers.js';
@@ -20,6 +25,7 @@ import type { ImportEnding, ImportTask } from './task.js';
 import { troubleOf } from './watch.js';
 import type { ImportAction } from '../../domain/operations/requests.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
+import { removeRehearsalServer } from './schema/rehearsal-server.js';
 
 /** The time limit for a few short statements. If a server hangs, they are repeated later. */
 const SHORT_WORK: Milliseconds = 60_000;
@@ -65,11 +71,13 @@ export class LocalImport {
     await this.#store.forgetAccess(never);
   }
 
-  async settle(signal: AbortSignal): Promise<void> {
+  async settle(signal: AbortSignal, isCopyNext = false): Promise<void> {
     const state = await this.#store.read(signal);
     try {
       if (state?.isSettled === false)
-        await this.#briefly(state, 'work', signal, (servers, on) => settle(servers, this.#store, on));
+        await this.#briefly(state, 'work', signal, (servers, on) =>
+          settle(servers, this.#store, on, isCopyNext),
+        );
       this.#unsettled = '';
     } catch (error) {
       const closed =
@@ -80,7 +88,7 @@ export class LocalImport {
   }
 
   async watch(state: ImportState, isPrimary: boolean, signal: AbortSignal): Promise<void> {
-    if (isPrimary) await saveAuthority(this.#options, state.source);
+    if (isPrimary) await saveAuthority(this.#options.dataDirectory, state.source);
     if (state.pausedFor !== '' && this.#unsettled === '') return;
     if (!isPrimary) {
       // A former primary would keep WAL for its slots forever. A server that is down is cleaned up later.
@@ -117,7 +125,8 @@ export class LocalImport {
         isCancelled ? 'an administrator has cancelled it' : 'pgcm was interrupted',
         signal,
       );
-    await this.settle(signal).catch(async (error: unknown) => {
+    await removeRehearsalServer(this.#options);
+    await this.settle(signal, action === 'copy').catch(async (error: unknown) => {
       // A new password may be the cure, and a source may be gone for good. But closed databases must be opened first.
       const { pausedFor, side: active } = (await this.#store.read(signal)) ?? {};
       const givesUp = active === 'source' && action !== 'copy' && isForced;
@@ -129,7 +138,7 @@ export class LocalImport {
       work: (task: ImportTask) => Promise<ImportEnding>,
     ): Promise<ImportEnding> => {
       const found = await this.#store.access(access, signal);
-      return this.#connected(found, 'work', signal, (servers) =>
+      return this.#connected(found, state, 'work', signal, (servers) =>
         work({
           ...servers,
           ...this.#voiceOf(id, signal),
@@ -191,7 +200,11 @@ export class LocalImport {
     const side = TARGETS[action];
     const why = state?.isSettled === false ? `${error}. ${this.#unsettled}` : error;
     if (state === undefined || (target !== undefined && state.access !== target)) return ['refused', error];
-    if (action === 'copy') return ['stopped', `${why}. Repeat the command, or run: pgcm cancel import`];
+    if (action === 'copy')
+      return [
+        'stopped',
+        `${why}. Repeat the command, which keeps the finished tables, or run: pgcm cancel import`,
+      ];
     if (side === undefined) return ['stopped', `${why}. Repeat the command`];
     if (state.side === side)
       return ['stopped', `the clients use the ${side} now, with all rows. But ${why}. See: pgcm status`];
@@ -227,20 +240,26 @@ export class LocalImport {
   ): Promise<T> {
     const access = await this.#store.access(state.access, signal);
     return runWithDeadline(`the source ${state.source.host}, or the cluster`, SHORT_WORK, signal, (on) =>
-      this.#connected(access, purpose, on, (servers) => work(servers, on)),
+      this.#connected(access, state, purpose, on, (servers) => work(servers, on)),
     );
   }
 
   async #connected<T>(
     access: ImportAccess,
+    state: ImportState | undefined,
     purpose: 'work' | 'watch',
     signal: AbortSignal,
     work: (servers: ImportServers) => Promise<T>,
   ): Promise<T> {
     signal.throwIfAborted();
     const tag = `pgcm import ${purpose}`;
-    const source = new ImportServer('source', sourceLogin(access.source, access.password), tag);
-    const cluster = new ImportServer('cluster', clusterLogin(this.#options), tag);
+    const names = new Map(chosenDatabases(access, state).map((one) => [one.name, sourceNameOf(one)]));
+    const source = new ImportServer('source', {
+      login: sourceLogin(access.source, access.password),
+      tag,
+      names,
+    });
+    const cluster = new ImportServer('cluster', { login: clusterLogin(this.#options), tag });
     try {
       return await runWithDeadline('pgcm import', Infinity, signal, () => work({ source, cluster }));
     } finally {

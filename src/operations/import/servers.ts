@@ -1,20 +1,31 @@
-import { escapeIdentifier, escapeLiteral } from 'pg';
+import { DatabaseError, escapeIdentifier, escapeLiteral } from 'pg';
 import { newClient, type Login, type NewClient } from '../../adapters/postgres/client/login.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { describeError, PgcmError, hasCode } from '../../domain/errors.js';
 import type { ImportSide, ImportSource } from '../../domain/operations/import.js';
 import type { Milliseconds } from '../../domain/time.js';
 
-export const [ident, literal] = [escapeIdentifier, escapeLiteral];
+export const ident = escapeIdentifier;
+export const literal = escapeLiteral;
 
 /** The name of pgcm's schema, publication and subscription, and of its role in the cluster. */
 export const OWN = 'pgcm_import';
 
 export const LOGIN_LIMIT: Milliseconds = 15_000;
 
+/** How long a command waits for a connection that has broken. A subscription needs two minutes to notice that. */
+export const RECONNECT_LIMIT: Milliseconds = 240_000;
+
+/** The one remedy for a copy that differs from the source. */
+export const COPY_AGAIN = 'To bring the cluster up to date, repeat: pgcm import copy';
+
+/** For the many statements that build a copy. A later commit waits for the disks, and so for all of these. */
+export const restoring = (sql: string): string =>
+  `SET LOCAL synchronous_commit = off; SET LOCAL check_function_bodies = off; SET LOCAL xmloption = content; ${sql}`;
+
 /** Both sides must print values alike. With row_security off, a policy causes an error instead of hiding rows. */
 const SETTINGS = `SET row_security = off; SET TimeZone = 'UTC'; SET lc_monetary = 'C'; SET synchronous_commit = on;
-  SET default_transaction_read_only = off; SET quote_all_identifiers = off;`;
+  SET default_transaction_read_only = off; SET quote_all_identifiers = off; SET client_min_messages = error;`;
 
 /** Some statements have passwords, and none may fire an imported event trigger. */
 const AS_SUPERUSER = `SET log_statement = none; SET log_min_duration_statement = -1; SET log_min_duration_sample = -1;
@@ -39,19 +50,80 @@ export const describeLogin = (error: unknown): string =>
     .replace('postgres-tls-ca', 'sslrootcert in the URI')
     .replace('postgres-tls', 'sslmode');
 
+/** The same work may succeed if it is repeated: a connection has broken, or has yielded to the application. */
+export class Interrupted extends PgcmError {
+  constructor(message: string) {
+    super('unavailable', message);
+  }
+}
+
+/** A server has rejected a statement or a login. */
+export class StatementError extends PgcmError {
+  /** The SQLSTATE. */
+  readonly state: string;
+  readonly reason: string;
+  readonly context: string;
+
+  constructor(message: string, { code = '', message: reason, where = '' }: DatabaseError) {
+    super('unavailable', message);
+    this.state = code;
+    this.reason = reason;
+    this.context = where;
+  }
+}
+
+/** Other errors are thrown. */
+export async function rejectionOf(work: Promise<unknown>): Promise<StatementError | undefined> {
+  try {
+    await work;
+    return undefined;
+  } catch (error) {
+    if (error instanceof StatementError) return error;
+    throw error;
+  }
+}
+
+/** A failed connection, an ended session, a server that starts or is full, and a deadlock. */
+const PASSING_STATES = /^(08|57P|53300|40P01)/;
+
+interface ServerParts {
+  readonly login: ServerLogin;
+  /** The application_name of its sessions. */
+  readonly tag: string;
+  /** The databases that this side knows by another name than the cluster. */
+  readonly names?: ReadonlyMap<string, string>;
+  /** Gets the text of each RAISE INFO. */
+  readonly onInfo?: (text: string) => void;
+}
+
 /** One side of an import. It keeps one session in each database, so that nobody logs in while clients wait. */
 export class ImportServer {
   readonly side: ImportSide;
   readonly login: ServerLogin;
-  /** The application_name of its sessions. */
   readonly tag: string;
+  readonly #parts: ServerParts;
+  readonly #forks: ImportServer[] = [];
   readonly #sessions = new Map<string, NewClient & { readonly ready: Promise<unknown> }>();
   #isClosed = false;
 
-  constructor(side: ImportSide, login: ServerLogin, tag: string) {
+  constructor(side: ImportSide, parts: ServerParts) {
     this.side = side;
-    this.login = login;
-    this.tag = tag;
+    this.login = parts.login;
+    this.tag = parts.tag;
+    this.#parts = parts;
+  }
+
+  /** All methods take the name that a database has in the cluster. SQL that names it needs this one. */
+  nameOf(database: string): string {
+    return this.#parts.names?.get(database) ?? database;
+  }
+
+  /** The same side with sessions of its own. It is closed with this one at the latest. */
+  fork(changes: Partial<ServerParts> = {}): ImportServer {
+    const fork = new ImportServer(this.side, { ...this.#parts, ...changes });
+    fork.#isClosed = this.#isClosed;
+    this.#forks.push(fork);
+    return fork;
   }
 
   get title(): string {
@@ -88,9 +160,10 @@ export class ImportServer {
     return Number(await this.value(database, `SELECT current_setting('server_version_num')::int / 10000`));
   }
 
-  /** Runs a command of the replication protocol, in a session of its own. */
-  command<R>(database: string, command: string): Promise<readonly R[]> {
-    return this.#ask(database, true, command, []);
+  /** Logs in for replication, and out again. */
+  async tryReplication(database: string): Promise<void> {
+    const fork = this.fork();
+    await fork.#ask(database, true, 'IDENTIFY_SYSTEM', []).finally(() => fork.close());
   }
 
   /** Ends the sessions. Later statements open new ones. */
@@ -102,6 +175,7 @@ export class ImportServer {
   close(): void {
     this.#isClosed = true;
     this.disconnect();
+    for (const fork of this.#forks) fork.close();
   }
 
   async #ask<R>(
@@ -114,17 +188,27 @@ export class ImportServer {
     const key = `${isReplication} ${database}`;
     const session = this.#sessions.get(key) ?? this.#open(database, isReplication);
     this.#sessions.set(key, session);
+    let isConnected = false;
     try {
       await session.ready;
+      isConnected = true;
       return [await session.client.query(sql, [...values])].flat().at(-1)?.rows as R[];
     } catch (error) {
-      throw new PgcmError('unavailable', `${this.title}, database ${database}: ${describeLogin(error)}`);
+      const message = `${this.title}, database ${this.nameOf(database)}: ${describeLogin(error)}`;
+      const isRejected = error instanceof DatabaseError && !PASSING_STATES.test(error.code ?? '');
+      // A session is replaced only after it has reported its end. So no caller misses a restart of the server.
+      if (!(isConnected && isRejected) && this.#sessions.get(key) === session) {
+        session.close();
+        this.#sessions.delete(key);
+      }
+      if (isRejected) throw new StatementError(message, error);
+      throw hasCode(error, 'refused') ? new PgcmError('unavailable', message) : new Interrupted(message);
     }
   }
 
   #open(database: string, isReplication: boolean): NewClient & { readonly ready: Promise<unknown> } {
     const made = newClient(
-      { ...this.login, database },
+      { ...this.login, database: this.nameOf(database) },
       {
         connectionTimeoutMillis: LOGIN_LIMIT,
         keepAlive: true,
@@ -134,6 +218,7 @@ export class ImportServer {
     );
     // The next statement reports a lost connection.
     made.client.on('error', () => undefined);
+    made.client.on('notice', ({ code, message = '' }) => code === '00000' && this.#parts.onInfo?.(message));
     const settings = `${SETTINGS} ${this.side === 'cluster' ? AS_SUPERUSER : ''} SET application_name = ${literal(this.tag)}`;
     return { ...made, ready: made.connect().then(() => made.client.query(settings)) };
   }
@@ -150,6 +235,9 @@ export interface Flow {
 }
 
 export const reversed = (flow: Flow): Flow => ({ ...flow, from: flow.to, to: flow.from });
+
+export const serversOf = ({ from, to }: Flow): ImportServers =>
+  from.side === 'source' ? { source: from, cluster: to } : { source: to, cluster: from };
 
 export const onBoth = <T>({ from, to }: Flow, ask: (server: ImportServer) => Promise<T>): Promise<[T, T]> =>
   Promise.all([ask(from), ask(to)]);

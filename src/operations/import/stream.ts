@@ -1,67 +1,65 @@
-import { randomUUID } from 'node:crypto';
-import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/keep-settings.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { Stalled, whileAdvancing } from '../../util/time/advancing.js';
-import { monotonic } from '../../util/time/clock.js';
+import type { ImportServer} from './servers.js';
+import { OWN, type Flow, RECONNECT_LIMIT, COPY_AGAIN, literal } from './servers.js';
 import { until } from '../../util/time/until.js';
-import { NO_IDENTITY, RELATIONS, TABLES } from './schema.js';
-import { literal, OWN, some, type Flow, type ImportServer } from './servers.js';
+import { dropPublications, publicationsOn } from './tables/publications.js';
+import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/keep-settings.js';
+import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { RELATIONS, ofExtensions } from './schema/catalog.js';
 
-/** The logical replication of one database: a publication and a slot on one side, and a subscription on the other. */
+/** The logical replication of one database: publications and a slot on one side, and a subscription on the other. */
 
 const SUBSCRIPTION = `pg_subscription WHERE subname = '${OWN}'
   AND subdbid = (SELECT oid FROM pg_database WHERE datname = $1)`;
 
-/** Only a superuser may publish all tables. The list also keeps a later table without a key writable. */
-export async function publish({ database, from }: Flow): Promise<void> {
-  const tables = await from.list(database, `SELECT 'ONLY ' || oid::regclass FROM ${TABLES} c`);
-  // The check may be hours old.
-  const keyless = await from.list(
-    database,
-    `SELECT oid::regclass::text FROM ${TABLES} c WHERE ${NO_IDENTITY}`,
-  );
-  if (keyless.length > 0)
-    throw new PgcmError(
-      'refused',
-      `database ${database}: these tables on ${from.title} need a primary key: ${some(keyless)}`,
-    );
-  await from.rows(
-    database,
-    `CREATE SCHEMA IF NOT EXISTS ${OWN};
-     CREATE TABLE IF NOT EXISTS ${OWN}.marker (id int PRIMARY KEY, token text);
-     INSERT INTO ${OWN}.marker VALUES (1) ON CONFLICT DO NOTHING;
-     CREATE PUBLICATION ${OWN} FOR TABLE ${[`${OWN}.marker`, ...tables].join()}`,
-  );
+/** The process that applies the changes. */
+const WORKER = `pg_stat_get_subscription((SELECT oid FROM ${SUBSCRIPTION})) w WHERE relid IS NULL`;
+
+/** Waits for the transactions that are open and have written. */
+export async function createSlot({ database, slot, from }: Flow): Promise<void> {
+  await from.rows(database, `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`, slot);
 }
 
-export async function unpublish({ database, slot, from }: Flow, signal: AbortSignal): Promise<void> {
-  const isGone = async (): Promise<boolean> => {
-    const sql = `SELECT CASE WHEN active THEN pg_terminate_backend(active_pid)::text
-      ELSE pg_drop_replication_slot(slot_name)::text END FROM pg_replication_slots WHERE slot_name = $1`;
-    return (await from.rows(database, sql, slot)).length === 0;
-  };
+export async function dropSlot({ database, slot, from }: Flow, signal: AbortSignal): Promise<void> {
+  const sql = `SELECT CASE WHEN active THEN pg_terminate_backend(active_pid)::text
+    ELSE pg_drop_replication_slot(slot_name)::text END FROM pg_replication_slots WHERE slot_name = $1`;
+  const isGone = async (): Promise<boolean> => (await from.rows(database, sql, slot)).length === 0;
   await until(isGone, { what: `dropping the slot ${slot}`, every: 20 }, signal);
-  if (await from.has(database, `pg_publication WHERE pubname = '${OWN}'`))
-    await from.rows(database, `DROP PUBLICATION ${OWN}`);
+}
+
+export async function unpublish(flow: Flow, signal: AbortSignal): Promise<void> {
+  await dropSlot(flow, signal);
+  await dropPublications(flow);
 }
 
 /** The cluster may not have the database yet. */
 export const isSubscribed = ({ database, to }: Flow): Promise<boolean> =>
-  to.has(to.side === 'cluster' ? 'postgres' : database, SUBSCRIPTION, database);
+  to.has(to.side === 'cluster' ? 'postgres' : database, SUBSCRIPTION, to.nameOf(database));
 
-/** With synchronous_commit, the slot gives up no change that a failover of the subscriber could lose. */
-export async function subscribe(
-  { database, slot, to }: Flow,
-  address: string,
-  isEnabled: boolean,
-): Promise<void> {
+export const subscriptionOid = async ({ database, to }: Flow): Promise<number> =>
+  Number(await to.value(database, `SELECT oid FROM ${SUBSCRIPTION}`, to.nameOf(database)));
+
+export const subscribedPublications = ({ database, to }: Flow): Promise<readonly string[]> =>
+  to.list(database, `SELECT unnest(subpublications) FROM ${SUBSCRIPTION}`, to.nameOf(database));
+
+/**
+ * One process applies all commits, so it cannot wait for a flush after each. It confirms only what is on its own disk,
+ * which covers a crash. But a promoted standby may lack changes that the slot has given up: see records.ts.
+ */
+export async function applyOptions({ database, to }: Flow): Promise<string> {
   // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy stops.
   const isForced =
     (await to.version(database)) >= 16 && (await to.has(database, 'pg_class WHERE relforcerowsecurity'));
-  const statement = `CREATE SUBSCRIPTION ${OWN} CONNECTION ${literal(address)} PUBLICATION ${OWN}
-    WITH (slot_name = ${slot}, create_slot = false, copy_data = false, enabled = ${isEnabled}, streaming = off,
-          synchronous_commit = 'on' ${isForced ? ', run_as_owner = true' : ''})`;
+  return `synchronous_commit = 'off', streaming = off ${isForced ? ', run_as_owner = true' : ''}`;
+}
+
+/** Creates a disabled subscription to the tables that are published. They must be equal on both sides. */
+export async function subscribe(flow: Flow, address: string): Promise<void> {
+  const { database, slot, from, to } = flow;
+  const statement = `CREATE SUBSCRIPTION ${OWN} CONNECTION ${literal(address)} PUBLICATION ${(await publicationsOn(from, database)).join()}
+    WITH (slot_name = ${slot}, create_slot = false, copy_data = false, enabled = false, ${await applyOptions(flow)})`;
   // This keeps the password from a server that logs DDL, or failed statements.
   await to.rows(database, `SELECT FROM set_config('pgcm.statement', $1, false)`, statement);
   await to.rows(
@@ -103,39 +101,52 @@ export const hasSlot = ({ database, slot, from }: Flow): Promise<boolean> =>
     slot,
   );
 
-/** Returns when all earlier commits have arrived. */
-export async function drain({ database, from, to }: Flow, signal: AbortSignal): Promise<void> {
-  const token = randomUUID();
-  await from.rows(database, `UPDATE ${OWN}.marker SET token = $1`, token);
+/** Disables the cluster's subscription, and returns when its worker has ended. */
+export async function stopSubscription({ database, to }: Flow, signal: AbortSignal): Promise<void> {
+  await to.rows(database, `ALTER SUBSCRIPTION ${OWN} DISABLE`);
+  const hasEnded = async (): Promise<boolean> =>
+    (await to.rows(database, `SELECT pg_terminate_backend(pid) FROM ${WORKER}`, database)).length === 0;
+  await until(hasEnded, { what: `stopping the subscription of ${database}`, every: 10 }, signal);
+}
+
+/**
+ * A position in the WAL after all earlier commits. The transaction id adds a commit record behind it, so the stream passes
+ * the position even if nobody writes. A write to a table would reach the other subscribers of that server too.
+ */
+export const markPosition = async ({ database, from }: Flow): Promise<string> =>
+  String(await from.value(database, 'SELECT pg_current_wal_insert_lsn()::text, pg_current_xact_id()'));
+
+/** The worker handles one message after the other, and transactions arrive in the order of their commits. */
+export const hasApplied = ({ database, to }: Flow, position: string): Promise<boolean> =>
+  to.has(database, `${WORKER} AND received_lsn > $2`, to.nameOf(database), position);
+
+/** A worker that fails again and again receives messages too, but stays young. */
+const HEARD = `SELECT last_msg_receipt_time::text FROM ${WORKER}
+  AND (SELECT backend_start < now() - interval '30 s' FROM pg_stat_get_activity(w.pid))`;
+
+/** Returns when all commits before the position have arrived. By default, these are all so far. */
+export async function drain(flow: Flow, signal: AbortSignal, marked?: string): Promise<void> {
+  const { database, from, to } = flow;
+  const position = marked ?? (await markPosition(flow));
   const what = `database ${database}: waiting for the changes of ${from.title}`;
-  let heard: string | undefined;
-  const hasArrived = async (): Promise<boolean> => {
-    const [found] = await to.rows<Worker>(database, WORKER, database);
-    // A worker that fails again and again receives messages too.
-    if (found?.old === true) heard = found.heard;
-    return found?.token === token;
-  };
   try {
-    await whileAdvancing({ what, gauge: () => heard }, signal, (on) =>
-      until(hasArrived, { what, every: 3 }, on),
+    await whileAdvancing(
+      { what, gauge: () => to.value(database, HEARD, to.nameOf(database)), stall: RECONNECT_LIMIT },
+      signal,
+      (on) => until(() => hasApplied(flow, position), { what, every: 3 }, on),
     );
   } catch (error) {
     if (!(error instanceof Stalled)) throw error;
-    throw new PgcmError('timed-out', `${describeError(error)}. PostgreSQL's log on ${to.title} says why`);
+    const next = to.side === 'cluster' ? `. ${COPY_AGAIN}` : '';
+    throw new PgcmError(
+      'timed-out',
+      `${describeError(error)}. PostgreSQL's log on ${to.title} says why${next}`,
+    );
   }
 }
 
-interface Worker {
-  readonly token: string;
-  readonly heard: string;
-  readonly old: boolean | null;
-}
-
-const WORKER = `SELECT token, last_msg_receipt_time::text AS heard,
-    (SELECT backend_start < now() - interval '30 s' FROM pg_stat_get_activity(w.pid) WHERE w.pid IS NOT NULL) AS old
-  FROM ${OWN}.marker LEFT JOIN pg_stat_get_subscription((SELECT oid FROM ${SUBSCRIPTION})) w ON true`;
-
-const SMALL_LAG: Milliseconds = 200;
+/** A quiet server flushes the mark of `drain` only after its wal_writer_delay, which is usually 200 ms. */
+const SMALL_LAG: Milliseconds = 300;
 
 /** Returns when the lag is small, or no longer shrinks. @returns that lag */
 export async function catchUp(flow: Flow, signal: AbortSignal): Promise<Milliseconds> {
@@ -158,15 +169,9 @@ const SEQUENCES = `
 export async function copySequences({ database, from, to }: Flow): Promise<void> {
   await to.rows(
     database,
-    'SELECT count(setval((s->>0)::regclass, (s->>2)::int8, (s->>1)::bool)) FROM jsonb_array_elements($1) s',
+    // On the source, the import's role may not set the sequences of an extension.
+    `SELECT count(setval(c.oid, (s->>2)::int8, (s->>1)::bool)) FROM jsonb_array_elements($1) s JOIN pg_class c ON c.oid = to_regclass(s->>0)
+     WHERE c.oid NOT IN ${ofExtensions('pg_class')} OR has_table_privilege(c.oid, 'UPDATE')`,
     await from.value(database, SEQUENCES),
   );
-}
-
-/** The cluster has created them in the order of their dependencies. */
-export async function refreshViews({ database, from, to }: Flow): Promise<void> {
-  const views = `SELECT oid::regclass::text FROM ${RELATIONS} c WHERE relkind = 'm'`;
-  const populated = await from.list(database, `${views} AND relispopulated`);
-  for (const name of await (to.side === 'cluster' ? to : from).list(database, `${views} ORDER BY c.oid`))
-    if (populated.includes(name)) await to.rows(database, `REFRESH MATERIALIZED VIEW ${name}`);
 }

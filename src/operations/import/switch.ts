@@ -5,31 +5,26 @@ import { formatSeconds } from '../../domain/spans.js';
 import type { Limit, Milliseconds } from '../../domain/time.js';
 import { manyListeners, runWithDeadline } from '../../util/time/deadline.js';
 import { until } from '../../util/time/until.js';
-import { conninfo, subscriptionAddress } from './addresses.js';
-import { admit, admittedTo, openingOf, shutOut, untouchableIn } from './connect-rights.js';
-import { wayBackObstacles } from './check.js';
-import { compareContents, requireEqual, type Unproven } from './contents.js';
-import { scramHash } from './passwords.js';
-import { renumberedTypes, requireSameSchema, schemaStamp, typesWarning } from './schema.js';
+import { conninfo, subscriptionAddress } from './source/addresses.js';
+import { admittedTo, openingOf, shutOut, flushClosed } from './rights/connect-rights.js';
+import type { Unproven } from './tables/contents.js';
+import { scramHash } from './source/passwords.js';
 import { literal, OWN, reversed, some, type Flow, type ImportServer } from './servers.js';
-import { settle } from './settle.js';
-import {
-  catchUp,
-  copySequences,
-  drain,
-  hasSlot,
-  isSubscribed,
-  publish,
-  refreshViews,
-  subscribe,
-} from './stream.js';
-import { beginPause, flowsOf, namesIn, proxyObstacles, type ImportEnding, type ImportTask } from './task.js';
+import { settle, openSide } from './settle.js';
+import { catchUp, drain, subscribe, createSlot, markPosition } from './stream.js';
+import { beginPause, flowsOf, namesIn, type ImportEnding, type ImportTask, persisting } from './task.js';
+import { catalogStamp } from './schema/objects.js';
+import { publish, sourceTables } from './tables/publications.js';
+import { refreshViews } from './tables/views.js';
+import { Readiness } from './readiness.js';
+import { unwatchWrites, unprovenRows, proveRest } from './tables/proofs.js';
 
 /** `pgcm import switch` and `pgcm import back` are the same steps, with the sides exchanged. After an error, see settle.ts. */
 
 interface Prepared {
   readonly flow: Flow;
   readonly database: ImportedDatabase;
+  /** While this stays the same, so do the schemas, the rights and `unproven`. */
   readonly stamp: string;
   readonly unproven: readonly Unproven[];
 }
@@ -41,39 +36,37 @@ export async function switchTo(
 ): Promise<ImportEnding> {
   const { operation, store, say, signal } = task;
   const flows = flowsOf(task, state);
+  const names = namesIn(state);
   const isOneWay = side === 'cluster' && operation.isOneWay;
-  const obstacles = side === 'cluster' && !isOneWay ? await wayBackObstacles(task, namesIn(state)) : [];
-  await requireReady(task, flows, obstacles);
-  if (side === 'cluster') await nameOtherDatabases(task, namesIn(state));
-  await say('comparing all rows, while the clients work');
-  const unproven = new Map<Flow, readonly Unproven[]>();
-  for (const flow of flows) {
-    await task.progress(`the changes of ${flow.database} have arrived`);
-    await catchUp(flow, signal);
-    unproven.set(
-      flow,
-      await compareContents(flow, (share) => task.progress(`${flow.database} is compared`, share), signal),
-    );
-  }
-  const databases = await Promise.all(flows.map(({ from, database }) => admittedTo(from, database)));
-  await say(...changesOnSource(side, isOneWay, databases));
-  if (operation.isDryRun)
-    return ['done', `pgcm has found no difference, and would send the clients to ${task[side].title}`];
-
-  await store.change({ isSettled: false, databases }, signal);
+  const readiness = new Readiness(task, names);
+  await readiness.requireReady(flows, side === 'cluster' && !isOneWay);
+  if (side === 'cluster') await nameOtherDatabases(task, names);
+  await say('comparing the rows that are not proven yet, while the clients work');
+  for (const flow of flows) await readiness.requireEqualRows(flow);
   await task.progress('the materialized views are refreshed');
-  for (const flow of flows) await refreshViews(flow);
+  // A dry run changes nothing on the source.
+  if (side === 'cluster' || !operation.isDryRun)
+    for (const flow of flows) await persisting(task, () => refreshViews(flow));
+  const admitted = (): Promise<ImportedDatabase[]> =>
+    Promise.all(state.databases.map((database) => admittedTo(task[state.side], database)));
+  await say(...changesOnSource(side, isOneWay, await persisting(task, admitted)));
+  if (operation.isDryRun)
+    return [
+      'done',
+      `pgcm has found no difference in the rows, and would send the clients to ${task[side].title}`,
+    ];
+
+  await store.change({ isSettled: false }, signal);
   await task.progress(`the transactions that are open on ${task[side].title} have ended`);
   if (!isOneWay) await prepareReturn(task, flows.map(reversed), side);
-  const prepared = await Promise.all(
-    flows.map(async (flow, at): Promise<Prepared> => ({
-      flow,
-      database: databases[at] as ImportedDatabase,
-      stamp: await warmUp(task, flow),
-      unproven: unproven.get(flow) ?? [],
-    })),
-  );
-  const problems = await whilePaused(task, prepared, side);
+  // Hours may have passed since the first table was compared.
+  for (const flow of flows) await readiness.requireEqualRows(flow);
+  for (const flow of flows) await unwatchWrites(flow);
+  const warm = await Promise.all(flows.map((flow) => warmUp(task, readiness, flow)));
+  const databases = await admitted();
+  await store.change({ databases }, signal);
+  const prepared = warm.map((one, at) => ({ ...one, database: databases[at] as ImportedDatabase }));
+  const problems = await whilePaused(task, readiness, prepared, side);
 
   for (const server of [task.source, task.cluster]) server.disconnect();
   await settle(task, store, signal);
@@ -88,42 +81,14 @@ export const switched = (side: ImportSide): string =>
     ? 'the clients use the cluster, and the source is closed to them. When all is well, run: pgcm import finish'
     : 'the clients use the source, and the cluster follows it. Run pgcm import switch, or: pgcm cancel import';
 
-async function requireReady(
-  task: ImportTask,
-  flows: readonly Flow[],
-  obstacles: readonly string[],
-): Promise<void> {
-  const problems = [...obstacles, ...(await proxyObstacles(task))];
-  for (const flow of flows) {
-    const { database, from, to } = flow;
-    if (!(await isSubscribed(flow)) || !(await hasSlot(flow))) {
-      const next =
-        to.side === 'cluster'
-          ? 'Repeat: pgcm import copy'
-          : 'So there is no way back. Run: pgcm import finish';
-      throw new PgcmError(
-        'refused',
-        `database ${database}: ${to.title} no longer follows ${from.title}. ${next}`,
-      );
-    }
-    await requireSameSchema(flow);
-    const roles = await untouchableIn(from, database);
-    if (roles.length > 0)
-      problems.push(
-        `database ${database}: ${from.login.user} may not end the sessions of ${some(roles)} on ${from.title}. Close them`,
-      );
-    const types = await renumberedTypes(from, database);
-    if (types.length > 0 && !task.operation.acceptsNewTypes) problems.push(typesWarning(database, types));
-  }
-  // The comparison can take hours, so what would prevent the pause must show before it.
-  if (problems.length === 0) problems.push(...(await beginPause(task, true)('ended')).problems);
-  if (problems.length > 0) throw new PgcmError('refused', problems.join('; '));
-}
-
 /** Names the databases of the source that are not imported. Some may have been created since the copy. */
 async function nameOtherDatabases({ source, say }: ImportTask, names: readonly string[]): Promise<void> {
   const sql = `SELECT datname FROM pg_database WHERE datname <> ALL ($1) AND datname !~ '^(postgres|template[01])$' ORDER BY 1`;
-  const others = await source.list(names[0] ?? '', sql, names);
+  const others = await source.list(
+    names[0] ?? '',
+    sql,
+    names.map((name) => source.nameOf(name)),
+  );
   if (others.length > 0)
     await say(`Note: these databases are not imported, and stay on the source: ${some(others)}`);
 }
@@ -135,7 +100,7 @@ function changesOnSource(
 ): readonly string[] {
   if (side === 'source')
     return [
-      `On the source, the switch refreshes the materialized views, sets the sequences, opens the databases again, and replaces the subscription ${OWN} with a publication and a slot`,
+      `On the source, the switch refreshes the materialized views, sets the sequences, opens the databases again, and replaces the subscription ${OWN} with publications and a slot`,
     ];
   const adds = isOneWay ? '' : `adds the subscription ${OWN}, `;
   return [
@@ -148,17 +113,11 @@ function changesOnSource(
 async function prepareReturn(task: ImportTask, flows: readonly Flow[], side: ImportSide): Promise<void> {
   try {
     const addressOf =
-      side === 'cluster'
-        ? await clusterAddress(task)
-        : (name: string) => subscriptionAddress(task.access, name);
+      side === 'cluster' ? await clusterAddress(task) : (name: string) => subscriptionAddress(task, name);
     for (const flow of flows) {
-      await publish(flow);
-      await flow.from.rows(
-        flow.database,
-        `SELECT pg_create_logical_replication_slot($1, 'pgoutput')`,
-        flow.slot,
-      );
-      await subscribe(flow, addressOf(flow.database), false);
+      await publish(flow, await sourceTables(flow.from, flow.database));
+      await createSlot(flow);
+      await subscribe(flow, addressOf(flow.database));
     }
   } catch (error) {
     if (side === 'source') throw error;
@@ -186,23 +145,29 @@ async function clusterAddress({ cluster, addresses }: ImportTask): Promise<(dbna
   return (dbname) => conninfo({ ...primary, ...tls, dbname, user: OWN, password });
 }
 
-/** Does the work of the pause once, so that little is left and the caches are filled. @returns the schema's stamp */
-async function warmUp({ operation, signal }: ImportTask, flow: Flow): Promise<string> {
-  const stamp = await schemaStamp(flow);
-  await requireSameSchema(flow);
-  await copySequences(flow);
+/** Does the work of the pause once, so that little is left and the caches are filled. */
+async function warmUp(
+  { operation, signal }: ImportTask,
+  readiness: Readiness,
+  flow: Flow,
+): Promise<Omit<Prepared, 'database'>> {
+  await readiness.handOverUnreplicated(flow);
+  const stamp = await catalogStamp(flow);
+  await readiness.requireSameCatalogs(flow);
+  const unproven = await unprovenRows(flow);
   const lag = await catchUp(flow, signal);
   if (lag > operation.maxPause)
     throw new PgcmError(
       'refused',
       `database ${flow.database}: the replication lags by ${formatSeconds(lag)}. Wait for a quieter time, or raise --max-pause`,
     );
-  return stamp;
+  return { flow, stamp, unproven };
 }
 
 /** @returns what has gone wrong with resuming the clients */
 async function whilePaused(
   task: ImportTask,
+  readiness: Readiness,
   prepared: readonly Prepared[],
   side: ImportSide,
 ): Promise<readonly string[]> {
@@ -219,10 +184,10 @@ async function whilePaused(
     isDerived: true,
   };
   await runWithDeadline('handing over the last changes', left, signal, (on) =>
-    Promise.all(prepared.map((one) => handOver(one, manyListeners(on)))),
+    Promise.all(prepared.map((one) => handOver(readiness, one, manyListeners(on)))),
   );
   await store.change({ side }, signal);
-  await Promise.all(prepared.map(({ database }) => admit(task[side], database)));
+  await Promise.all(prepared.map(({ database }) => openSide(task[side], database)));
   if (side === 'cluster') await untilReplayed(task.cluster, prepared[0]?.database.name ?? '', signal);
   await store.change({ pausedFor: '' }, signal);
   const { elapsed, problems } = await reached('ended');
@@ -230,12 +195,21 @@ async function whilePaused(
   return problems;
 }
 
-async function handOver({ flow, database, stamp, unproven }: Prepared, signal: AbortSignal): Promise<void> {
+async function handOver(
+  readiness: Readiness,
+  { flow, database, stamp, unproven }: Prepared,
+  signal: AbortSignal,
+): Promise<void> {
   await shutOut(flow.from, database, signal);
-  if ((await schemaStamp(flow)) !== stamp) await requireSameSchema(flow);
-  await drain(flow, signal);
-  await requireEqual(flow, unproven);
-  await copySequences(flow);
+  const position = await markPosition(flow);
+  await flushClosed(flow.from, flow.database);
+  const hasChanged = (await catalogStamp(flow)) !== stamp;
+  if (hasChanged) await readiness.requireSameCatalogs(flow);
+  await drain(flow, signal, position);
+  await proveRest(flow, hasChanged ? await unprovenRows(flow) : unproven);
+  await readiness.handOverUnreplicated(flow);
+  // The subscription has not waited for the disks. This session has seen its commits, so no crash has lost them since.
+  await flushClosed(flow.to, flow.database);
   // What has arrived so far must not be sent back.
   await flow.to.rows(
     flow.database,

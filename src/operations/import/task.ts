@@ -3,10 +3,13 @@ import type { ImportAccess, ImportState } from '../../domain/operations/import.j
 import type { ImportStore } from '../../domain/operations/import-store.js';
 import type { Pauser, PauseState } from '../../domain/operations/upgrade.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import { OWN, type Flow, type ImportServers } from './servers.js';
+import { OWN, type Flow, type ImportServers, RECONNECT_LIMIT, Interrupted } from './servers.js';
 import type { Result } from '../../domain/operations/progress.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { monotonic } from '../../util/time/clock.js';
+import { sleep } from '../../util/time/deadline.js';
 
 /** What one action of `pgcm import` works with. */
 export interface ImportTask extends ImportServers {
@@ -58,10 +61,32 @@ export function beginPause(
   };
 }
 
-export async function proxyObstacles({ store, signal }: ImportTask): Promise<readonly string[]> {
+export async function proxyObstacles(
+  { store, source, signal }: ImportTask,
+  databases: readonly string[],
+): Promise<readonly string[]> {
+  const renames = databases.some((name) => source.nameOf(name) !== name);
   const proxies = await store.proxies(signal);
   if (proxies.length === 0) return ['no pgcm proxy runs. Start one'];
-  return proxies.flatMap(({ host, importError = 'it is too old. Upgrade it' }) =>
-    importError === '' ? [] : `pgcm proxy on ${host} cannot follow an import: ${importError}`,
-  );
+  return proxies.flatMap(({ host, importError, knowsSourceNames }) => {
+    const isOld = importError === undefined || (renames && knowsSourceNames !== true);
+    const why = isOld ? 'it is too old. Upgrade it' : importError;
+    return why === '' ? [] : `pgcm proxy on ${host} cannot follow an import: ${why}`;
+  });
+}
+
+/** Repeats work that was interrupted. Work that has lasted for long before that has a new claim to patience. */
+export async function persisting<T>({ progress, signal }: ImportTask, work: () => Promise<T>): Promise<T> {
+  let since: Milliseconds | undefined;
+  for (;;) {
+    const began = monotonic();
+    try {
+      return await work();
+    } catch (error) {
+      if (since === undefined || monotonic() - began > RECONNECT_LIMIT / 2) since = monotonic();
+      if (!(error instanceof Interrupted) || monotonic() - since > RECONNECT_LIMIT) throw error;
+      await progress(`pgcm can go on after this interruption: ${error.message}`);
+      if ((await sleep(1_000, signal)) === 'aborted') throw error;
+    }
+  }
 }

@@ -1,7 +1,9 @@
 import type { ImportState } from '../../domain/operations/import.js';
 import { roundedSize } from '../../util/text/sizes.js';
-import { OWN, type ImportServers } from './servers.js';
+import type { ImportServer} from './servers.js';
+import { OWN, type ImportServers, some } from './servers.js';
 import { flowsOf, namesIn } from './task.js';
+import { hasRecords, differingTables, doubtfulTables } from './records.js';
 
 /** SQL does not show how much room the source has. This is PostgreSQL's default for max_wal_size. */
 const MUCH_WAL = 1_024 ** 3;
@@ -15,8 +17,10 @@ export interface ImportSlot {
   readonly room: number | null;
 }
 
+/** Each table that is being copied has a slot of its own. */
 const SLOTS = `SELECT slot_name AS name, active AS "isActive", wal_status = 'lost' AS "isLost", safe_wal_size::float8 AS room,
-  coalesce(pg_current_wal_lsn() - restart_lsn, 0)::float8 AS kept FROM pg_replication_slots`;
+  coalesce(pg_current_wal_lsn() - (SELECT min(restart_lsn) FROM pg_replication_slots
+    WHERE slot_name = s.slot_name OR database = s.database AND slot_name ~ '^pg_[0-9]+_sync_'), 0)::float8 AS kept FROM pg_replication_slots s`;
 
 /** What `pgcm status` should say about the replication, or ''. */
 export async function troubleOf(servers: ImportServers, state: ImportState): Promise<string> {
@@ -32,7 +36,19 @@ export async function troubleOf(servers: ImportServers, state: ImportState): Pro
     );
     return text === '' ? [] : `the import of ${database} ${text}`;
   });
+  if (state.side === 'source' && state.stage === 'ready')
+    for (const database of namesIn(state)) problems.push(...(await gapsIn(servers.cluster, database)));
   return problems.join('; ');
+}
+
+async function gapsIn(cluster: ImportServer, database: string): Promise<readonly string[]> {
+  if (!(await hasRecords(cluster, database))) return [];
+  const differing = await differingTables(cluster, database);
+  if (differing.length > 0) return [`the copy of ${database} differs from the source in ${some(differing)}`];
+  const isInDoubt = (await doubtfulTables(cluster, database)).length > 0;
+  return isInDoubt
+    ? [`the copy of ${database} may lack changes from just before the cluster's primary has moved`]
+    : [];
 }
 
 export function slotTrouble(

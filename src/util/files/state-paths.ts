@@ -19,6 +19,7 @@ export type StateEntry =
   | 'configuration' // a copy of this member's configuration files, while its data is replaced
   | 'moved-from' // the postgresql.conf that a major upgrade has moved into the data directory
   | 'check' // a folder in which PostgreSQL checks new settings
+  | 'import' // a server in which an import rehearses a schema
   | 'places' // the folders that pgcm has made for tablespaces and WAL
   | 'layout.json' // where the tablespaces and the WAL of this member lie
   | 'disks.json' // the folders and disks on which PostgreSQL has last run

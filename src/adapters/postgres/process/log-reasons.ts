@@ -8,7 +8,9 @@ interface Entry {
   readonly prefix: string;
   /** Empty for the output before the log is set up, such as an error of the dynamic linker. */
   readonly severity: string;
+  /** Its first line. */
   readonly message: string;
+  readonly whole: string;
 }
 
 const LINE =
@@ -19,12 +21,13 @@ const FOREIGN = /\p{Lu}{3,} ?: {2}/u;
 
 function entriesOf(text: string): readonly Entry[] {
   // PostgreSQL begins each further line of a message with a tab.
-  const lines = text.split('\n').filter((line) => line.trim() !== '' && !line.startsWith('\t'));
-  return lines.map((line) => {
+  const lines = text.split(/\n(?!\t)/).filter((whole) => /^(?!\t).*\S/.test(whole));
+  return lines.map((whole) => {
+    const [line = ''] = whole.split('\n', 1);
     const [, prefix = '', severity = '', message = line] = LINE.exec(line) ?? [];
     return FOREIGN.test(severity === '' ? line : prefix)
-      ? { prefix: '', severity: 'foreign', message: '' }
-      : { prefix, severity, message: message.trim() };
+      ? { prefix: '', severity: 'foreign', message: '', whole }
+      : { prefix, severity, message: message.trim(), whole };
   });
 }
 
@@ -86,4 +89,28 @@ export function lastDeath(text: string): string | undefined {
     errorIn(all.slice(Math.max(0, all.findLastIndex(isLog(/^starting PostgreSQL/))))) ??
     ended.message
   );
+}
+
+export interface WorkerError {
+  readonly message: string;
+  /** It may quote a row, so it must not be shown. */
+  readonly context: string;
+}
+
+const WORKER_FAILED = /^background worker "logical replication[\w ]*" \(PID (\d+)\) exited/;
+
+/** The errors that have ended workers of logical replication. */
+export function workerErrors(text: string): readonly WorkerError[] {
+  const entries = entriesOf(text);
+  return entries.flatMap(({ severity, message }, at) => {
+    const pid = severity === 'LOG' ? WORKER_FAILED.exec(message)?.[1] : undefined;
+    if (pid === undefined) return [];
+    const own = entries.slice(0, at).filter(({ prefix }) => prefix.split(/\D/).includes(pid));
+    const error = own.findLastIndex((one) => one.severity === 'ERROR');
+    if (error < 0) return [];
+    return {
+      message: own[error]?.message ?? '',
+      context: own.slice(error).find((one) => one.severity === 'CONTEXT')?.whole ?? '',
+    };
+  });
 }

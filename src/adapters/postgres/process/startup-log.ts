@@ -34,13 +34,13 @@ export class StartupLog {
    * PostgreSQL from starting, as long as it can bind another address.
    */
   async lacksAddress(): Promise<boolean> {
-    return IN_USE.test(await this.#text());
+    return IN_USE.test(await this.text());
   }
 
   /** Returns an error that explains why PostgreSQL exited. */
   async failure(): Promise<PgcmError> {
     const { member, dataDirectory, logFile, local } = this.#options;
-    const text = await this.#text();
+    const text = await this.text();
     const reason = lastError(text);
     const what = `PostgreSQL of ${member} did not start in ${dataDirectory}`;
     if (IN_USE.test(text)) return portInUse(this.#options);
@@ -54,7 +54,7 @@ export class StartupLog {
       : new PgcmError('refused', `${said}. ${remedy}. For details, read ${logFile}`);
   }
 
-  async #text(): Promise<string> {
+  async text(): Promise<string> {
     const texts = (await logFiles(this.#options)).map((path) => tail(path, this.#sizes.get(path) ?? 0));
     return (await Promise.all(texts)).join('\n');
   }

@@ -103,6 +103,7 @@ export const proxyState = new StoredRecord(
         'True if this proxy can pause several times for one switchover. Older versions of pgcm do not write this field.',
       ).optional(),
       knows_outage: flag('True if this proxy can pause its clients for a major upgrade.').optional(),
+      knows_source_names: flag('True if this proxy can follow an import that renames a database.').optional(),
       import_error: text(
         500,
         'Why this proxy cannot follow `pgcm import`, or empty. Omitted by earlier builds.',
@@ -221,6 +222,7 @@ export const proxyState = new StoredRecord(
     }),
     'repeatsPauses',
     'knowsOutage',
+    'knowsSourceNames',
     'importError',
     'certificateExpires',
     'waits',

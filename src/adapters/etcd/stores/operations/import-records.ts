@@ -10,6 +10,7 @@ import {
 } from '../../../../domain/operations/import.js';
 import { choice, count, flag, id, object, text } from '../json-record.js';
 import { StoredRecord } from '../stored-record.js';
+import { sparse } from '../../../../util/text/wire-object.js';
 
 const database = z.string().regex(IMPORTED_NAME).meta({ description: 'The name of the database.' });
 
@@ -33,13 +34,19 @@ export const importRecord = new StoredRecord<ImportState>(
     source: importSource.meta({ description: 'The server from which the databases come.' }),
     databases: z
       .array(
-        object({
-          name: database,
-          admitted: z
-            .array(z.string())
-            .readonly()
-            .meta({ description: 'The roles that had the privilege CONNECT before the last switch.' }),
-        }),
+        sparse(
+          object({
+            name: database,
+            source_name: database
+              .optional()
+              .meta({ description: 'Its name on the source. Omitted if it is the same.' }),
+            admitted: z
+              .array(z.string())
+              .readonly()
+              .meta({ description: 'The roles that had the privilege CONNECT before the last switch.' }),
+          }),
+          'sourceName',
+        ),
       )
       .readonly()
       .meta({ description: 'The imported databases.' }),

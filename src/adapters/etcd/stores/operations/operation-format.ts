@@ -31,6 +31,7 @@ interface KindFields extends Omit<MoveProgress, 'isTried'> {
   readonly spared: string;
   readonly lowers: boolean;
   readonly obstacles: number | undefined;
+  readonly script: readonly string[] | undefined;
 }
 
 export interface StoredOperation extends CommonFields, KindFields {
@@ -54,6 +55,7 @@ export const EMPTY_FIELDS: KindFields = {
   ending: undefined,
   refusals: undefined,
   obstacles: undefined,
+  script: undefined,
 };
 
 /** Each value is stored in the field of its own name, or else as flags. */
@@ -92,6 +94,9 @@ const formats: { readonly [K in OperationKind]: Format<CommonFlags & KindRequest
     failure: 'field',
     isOneWay: booleanFlag('one-way'),
     acceptsNewTypes: booleanFlag('accept-new-types'),
+    acceptsDifferences: booleanFlag('accept-differences'),
+    wantsScript: booleanFlag('sql'),
+    script: 'field',
     maxPause: durationFlag('max-pause'),
     ...common,
     switchoverOptions: switchoverFlags,

@@ -147,6 +147,11 @@ const storedOperation = object({
   ending: openChoice(switchoverEndings, 'How that switchover has ended. Omitted before.').optional(),
   refusals: count('How often a refused switchover was tried again. Omitted at first.').optional(),
   obstacles: count('How many obstacles the checks of an upgrade have found. Otherwise omitted.').optional(),
+  script: z
+    .array(z.string().regex(/^\P{Cc}*$/u))
+    .readonly()
+    .optional()
+    .meta({ description: 'The lines that `pgcm import check --sql` prints. Otherwise omitted.' }),
   steps: list(text(1_000, ''), 1_000, 'One line for each step so far. Minor steps have an empty line.'),
   waits_for: text(500, 'What the operation waits for.'),
   stuck: object({

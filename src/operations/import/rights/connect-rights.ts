@@ -1,9 +1,9 @@
-import { PgcmError } from '../../domain/errors.js';
-import type { ImportedDatabase } from '../../domain/operations/import.js';
-import type { Milliseconds } from '../../domain/time.js';
-import { monotonic } from '../../util/time/clock.js';
-import { until } from '../../util/time/until.js';
-import { ident, literal, OWN, some, type ImportServer } from './servers.js';
+import { PgcmError } from '../../../domain/errors.js';
+import { type ImportedDatabase, sourceNameOf } from '../../../domain/operations/import.js';
+import type { Milliseconds } from '../../../domain/time.js';
+import { monotonic } from '../../../util/time/clock.js';
+import { until } from '../../../util/time/until.js';
+import { ident, literal, OWN, some, type ImportServer } from '../servers.js';
 
 /**
  * Only one side grants the privilege CONNECT. NOLOGIN would also close the other databases of the source, and would take
@@ -14,13 +14,16 @@ export const DATABASE_RIGHTS = `(
   SELECT CASE grantee WHEN 0 THEN 'public' ELSE pg_get_userbyid(grantee)::text END AS role, a.*
   FROM pg_database, aclexplode(coalesce(datacl, acldefault('d', datdba))) a WHERE datname = current_database())`;
 
-export async function admittedTo(server: ImportServer, name: string): Promise<ImportedDatabase> {
+export async function admittedTo(
+  server: ImportServer,
+  database: ImportedDatabase,
+): Promise<ImportedDatabase> {
   const sql = `SELECT DISTINCT role FROM ${DATABASE_RIGHTS} r WHERE privilege_type = 'CONNECT' ORDER BY 1`;
-  const roles = await server.list(name, sql);
-  return { name, admitted: roles.filter((role) => server.side === 'source' || role !== OWN) };
+  const roles = await server.list(database.name, sql);
+  return { ...database, admitted: roles.filter((role) => server.side === 'source' || role !== OWN) };
 }
 
-const grantOf = ({ name, admitted }: ImportedDatabase): string =>
+const grantOf = (name: string, admitted: readonly string[]): string =>
   admitted.length === 0
     ? ''
     : `GRANT CONNECT ON DATABASE ${ident(name)} TO ${admitted.map(ident).join(', ')}`;
@@ -28,11 +31,13 @@ const grantOf = ({ name, admitted }: ImportedDatabase): string =>
 /** Superusers need no CONNECT, so a closed source is read-only too. The spelling tells pgcm's value from the site's. */
 const [READ_ONLY, OWN_TRUE] = ['default_transaction_read_only', 'tRUE'];
 
+export const CLOSED_SETTING = `${READ_ONLY}=${OWN_TRUE}`;
+
 const writableOf = (name: string): string => `ALTER DATABASE ${ident(name)} RESET ${READ_ONLY}`;
 
 /** What an administrator runs to open a database of the source. */
 export const openingOf = (database: ImportedDatabase): string =>
-  [writableOf(database.name), grantOf(database)].join('; ');
+  [writableOf(sourceNameOf(database)), grantOf(sourceNameOf(database), database.admitted)].join('; ');
 
 const READ_ONLY_VALUE = `(SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, pg_database d, unnest(setconfig) setting
   WHERE setrole = 0 AND setdatabase = d.oid AND datname = current_database() AND setting ~ '^${READ_ONLY}=')`;
@@ -46,14 +51,18 @@ export async function admit(server: ImportServer, { name, admitted }: ImportedDa
     `SELECT role FROM unnest($1::text[]) role WHERE role = 'public' OR role IN (SELECT rolname FROM pg_roles)`,
     admitted,
   );
-  const own = `REVOKE CONNECT ON DATABASE ${ident(name)} FROM CURRENT_USER;
-    ${onlyIf(`${READ_ONLY_VALUE} = '${OWN_TRUE}'`, writableOf(name))}`;
-  await server.rows(name, `${server.side === 'source' ? own : ''}; ${grantOf({ name, admitted: existing })}`);
+  const own = `REVOKE CONNECT ON DATABASE ${ident(server.nameOf(name))} FROM CURRENT_USER;
+    ${onlyIf(`${READ_ONLY_VALUE} = '${OWN_TRUE}'`, writableOf(server.nameOf(name)))}`;
+  await server.rows(
+    name,
+    `${server.side === 'source' ? own : ''}; ${grantOf(server.nameOf(name), existing)}`,
+  );
 }
 
-/** Without privileges, the type and the state of another role's session are NULL. */
+/** A scheduled job that runs counts as a client. Without privileges, the type and the state of another role's session are NULL. */
 export const CLIENTS = `pg_stat_activity WHERE datname = current_database() AND usesysid IS NOT NULL
-  AND coalesce(backend_type, 'client backend') = 'client backend'
+  AND coalesce(backend_type, 'client backend') ~ '^(client backend|pg_cron|pg_partman dynamic .*)$'
+  AND application_name <> 'pg_cron scheduler'
   AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active)
   AND NOT (usename = current_user AND application_name LIKE 'pgcm%')`;
 
@@ -72,21 +81,28 @@ const LOGINS = `pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::
 /** For the open transaction of a client that is not pooled. */
 const GRACE: Milliseconds = 1_000;
 
+const ownRoleOn = (server: ImportServer): string => (server.side === 'source' ? server.login.user : OWN);
+
+/** Waits until all commits are on the disks of the server and its synchronous standbys. In a closed database, this write changes nothing. */
+export async function flushClosed(server: ImportServer, database: string): Promise<void> {
+  await server.rows(database, grantOf(server.nameOf(database), [ownRoleOn(server)]));
+}
+
 /** When this returns, only pgcm, and a superuser who insists, can commit in the database. */
 export async function shutOut(
   server: ImportServer,
   { name, admitted }: ImportedDatabase,
   signal: AbortSignal,
 ): Promise<void> {
-  const own = server.side === 'source' ? server.login.user : OWN;
+  const own = ownRoleOn(server);
   const readOnly = onlyIf(
     `${READ_ONLY_VALUE}::bool IS NOT TRUE`,
-    `ALTER DATABASE ${ident(name)} SET ${READ_ONLY} = '${OWN_TRUE}'`,
+    `ALTER DATABASE ${ident(server.nameOf(name))} SET ${READ_ONLY} = '${OWN_TRUE}'`,
   );
   await server.rows(
     name,
-    `REVOKE CONNECT ON DATABASE ${ident(name)} FROM ${['public', ...admitted].map(ident).join()};
-     ${grantOf({ name, admitted: [own] })}; ${server.side === 'source' ? readOnly : ''}`,
+    `REVOKE CONNECT ON DATABASE ${ident(server.nameOf(name))} FROM ${['public', ...admitted].map(ident).join()};
+     ${grantOf(server.nameOf(name), [own])}; ${server.side === 'source' ? readOnly : ''}`,
   );
   const polling = { what: `ending the sessions in ${name} on ${server.title}`, every: 3 };
   await until(async () => !(await server.has(name, LOGINS)), polling, signal);
@@ -115,6 +131,13 @@ export async function endEarlierSessions(
   const sql = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE usename = current_user AND application_name = $1 AND datname = ANY ($2) AND pid <> pg_backend_pid()`;
   const areGone = async (): Promise<boolean> =>
-    (await server.rows(all[0] ?? '', sql, server.tag, all)).length === 0;
+    (
+      await server.rows(
+        all[0] ?? '',
+        sql,
+        server.tag,
+        all.map((name) => server.nameOf(name)),
+      )
+    ).length === 0;
   await until(areGone, { what: `ending pgcm's earlier sessions on ${server.title}`, every: 10 }, signal);
 }

@@ -1,10 +1,10 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { replaceDurably } from '../../adapters/postgres/files.js';
-import type { ServerOptions } from '../../adapters/postgres/options.js';
-import type { ImportAccess, ImportSource } from '../../domain/operations/import.js';
-import { ifExists } from '../../util/files/if-exists.js';
-import { LOGIN_LIMIT } from './servers.js';
+import { replaceDurably } from '../../../adapters/postgres/files.js';
+import type { ImportSource } from '../../../domain/operations/import.js';
+import { ifExists } from '../../../util/files/if-exists.js';
+import { LOGIN_LIMIT, OWN } from '../servers.js';
+import type { ImportTask } from '../task.js';
 
 /** How pg_dump and the cluster's subscriptions reach the source. */
 
@@ -16,11 +16,8 @@ export const conninfo = (parameters: Readonly<Record<string, string | number>>):
     .map(([name, value]) => `${name}='${String(value).replace(/['\\]/g, '\\$&')}'`)
     .join(' ');
 
-export async function saveAuthority(
-  { dataDirectory }: ServerOptions,
-  { authority }: ImportSource,
-): Promise<void> {
-  const path = join(dataDirectory, AUTHORITY_FILE);
+export async function saveAuthority(folder: string, { authority }: ImportSource): Promise<void> {
+  const path = join(folder, AUTHORITY_FILE);
   if (authority !== '' && authority !== (await ifExists(readFile(path, 'utf8'))))
     await replaceDurably(path, authority);
 }
@@ -34,5 +31,9 @@ export function sourceAddress(
   return { host, port, user, dbname, sslmode: tls, ...limits, ...(authority !== '' && { sslrootcert }) };
 }
 
-export const subscriptionAddress = ({ source, password }: ImportAccess, database: string): string =>
-  conninfo({ ...sourceAddress(source, database, AUTHORITY_FILE), password });
+export const subscriptionAddress = ({ source, access }: ImportTask, database: string): string =>
+  conninfo({
+    ...sourceAddress(access.source, source.nameOf(database), AUTHORITY_FILE),
+    application_name: OWN,
+    password: access.password,
+  });

@@ -1,0 +1,131 @@
+import { statfs } from 'node:fs/promises';
+import { OWN, ident } from './servers.js';
+import type { ImportTask } from './task.js';
+import type { ImportProblem } from './problems.js';
+import { describeError } from '../../domain/errors.js';
+import { roundedSize } from '../../util/text/sizes.js';
+
+/** The part of `pgcm import check` that concerns the two servers as a whole. */
+
+interface Capacity {
+  readonly isLogical: boolean;
+  readonly isStandby: boolean;
+  readonly canSubscribe: boolean;
+  readonly canSignal: boolean;
+  readonly keepsAllWal: boolean;
+  readonly waitsForAny: boolean;
+  readonly zone: string;
+  /** How many more databases it can send, and receive. */
+  readonly sends: number;
+  readonly receives: number;
+}
+
+const CAPACITY = `
+  SELECT current_setting('wal_level') = 'logical' AS "isLogical", pg_is_in_recovery() AS "isStandby",
+    current_setting('is_superuser')::bool OR pg_has_role(to_regrole('pg_create_subscription'), 'USAGE') IS TRUE AS "canSubscribe",
+    pg_has_role('pg_signal_backend', 'USAGE') AS "canSignal", current_setting('max_slot_wal_keep_size') = '-1' AS "keepsAllWal",
+    strpos(current_setting('synchronous_standby_names'), '*') > 0 AS "waitsForAny",
+    (SELECT regexp_replace(reset_val, '^(Etc/)?(UTC|GMT)$', 'UTC') FROM pg_settings WHERE name = 'TimeZone') AS zone,
+    least(current_setting('max_replication_slots')::int, current_setting('max_wal_senders')::int)
+      - (SELECT count(*)::int FROM pg_replication_slots WHERE slot_name !~ '^(${OWN}|pg_[0-9]+_sync_)') AS sends,
+    least(current_setting('max_logical_replication_workers')::int, current_setting('max_worker_processes')::int - 1,
+          coalesce(current_setting('max_active_replication_origins', true), current_setting('max_replication_slots'))::int)
+      - (SELECT count(subname)::int FROM pg_subscription WHERE subname <> '${OWN}') AS receives`;
+
+const SENDERS = 'max_replication_slots and max_wal_senders';
+const WORKERS = 'max_logical_replication_workers and max_worker_processes';
+
+const capacitiesOf = async (
+  { source, cluster }: ImportTask,
+  database: string,
+): Promise<readonly Capacity[]> => [
+  ...(await source.rows<Capacity>(database, CAPACITY)),
+  ...(await cluster.rows<Capacity>('postgres', CAPACITY)),
+];
+
+export const hasSpareWorker = async (
+  { cluster }: ImportTask,
+  databases: readonly string[],
+): Promise<boolean> =>
+  (await cluster.rows<Capacity>('postgres', CAPACITY)).some(({ receives }) => receives > databases.length);
+
+const problems = (...found: readonly (ImportProblem | string | false)[]): readonly ImportProblem[] =>
+  found.filter((one) => one !== false).map((one) => (typeof one === 'string' ? { text: one } : one));
+
+/** Notes in a check, and reasons to refuse a switch. */
+export async function wayBackObstacles(
+  task: ImportTask,
+  databases: readonly string[],
+): Promise<readonly ImportProblem[]> {
+  const [theirs, ours] = await capacitiesOf(task, databases[0] ?? '');
+  if (theirs === undefined || ours === undefined) return [];
+  const oneWay = 'there will be no way back, so the switch needs --one-way';
+  const user = ident(task.access.source.user);
+  const hasRole = (await task.source.version(databases[0] ?? '')) >= 16;
+  return problems(
+    !theirs.canSubscribe && {
+      text: `${oneWay}: ${user} may not create subscriptions. That needs pg_create_subscription, or a superuser before PostgreSQL 16`,
+      ...(hasRole && { statements: [`GRANT pg_create_subscription TO ${user}`] }),
+    },
+    !ours.isLogical && `${oneWay}, unless you run: pgcm config set wal_level=logical --restart`,
+    ours.sends < databases.length && `${oneWay}, unless you raise ${SENDERS} in the cluster`,
+    theirs.receives < databases.length && `${oneWay}, unless you raise ${WORKERS} on the source`,
+  );
+}
+
+export async function checkServers(
+  task: ImportTask,
+  databases: readonly string[],
+  hasBegun: boolean,
+): Promise<Record<'obstacles' | 'notes', readonly ImportProblem[]>> {
+  const { source, access, addresses, options } = task;
+  const [first = ''] = databases;
+  const count = databases.length;
+  const user = ident(access.source.user);
+  const [theirs, ours] = (await capacitiesOf(task, first)) as [Capacity, Capacity];
+  const refusal = await source.tryReplication(first).then(() => '', describeError);
+  const sizes = `SELECT sum(pg_database_size(oid)) FROM pg_database WHERE datname = ANY ($1) AND has_database_privilege(oid, 'CONNECT')`;
+  const size = Number(
+    await source.value(
+      first,
+      sizes,
+      databases.map((name) => source.nameOf(name)),
+    ),
+  );
+  const { bavail, bsize } = await statfs(options.dataDirectory);
+  // A table that is being copied takes a slot and a worker of its own.
+  const slots = count + 1;
+  const workers = Math.max(count, 2);
+  const obstacles = problems(
+    addresses.includes(access.source.host) &&
+      'the source has the address of a member. Use its host name in the URI',
+    theirs.isStandby && 'the source is a standby. Name its primary in the URI',
+    !theirs.isLogical && 'the source needs wal_level = logical. Set that, and restart it',
+    refusal !== '' && {
+      text: `replication is refused by ${refusal}. Run there: ALTER ROLE ${user} REPLICATION`,
+      statements: [`ALTER ROLE ${user} REPLICATION`],
+    },
+    theirs.sends < slots && `the source has too few free slots. Raise ${SENDERS} by ${slots - theirs.sends}`,
+    ours.receives < workers &&
+      `the cluster has too few workers. With pgcm config set, raise ${WORKERS} by ${workers - ours.receives}`,
+    !hasBegun &&
+      size > bavail * bsize &&
+      `the databases take ${roundedSize(size)}, but ${options.member} has only ${roundedSize(bavail * bsize)} free. Enlarge the disks`,
+  );
+  const notes = problems(
+    ...(await wayBackObstacles(task, databases)),
+    !theirs.canSignal && {
+      text: `a switch can end only the sessions of roles that ${user} is a member of. For the others, run: GRANT pg_signal_backend TO ${user}`,
+      statements: [`GRANT pg_signal_backend TO ${user}`],
+    },
+    theirs.waitsForAny &&
+      'synchronous_standby_names on the source has a *, so its commits may wait for the import instead of a standby. Name the standbys there',
+    theirs.keepsAllWal &&
+      "the source keeps WAL for the import without a limit. pgcm status warns of that, but only max_slot_wal_keep_size protects the source's disk",
+    theirs.zone !== ours.zone &&
+      `the source has the time zone ${theirs.zone}, and the cluster ${ours.zone}. pgcm copies no settings of the server`,
+    access.source.tls !== 'verify-full' &&
+      `PgBouncer has one TLS mode for all servers. While it sends clients to the source, it checks the members' certificates no better than sslmode=${access.source.tls} does`,
+  );
+  return { obstacles, notes };
+}

@@ -1,0 +1,76 @@
+import type { ImportTask } from './task.js';
+import { type Flow, some } from './servers.js';
+import {
+  compareRights,
+  describeRight,
+  type RightDifference,
+  carryRights,
+  thatMatter,
+} from './rights/carry.js';
+import { changedExtensionRows, jobsLeftBehind } from './tables/extension-rows.js';
+import { copyRoles, clusterRoles } from './rights/roles.js';
+import { saltOnSource } from './source/passwords.js';
+
+/** What would be different for the applications after a switch. pgcm carries over what it can, and asks about the rest. */
+
+/**
+ * @param databases all databases of the import
+ * @returns the differences that stay, except for those of the schemas
+ */
+export async function carryOrName(
+  task: ImportTask,
+  flow: Flow,
+  databases: readonly string[],
+): Promise<readonly string[]> {
+  const { source, cluster, operation, say } = task;
+  const { database } = flow;
+  const found = await compareRights(task, database, databases);
+  const possible = found.filter(({ obstacle }) => obstacle === undefined);
+  // On the way back, pgcm changes no right. What the cluster could never have is no loss there.
+  if (flow.to === source) return [...possible.map(describeRight), ...(await changedExtensionRows(flow))];
+
+  let left: readonly RightDifference[] = found.filter(({ obstacle }) => obstacle !== undefined);
+  if (possible.length > 0 && !operation.isDryRun) {
+    await copyRoles(task, databases);
+    left = await carryRights(task, database, databases);
+  }
+  if (possible.length > 0)
+    await say(
+      `the cluster ${operation.isDryRun ? 'would take' : 'takes'} over the rights of the source in ${database}, where ${some(possible.map(describeRight))}`,
+    );
+  const mappings = await source.list(database, HIDDEN_MAPPINGS);
+  return [
+    ...(await thatMatter(cluster, database, left)).map(describeRight),
+    ...mappings.map(
+      (name) =>
+        `the source hides the options of the user mapping for ${name}. Set them in the cluster after the switch`,
+    ),
+    ...(await jobsLeftBehind(source, database, databases)),
+  ];
+}
+
+const HIDDEN_MAPPINGS = `SELECT usename || ' on ' || srvname FROM pg_user_mappings WHERE umoptions IS NULL AND NOT current_setting('is_superuser')::bool`;
+
+/** After the switch, a password that was changed or removed on the source would be valid again. */
+export async function changedPasswords(
+  { source, cluster, access }: ImportTask,
+  databases: readonly string[],
+): Promise<readonly string[]> {
+  const [first = ''] = databases;
+  const existing = await clusterRoles(cluster, databases);
+  const logins = await source.list(
+    first,
+    `SELECT rolname FROM pg_roles WHERE rolcanlogin AND rolname <> current_user AND coalesce(rolvaliduntil > now(), true)`,
+  );
+  const changed: string[] = [];
+  for (const name of logins) {
+    const role = existing.get(name);
+    if (role === undefined || role.isReserved || role.hash === null) continue;
+    const salt = await saltOnSource(access.source, source.nameOf(first), name);
+    if (salt !== undefined && !role.hash.includes(`:${salt}$`))
+      changed.push(
+        `the role ${name} has another password on the source than in the cluster. Set the same hash on both sides, as pgcm import copy does with --passwords-file`,
+      );
+  }
+  return changed;
+}

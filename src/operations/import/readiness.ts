@@ -1,0 +1,130 @@
+import { type ImportTask, proxyObstacles, persisting, beginPause } from './task.js';
+import { type Flow, some, Interrupted } from './servers.js';
+import { wayBackObstacles } from './capacity.js';
+import { describeProblem } from './problems.js';
+import { createRecords } from './records.js';
+import { yielding } from './source/yielding.js';
+import { rehearse, type Rehearsed } from './schema/rehearsal.js';
+import { untouchableIn } from './rights/connect-rights.js';
+import { renumberedTypes, typesWarning } from './schema/objects.js';
+import { changedPasswords, carryOrName } from './losses.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { RowsDiffer } from './tables/contents.js';
+import { requireSameSchema } from './schema/differences.js';
+import { catchUp, copySequences, isSubscribed, hasSlot } from './stream.js';
+import { proveTables } from './tables/proofs.js';
+import { copyExtensionRows, changedExtensionRows } from './tables/extension-rows.js';
+
+/** What must hold before the clients go to the other side. Each method throws PgcmError `refused` if it does not. */
+export class Readiness {
+  readonly #task: ImportTask;
+  readonly #databases: readonly string[];
+  /** The differences that were named when the command began. The consent covers no later one. */
+  readonly #named = new Set<string>();
+
+  constructor(task: ImportTask, databases: readonly string[]) {
+    this.#task = task;
+    this.#databases = databases;
+  }
+
+  /** The comparison can take hours, so all that would prevent the switch must show before it. */
+  async requireReady(flows: readonly Flow[], needsWayBack: boolean): Promise<void> {
+    const task = this.#task;
+    const { operation, cluster, say } = task;
+    const problems = [
+      ...(needsWayBack ? await wayBackObstacles(task, this.#databases) : []).map(describeProblem),
+      ...(await proxyObstacles(task, this.#databases)),
+    ];
+    for (const flow of flows) {
+      const { database, from } = flow;
+      await requireFollowing(flow);
+      await createRecords(cluster, database);
+      const differences = await yielding(task, from, database, () =>
+        persisting(task, () => this.#differences(flow, () => rehearse(task, database))),
+      );
+      for (const text of differences) this.#named.add(text);
+      const roles = await untouchableIn(from, database);
+      if (roles.length > 0)
+        problems.push(
+          `database ${database}: ${from.login.user} may not end the sessions of ${some(roles)} on ${from.title}. Close them`,
+        );
+      const types = await renumberedTypes(from, database);
+      if (types.length > 0 && !operation.acceptsNewTypes)
+        problems.push(`database ${database}: ${typesWarning(types)}`);
+    }
+    const named = [...this.#named, ...(await changedPasswords(task, this.#databases))];
+    await say(...named.map((text) => `Difference: ${text}`));
+    if (named.length > 0 && !operation.acceptsDifferences)
+      problems.push(
+        `the applications may not work alike on both sides. Remove the differences above (${named.length}), or add --accept-differences`,
+      );
+    if (problems.length === 0) problems.push(...(await beginPause(task, true)('ended')).problems);
+    if (problems.length > 0) throw new PgcmError('refused', problems.join('; '));
+  }
+
+  async requireEqualRows(flow: Flow): Promise<void> {
+    const task = this.#task;
+    const { database, from } = flow;
+    const compare = async (): Promise<readonly RowsDiffer[]> => {
+      await task.progress(`the changes of ${database} have arrived`);
+      // After a migration, they never would.
+      await requireSameSchema(flow);
+      await catchUp(flow, task.signal);
+      return proveTables(task, flow);
+    };
+    const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
+      async (error: unknown) => {
+        // A migration makes the comparison fail in ways that do not name it.
+        if (!(error instanceof Interrupted)) await requireSameSchema(flow);
+        throw error;
+      },
+    );
+    if (others.length > 0)
+      await task.say(`the rows of these tables differ too: ${some(others.map(({ table }) => table))}`);
+    if (first !== undefined) throw first;
+  }
+
+  /** Compares the schemas and the rights once more. */
+  async requireSameCatalogs(flow: Flow): Promise<void> {
+    this.#requireNamed(await this.#differences(flow));
+  }
+
+  /** Copies the data that replication does not carry. */
+  async handOverUnreplicated(flow: Flow): Promise<void> {
+    await copySequences(flow);
+    if (flow.to.side === 'cluster') await copyExtensionRows(flow, this.#databases);
+    else this.#requireNamed(inDatabase(flow, await changedExtensionRows(flow)));
+  }
+
+  async #differences(flow: Flow, rehearsing?: () => Promise<Rehearsed>): Promise<readonly string[]> {
+    const ofRestore = await requireSameSchema(flow, rehearsing);
+    // The applications have worked with the source's form of these objects.
+    return inDatabase(flow, [
+      ...(flow.to.side === 'cluster' ? ofRestore : []),
+      ...(await carryOrName(this.#task, flow, this.#databases)),
+    ]);
+  }
+
+  #requireNamed(differences: readonly string[]): void {
+    const later = differences.filter((text) => !this.#named.has(text));
+    if (later.length > 0)
+      throw new PgcmError(
+        'refused',
+        `this is new since the command began: ${some(later)}. Repeat the command`,
+      );
+  }
+}
+
+const inDatabase = ({ database }: Flow, texts: readonly string[]): readonly string[] =>
+  texts.map((text) => describeProblem({ database, text }));
+
+async function requireFollowing(flow: Flow): Promise<void> {
+  const { database, from, to } = flow;
+  if ((await isSubscribed(flow)) && (await hasSlot(flow))) return;
+  const next =
+    to.side === 'cluster' ? 'Repeat: pgcm import copy' : 'So there is no way back. Run: pgcm import finish';
+  throw new PgcmError(
+    'refused',
+    `database ${database}: ${to.title} no longer follows ${from.title}. ${next}`,
+  );
+}

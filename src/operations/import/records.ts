@@ -1,0 +1,52 @@
+import type { ImportServer } from './servers.js';
+import { OWN } from './servers.js';
+import { WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
+import { TABLES } from './schema/catalog.js';
+
+/**
+ * What pgcm knows about a copy is stored in that database. It shares the WAL with the rows, so no crash can keep a
+ * record and lose the rows that it describes.
+ *
+ * `tables` has a row for each table that the import has filled:
+ * - `timeline`: the cluster's timeline when the table was copied, or last found equal. A promotion may lose changes.
+ * - `proof`: the table's stamp when it was found equal. `restless` has the keys that never stood still then.
+ * - `differs`: it was found to differ, so the next copy renews it.
+ */
+const RECORDS = `
+  CREATE SCHEMA IF NOT EXISTS ${OWN};
+  CREATE TABLE IF NOT EXISTS ${OWN}.differences (line text);
+  CREATE TABLE IF NOT EXISTS ${OWN}.roles (name text PRIMARY KEY);
+  CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),
+    proof text, restless text[] NOT NULL DEFAULT '{}', differs bool NOT NULL DEFAULT false);
+  CREATE OR REPLACE FUNCTION ${OWN}.void_proof() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
+    'BEGIN UPDATE ${OWN}.tables SET proof = NULL WHERE relid = TG_RELID AND proof IS NOT NULL; RETURN NULL; END';
+  INSERT INTO ${OWN}.tables (relid) SELECT srrelid FROM pg_subscription_rel ON CONFLICT DO NOTHING`;
+
+/** Adds what is missing, also to a copy that release 0.3.0 has made. */
+export async function createRecords(cluster: ImportServer, database: string): Promise<void> {
+  await cluster.rows(database, RECORDS);
+}
+
+export const hasRecords = (cluster: ImportServer, database: string): Promise<boolean> =>
+  cluster.has(database, `pg_class WHERE oid = to_regclass('${OWN}.tables')`);
+
+const recorded = (condition: string): string =>
+  `SELECT oid::regclass::text FROM ${TABLES} c JOIN ${OWN}.tables ON relid = c.oid WHERE ${condition} ORDER BY 1`;
+
+/** The tables from which a promotion may have taken changes, and that have not been compared since. */
+export const doubtfulTables = (cluster: ImportServer, database: string): Promise<readonly string[]> =>
+  cluster.list(database, recorded(`timeline <> ${WRITTEN_TIMELINE} AND NOT differs`));
+
+export const differingTables = (cluster: ImportServer, database: string): Promise<readonly string[]> =>
+  cluster.list(database, recorded('differs'));
+
+/** The tables with rows that the import has not brought. */
+export async function foreignTables(cluster: ImportServer, database: string): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (const name of await cluster.list(
+    database,
+    `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT relid FROM ${OWN}.tables)`,
+  ))
+    if (await cluster.has(database, `ONLY ${name}`)) found.push(name);
+  return found;
+}

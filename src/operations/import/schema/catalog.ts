@@ -1,0 +1,32 @@
+import { OWN } from '../servers.js';
+
+/** Subqueries for the objects that an import carries: those that belong neither to PostgreSQL, nor to an extension, nor to pgcm. */
+
+export const SCHEMAS = `(SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '${OWN}'))`;
+
+/** The OIDs in this catalog that belong to an extension. */
+export const ofExtensions = (catalog: string): string =>
+  `(SELECT objid FROM pg_depend WHERE classid = '${catalog}'::regclass AND deptype = 'e')`;
+
+export const ofUsers = (catalog: string, schema: string): string =>
+  `(SELECT * FROM ${catalog} WHERE ${schema} IN ${SCHEMAS} AND oid NOT IN ${ofExtensions(catalog)})`;
+
+/** An extension does not list its indexes, nor the relations behind its composite types. */
+export const RELATIONS = `(SELECT * FROM ${ofUsers('pg_class', 'relnamespace')} c WHERE reltype NOT IN ${ofExtensions('pg_type')}
+  AND oid NOT IN (SELECT indexrelid FROM pg_index WHERE indrelid IN ${ofExtensions('pg_class')}))`;
+
+export const FUNCTIONS = ofUsers('pg_proc', 'pronamespace');
+export const TABLES = `(SELECT * FROM ${RELATIONS} c WHERE relkind = 'r')`;
+
+/** A condition on TABLES. Publishing such a table breaks its updates and deletes. */
+export const NO_IDENTITY = `relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL`;
+
+/** Changes whenever a column of the table `c` is added, dropped or altered, even if that is taken back later. */
+export const COLUMNS_VERSION = `ARRAY(SELECT xmin::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum)`;
+
+/** The roles that count as the server's own. On a managed service, postgres is no superuser, but in the cluster it is. */
+export const SUPERUSERS = `(SELECT oid FROM pg_roles WHERE rolsuper OR rolname = 'postgres')`;
+
+/** The word for ALTER and DROP, from the column `type` of pg_identify_object. */
+export const OBJECT_KEYWORD = `CASE type WHEN 'statistics object' THEN 'STATISTICS' WHEN 'aggregate' THEN 'ROUTINE'
+  ELSE upper(replace(type, '-', ' ') COLLATE "C") END`;

@@ -1,0 +1,136 @@
+import type { ImportTask } from '../task.js';
+import type { RenewCopyPermit } from '../../../domain/permits/import-copy.js';
+import type { Rehearsed } from './rehearsal.js';
+import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
+import { TABLES, OBJECT_KEYWORD, ofUsers } from './catalog.js';
+import type { ImportServer} from '../servers.js';
+import { restoring, rejectionOf, type ImportServers, literal } from '../servers.js';
+
+/**
+ * Follows a migration of the source without knowing its statements. Each object of the copy that is not as in the source's
+ * dump is dropped, with what depends on it. Whatever is missing then is created as in a first copy.
+ */
+
+/** @returns the entries of the source that the copy lacks afterwards */
+export async function dropOutdated(
+  task: ImportTask,
+  { scope: database }: RenewCopyPermit,
+  { entries, restored }: Rehearsed,
+): Promise<readonly DumpEntry[]> {
+  const { cluster } = task;
+  await addEnumValues(task, database);
+  await updateExtensions(task, database);
+  const unsubscribed = `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT srrelid FROM pg_subscription_rel)`;
+  for (const name of await cluster.list(database, unsubscribed))
+    await cluster.rows(database, restoring(`DROP TABLE IF EXISTS ${name} CASCADE`));
+
+  const wanted = new Map(entries.map((entry) => [identityOf(entry), entry]));
+  const current = new Set([...entries, ...restored].map(({ sql }) => sql));
+  const handled = new Set<string>();
+  // A drop can make another object outdated. For example, a type takes the columns with it that use it.
+  for (;;) {
+    const present = await dumpSchema(task, cluster, database);
+    const outdated = present.filter(({ sql }) => !current.has(sql) && !handled.has(sql));
+    if (outdated.length === 0) {
+      const kept = new Set(present.filter(({ sql }) => current.has(sql)).map(identityOf));
+      return entries.filter((entry) => !kept.has(identityOf(entry)));
+    }
+    for (const entry of outdated) {
+      handled.add(entry.sql);
+      if (!(await replaceFunction(cluster, database, wanted.get(identityOf(entry)))))
+        await drop(cluster, database, entry);
+    }
+  }
+}
+
+/** pg_dump names operators without their arguments, so that several can have one name. */
+const identityOf = (entry: DumpEntry): string =>
+  entry.type.startsWith('OPERATOR') ? entry.sql : keyOf(entry);
+
+/** This spares the tables that use the function. @returns false if it must be dropped instead, as for another result type */
+async function replaceFunction(
+  cluster: ImportServer,
+  database: string,
+  wanted: DumpEntry | undefined,
+): Promise<boolean> {
+  if (wanted?.type !== 'FUNCTION') return false;
+  const statement = restoring(wanted.sql.replace(/^CREATE/, 'CREATE OR REPLACE'));
+  return (await rejectionOf(cluster.rows(database, statement))) === undefined;
+}
+
+/** SQL up to the next keyword. A quoted name may contain such a word. */
+const WORDS = '((?:"[^"]*"|[^"])*?)';
+
+/** How to take back the entries that only set a property of another object. */
+const OPPOSITES: Readonly<Record<string, readonly [pattern: string, opposite: string]>> = {
+  COMMENT: [`${WORDS} IS E?'`, '$1 IS NULL'],
+  'SECURITY LABEL': [`${WORDS} IS E?'`, '$1 IS NULL'],
+  DEFAULT: [`${WORDS} SET DEFAULT `, '$1 DROP DEFAULT'],
+  'ROW SECURITY': [`${WORDS} ENABLE ROW `, '$1 DISABLE ROW LEVEL SECURITY'],
+  'SEQUENCE OWNED BY': [`${WORDS} OWNED BY `, '$1 OWNED BY NONE'],
+  'TABLE ATTACH': [`${WORDS} ATTACH ${WORDS} (?:FOR VALUES|DEFAULT)`, '$1 DETACH $2'],
+  'USER MAPPING': [`CREATE ${WORDS}(?: OPTIONS|;)`, 'DROP $1'],
+};
+
+/** A part of another object, such as the index of a partition, can only be dropped with the whole. No row if it is gone. */
+const DROP = `
+  WITH RECURSIVE whole (catalog, object, depth) AS (SELECT $1::oid, $2::oid, 0 UNION ALL
+    SELECT refclassid, refobjid, depth + 1 FROM pg_depend JOIN whole ON (classid, objid, objsubid) = (catalog, object, 0)
+    WHERE deptype IN ('i', 'P'))
+  SELECT CASE type
+    WHEN 'table constraint' THEN format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+    WHEN 'domain constraint' THEN format('ALTER DOMAIN %s DROP CONSTRAINT %I', contypid::regtype, conname)
+    ELSE format('DROP %s %s', ${OBJECT_KEYWORD}, identity) END || ' CASCADE'
+  FROM whole LEFT JOIN pg_constraint k ON (k.tableoid, k.oid) = (catalog, object), pg_identify_object(catalog, object, 0)
+  WHERE identity IS NOT NULL ORDER BY depth DESC LIMIT 1`;
+
+/** The object that had the property has been dropped already. */
+const UNDEFINED_OBJECT = ['3F000', '42P01', '42703', '42704', '42883'];
+
+async function drop(
+  cluster: ImportServer,
+  database: string,
+  { type, sql, catalog, oid }: DumpEntry,
+): Promise<void> {
+  const [pattern, opposite = ''] = OPPOSITES[type] ?? [];
+  if (pattern !== undefined) {
+    const error = await rejectionOf(
+      cluster.rows(database, restoring(sql.replace(new RegExp(`^${pattern}.*`, 's'), opposite))),
+    );
+    if (error !== undefined && !UNDEFINED_OBJECT.includes(error.state)) throw error;
+  } else if (catalog !== 0) {
+    for (const statement of await cluster.list(database, DROP, catalog, oid))
+      await cluster.rows(database, restoring(statement));
+  }
+}
+
+const ENUMS = `SELECT enumtypid::regtype::text AS name, array_agg(enumlabel::text ORDER BY enumsortorder) AS labels FROM pg_enum
+  WHERE enumtypid IN (SELECT oid FROM ${ofUsers('pg_type', 'typnamespace')} t) GROUP BY enumtypid`;
+
+/** A new value changes no row, so the tables that use the enum can stay. @returns whether it has added any */
+export async function addEnumValues({ source, cluster }: ImportServers, database: string): Promise<boolean> {
+  const enumsOn = (server: ImportServer): Promise<readonly { name: string; labels: string[] }[]> =>
+    server.rows(database, ENUMS);
+  const wanted = new Map((await enumsOn(source)).map(({ name, labels }) => [name, labels]));
+  const statements = (await enumsOn(cluster)).flatMap(({ name, labels }) => {
+    const all = wanted.get(name) ?? [];
+    if (!labels.every((label) => all.includes(label))) return [];
+    const placeOf = (at: number): string =>
+      at === 0 ? `BEFORE ${literal(labels[0] ?? '')}` : `AFTER ${literal(all[at - 1] ?? '')}`;
+    return all.flatMap((label, at) =>
+      labels.includes(label) ? [] : `ALTER TYPE ${name} ADD VALUE ${literal(label)} ${placeOf(at)}`,
+    );
+  });
+  for (const statement of statements) await cluster.rows(database, statement);
+  return statements.length > 0;
+}
+
+async function updateExtensions({ source, cluster }: ImportServers, database: string): Promise<void> {
+  const statements = await cluster.list(
+    database,
+    `SELECT format('ALTER EXTENSION %I UPDATE TO %L', extname, value) FROM pg_extension JOIN json_each_text($1) ON key = extname
+     WHERE value <> extversion AND EXISTS (SELECT FROM pg_extension_update_paths(extname) WHERE (source, target) = (extversion, value) AND path IS NOT NULL)`,
+    await source.value(database, 'SELECT json_object_agg(extname, extversion)::text FROM pg_extension'),
+  );
+  for (const statement of statements) await cluster.rows(database, statement);
+}

@@ -1,0 +1,53 @@
+import { X509Certificate } from 'node:crypto';
+import { env } from 'node:process';
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
+import { newClient } from '../../../adapters/postgres/client/login.js';
+import { type SourceUri, SYSTEM_CAS } from './uri.js';
+import { readUserText, LARGE_FILE } from '../../../util/files/user-file.js';
+import { PgcmError } from '../../../domain/errors.js';
+import { MOST_AUTHORITY_BYTES, type ImportSource } from '../../../domain/operations/import.js';
+import { sourceLogin, LOGIN_LIMIT, describeLogin } from '../servers.js';
+
+const SYSTEM_BUNDLE = '/etc/ssl/certs/ca-certificates.crt';
+
+/** The certificates with which all hosts check the source. Each host can read them, so a key in the file stays behind. */
+export async function readAuthority(uri: SourceUri, signal: AbortSignal): Promise<string> {
+  if (uri.caFile === '') return '';
+  const path = uri.caFile === SYSTEM_CAS ? (env['SSL_CERT_FILE'] ?? SYSTEM_BUNDLE) : uri.caFile;
+  const text = await readUserText(path, { limit: LARGE_FILE, signal });
+  const all = text.match(/-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----/g);
+  if (all === null) throw new PgcmError('usage', `${path} has no certificate in PEM format`);
+  const bundle = `${all.join('\n')}\n`;
+  if (bundle.length <= MOST_AUTHORITY_BYTES) return bundle;
+  // A service's bundle for all its regions does not fit into etcd.
+  const chain = await chainOf({ ...uri, authority: bundle }, path);
+  return `${[...new Set(all)].filter((one) => chain.includes(new X509Certificate(one).fingerprint256)).join('\n')}\n`;
+}
+
+/** The fingerprints of the source's certificate and of its issuers. The connection ends before the login. */
+async function chainOf(source: ImportSource, path: string): Promise<readonly string[]> {
+  const session = newClient({ ...sourceLogin(source, ''), database: 'postgres' });
+  const { connection } = session.client.on('error', () => undefined);
+  const chain: string[] = [];
+  connection.once('sslconnect', () => {
+    const socket = connection.stream as TLSSocket;
+    socket.once('secureConnect', () => {
+      let one: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true);
+      for (
+        ;
+        one !== undefined && !chain.includes(one.fingerprint256);
+        one = one.issuerCertificate as DetailedPeerCertificate | undefined
+      )
+        chain.push(one.fingerprint256);
+      session.close();
+    });
+  });
+  await session.connect(LOGIN_LIMIT).catch((error: unknown) => {
+    if (chain.length === 0)
+      throw new PgcmError(
+        'refused',
+        `checking the source ${source.host} with the CAs in ${path}: ${describeLogin(error)}`,
+      );
+  });
+  return chain;
+}

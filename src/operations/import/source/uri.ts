@@ -1,0 +1,71 @@
+import { unescape } from 'node:querystring';
+import { SOURCE_HOST, sourceTlsModes, type ImportSource } from '../../../domain/operations/import.js';
+import { PgcmError } from '../../../domain/errors.js';
+
+export interface SourceUri extends Omit<ImportSource, 'authority'> {
+  /** Each is '' if the URI lacks it. */
+  readonly database: string;
+  readonly password: string;
+  /** A path, or SYSTEM_CAS. */
+  readonly caFile: string;
+  /** The names of the parameters that pgcm does not use. */
+  readonly ignored: readonly string[];
+}
+
+export const SYSTEM_CAS = 'system';
+
+const USED = ['sslmode', 'sslrootcert', 'user', 'password', 'dbname', 'port'];
+
+/** Hosted services print these. Any other name may be a mistyped one that matters. */
+const IGNORED =
+  /^(channel_binding|connect_timeout|application_name|options|ssl|sslnegotiation|gssencmode|target_session_attrs|keepalives\w*|client_encoding|schema|pgbouncer|supa|connection_limit|pool_timeout|uselibpqcompat)$/;
+
+/** No message quotes the URI, because it may have a password. */
+function wrong(text: string): never {
+  throw new PgcmError('usage', text);
+}
+
+export function parseSource(pasted: string): SourceUri {
+  const uri = pasted.trim().replace(/^jdbc:/, '');
+  const form =
+    'the source must be a URI such as postgresql://ROLE@HOST:5432?sslrootcert=FILE. In a password, write / as %2F, ? as %3F and # as %23';
+  if (!/^postgres(ql)?:\/\//.test(uri) || !URL.canParse(uri)) wrong(form);
+  // In libpq, a plus is no blank.
+  const {
+    hostname,
+    port,
+    username,
+    password,
+    pathname,
+    searchParams: given,
+  } = new URL(uri.replaceAll('+', '%2B'));
+  const host = hostname.replace(/^\[(.*)\]$/, '$1');
+  const user = given.get('user') ?? unescape(username);
+  const number = Number(given.get('port') ?? (port || 5432));
+  if (!SOURCE_HOST.test(host) || user === '' || !Number.isInteger(number)) wrong(form);
+  const ignored = [...given.keys()].filter((name) => !USED.includes(name));
+  if (!ignored.every((name) => IGNORED.test(name)))
+    wrong(
+      `the URI has a parameter that pgcm cannot follow, such as a client certificate. It uses only ${USED.join(', ')}`,
+    );
+  return {
+    host,
+    user,
+    ignored,
+    port: number,
+    ...tlsOf(given.get('sslmode'), given.get('sslrootcert') ?? ''),
+    database: given.get('dbname') ?? unescape(pathname.slice(1)),
+    password: given.get('password') ?? unescape(password),
+  };
+}
+
+/** As in libpq, a CA turns `require` into a check. Unlike libpq, pgcm never falls back to a connection without TLS. */
+function tlsOf(sslmode: string | null, caFile: string): Pick<SourceUri, 'tls' | 'caFile'> {
+  if (sslmode === null) return { tls: caFile === '' ? 'require' : 'verify-full', caFile };
+  const tls = sslmode === 'prefer' ? 'require' : sourceTlsModes.find((mode) => mode === sslmode);
+  if (tls === undefined) wrong(`sslmode must be one of ${sourceTlsModes.join(', ')}`);
+  if (tls === 'disable' || (tls === 'require' && caFile === '')) return { tls, caFile: '' };
+  // Anybody can get a certificate from a public CA, so only the name proves something.
+  if (caFile === '' || caFile === SYSTEM_CAS) return { tls: 'verify-full', caFile: SYSTEM_CAS };
+  return { tls: tls === 'require' ? 'verify-ca' : tls, caFile };
+}

@@ -1,0 +1,175 @@
+import type {
+  ImportServer} from '../servers.js';
+import {
+  type Flow,
+  serversOf,
+  OWN,
+  onBoth,
+  restoring,
+  rejectionOf,
+  some,
+  literal,
+} from '../servers.js';
+import { isOpen } from '../databases.js';
+
+/**
+ * The rows that users have added to the tables of extensions, such as a coordinate system of PostGIS. Only the owner of
+ * such a table could publish it, so pgcm copies the rows, for the last time in the pause.
+ *
+ * The tables of pg_cron and pg_partman are schedules. Until the cluster has the clients, their rows wait in pgcm's schema,
+ * so that no job runs on both sides.
+ */
+
+interface ExtensionTable {
+  readonly oid: number;
+  readonly name: string;
+  /** A WHERE clause for the rows of users, or ''. */
+  readonly condition: string;
+  readonly columns: readonly string[];
+  readonly isSchedule: boolean;
+}
+
+/** The log of pg_cron stays on the source. So does the time of pg_partman's last run. */
+export const EXTENSION_TABLES = `(
+  SELECT c.oid, c.oid::regclass::text AS name, t.condition, extname IN ('pg_cron', 'pg_partman') AS "isSchedule",
+    ARRAY(SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+          AND (extname, attname) <> ('pg_partman', 'maintenance_last_run') ORDER BY attnum) AS columns
+  FROM pg_extension, unnest(extconfig, extcondition) t (id, condition) JOIN pg_class c ON c.oid = t.id AND relkind = 'r'
+  WHERE (extname, relname) <> ('pg_cron', 'job_run_details') ORDER BY c.oid)`;
+
+const tablesOn = (server: ImportServer, database: string): Promise<readonly ExtensionTable[]> =>
+  server.rows(database, EXTENSION_TABLES);
+
+/** The cluster's tables, with the columns that both sides have. The extension may have another version on the source. */
+async function commonTables(flow: Flow): Promise<readonly ExtensionTable[]> {
+  const { source, cluster } = serversOf(flow);
+  const ours = await tablesOn(cluster, flow.database);
+  const theirs = ours.length === 0 ? [] : await tablesOn(source, flow.database);
+  return ours.flatMap((table) => {
+    const other = theirs.find(({ name }) => name === table.name);
+    return other === undefined
+      ? []
+      : { ...table, columns: table.columns.filter((column) => other.columns.includes(column)) };
+  });
+}
+
+const waiting = ({ oid }: ExtensionTable): string => `waiting_${oid}`;
+const started = ({ oid }: ExtensionTable): string => `started_${oid}`;
+
+const hasOwnTable = (cluster: ImportServer, database: string, name: string): Promise<boolean> =>
+  cluster.has(database, `pg_class WHERE oid = to_regclass('${OWN}.${name}')`);
+
+const rowsOf = ({ columns, name, condition }: ExtensionTable): string =>
+  `(SELECT ${columns.join()} FROM ${name} ${condition})`;
+
+const hashOn = (server: ImportServer, database: string, table: ExtensionTable): Promise<string | undefined> =>
+  server.value(
+    database,
+    `SELECT sum(hashtextextended(ROW(t.*)::text COLLATE "C", 0)) FROM ${rowsOf(table)} t`,
+  );
+
+async function isEqual(flow: Flow, table: ExtensionTable): Promise<boolean> {
+  const [sent, arrived] = await onBoth(flow, (server) => hashOn(server, flow.database, table));
+  return sent === arrived;
+}
+
+/** From the source to the cluster. @param databases all databases of the import */
+export async function copyExtensionRows(flow: Flow, databases: readonly string[]): Promise<void> {
+  const { database, from: source, to: cluster } = flow;
+  for (const table of await commonTables(flow)) {
+    if (!table.isSchedule && (await isEqual(flow, table))) continue;
+    const target = table.isSchedule ? `${OWN}.${waiting(table)}` : table.name;
+    const emptying = table.isSchedule
+      ? `DROP TABLE IF EXISTS ${target}, ${OWN}.${started(table)}; CREATE TABLE ${target} (LIKE ${table.name} INCLUDING DEFAULTS)`
+      : `DELETE FROM ${target} ${table.condition}`;
+    await cluster.rows(database, restoring(emptying));
+    const values = `array_to_string(ARRAY[${table.columns.map((column) => `quote_nullable(${column})`).join()}], ',')`;
+    await source.rows(
+      database,
+      `CLOSE ALL; DECLARE copied CURSOR WITH HOLD FOR SELECT '(' || ${values} || ')' FROM ${rowsOf(table)} t`,
+    );
+    const next = (): Promise<readonly string[]> => source.list(database, 'FETCH 1000 FROM copied');
+    for (let rows = await next(); rows.length > 0; rows = await next())
+      await cluster.rows(
+        database,
+        restoring(
+          `INSERT INTO ${target} (${table.columns.join()}) OVERRIDING SYSTEM VALUE VALUES ${rows.join()}`,
+        ),
+      );
+    if (table.name === 'cron.job') await redirectJobs(flow, target, databases);
+  }
+}
+
+/** A job names its server and its database. The jobs of other databases stay on the source. */
+async function redirectJobs(
+  { database, from, to }: Flow,
+  table: string,
+  databases: readonly string[],
+): Promise<void> {
+  const names = `${literal(JSON.stringify(Object.fromEntries(databases.map((name) => [from.nameOf(name), name]))))}::jsonb`;
+  await to.rows(
+    database,
+    restoring(`DELETE FROM ${table} WHERE NOT ${names} ? database;
+      UPDATE ${table} SET database = ${names} ->> database, nodename = current_setting('cron.host'), nodeport = current_setting('port')::int`),
+  );
+}
+
+/** pg_cron learns of a change from a trigger. */
+const WITH_TRIGGERS = 'SET LOCAL session_replication_role = origin';
+
+/** Call this when the cluster has got the clients. Repeating it changes nothing. */
+export async function startSchedules(cluster: ImportServer, database: string): Promise<void> {
+  for (const table of await tablesOn(cluster, database))
+    if (table.isSchedule && (await hasOwnTable(cluster, database, waiting(table))))
+      await cluster.rows(
+        database,
+        `${WITH_TRIGGERS}; DELETE FROM ${table.name}; INSERT INTO ${table.name} TABLE ${OWN}.${waiting(table)};
+         ALTER TABLE ${OWN}.${waiting(table)} RENAME TO ${started(table)}`,
+      );
+}
+
+/** Call this when the source has the clients, and runs the jobs. */
+export async function stopSchedules(cluster: ImportServer, database: string): Promise<void> {
+  for (const { name, isSchedule } of await tablesOn(cluster, database))
+    if (isSchedule) await cluster.rows(database, `${WITH_TRIGGERS}; DELETE FROM ${name}`);
+}
+
+/** On the way back: the tables that have changed since the switch. The import's role cannot write them on the source. */
+export async function changedExtensionRows(flow: Flow): Promise<readonly string[]> {
+  const { database, from: cluster } = flow;
+  const changed: string[] = [];
+  for (const table of await commonTables(flow)) {
+    const isSame = (await hasOwnTable(cluster, database, started(table)))
+      ? (await hashOn(cluster, database, table)) ===
+        (await hashOn(cluster, database, { ...table, name: `${OWN}.${started(table)}` }))
+      : await isEqual(flow, table);
+    if (!isSame)
+      changed.push(`the rows of ${table.name} have changed since the switch, and the source keeps its own`);
+  }
+  return changed;
+}
+
+/** pg_cron usually lives in the database postgres, and runs jobs in others from there. */
+export async function jobsLeftBehind(
+  source: ImportServer,
+  database: string,
+  databases: readonly string[],
+): Promise<readonly string[]> {
+  const home = 'postgres';
+  if (databases.some((name) => source.nameOf(name) === home) || !(await isOpen(source, home))) return [];
+  if (!(await source.has(home, `pg_extension WHERE extname = 'pg_cron'`))) return [];
+  const remedy = 'Schedule them in the cluster after the switch';
+  const listing = source.list(
+    home,
+    'SELECT coalesce(jobname::text, jobid::text) FROM cron.job WHERE active AND database = $1 ORDER BY 1',
+    source.nameOf(database),
+  );
+  if ((await rejectionOf(listing)) !== undefined)
+    return [
+      `pg_cron in the source's database ${home} may have jobs for this database, which ${source.login.user} cannot read. ${remedy}`,
+    ];
+  const jobs = await listing;
+  return jobs.length === 0
+    ? []
+    : [`these jobs of pg_cron stay in the source's database ${home}: ${some(jobs)}. ${remedy}`];
+}

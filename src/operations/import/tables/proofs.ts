@@ -1,0 +1,163 @@
+import { COLUMNS_VERSION, TABLES } from '../schema/catalog.js';
+import { WRITTEN_TIMELINE } from '../../../adapters/postgres/client/connection.js';
+import {
+  type ComparedTable,
+  comparedTables,
+  RowsDiffer,
+  compareTable,
+  type Unproven,
+  wholeOf,
+  requireEqual,
+} from './contents.js';
+import { type Flow, onBoth, serversOf, OWN, restoring, literal } from '../servers.js';
+import type { ImportTask } from '../task.js';
+import { PgcmError } from '../../../domain/errors.js';
+
+/**
+ * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
+ * equal. Whatever else can change its rows voids the proof: a rewrite, an altered column, a promotion and another
+ * subscription change the stamp, and a write in the cluster fires a trigger.
+ */
+
+const STAMPS = `
+  SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, ${COLUMNS_VERSION}, (SELECT ${WRITTEN_TIMELINE}),
+    ARRAY(SELECT e.xmin::text FROM pg_attribute JOIN pg_enum e ON enumtypid = atttypid WHERE attrelid = c.oid ORDER BY attnum, e.oid),
+    ARRAY(SELECT indkey::text FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
+    CASE WHEN $1 THEN ARRAY(SELECT oid::text FROM pg_publication_rel WHERE prrelid = c.oid ORDER BY 1)
+      ELSE ARRAY(SELECT xmin::text FROM pg_subscription_rel WHERE srrelid = c.oid ORDER BY 1) END)::text) AS stamp
+  FROM ${TABLES} c`;
+
+interface TableProof {
+  readonly table: ComparedTable;
+  readonly stamp: string;
+  /** Undefined if the table has no proof with this stamp. Otherwise the keys that the proof does not cover. */
+  readonly restless: readonly string[] | undefined;
+}
+
+async function proofsOf(flow: Flow): Promise<readonly TableProof[]> {
+  const { database, from } = flow;
+  const stamps = await onBoth(flow, async (server) => {
+    const rows = await server.rows<{ name: string; stamp: string }>(database, STAMPS, server === from);
+    return new Map(rows.map(({ name, stamp }) => [name, stamp]));
+  });
+  const stored = await serversOf(flow).cluster.rows<{ proof: string; restless: string[] }>(
+    database,
+    `SELECT proof, restless FROM ${OWN}.tables WHERE proof IS NOT NULL`,
+  );
+  const proofs = new Map(stored.map(({ proof, restless }) => [proof, restless]));
+  return (await comparedTables(flow)).map((table) => {
+    const stamp = stamps.map((side) => side.get(table.name)).join();
+    return { table, stamp, restless: proofs.get(stamp) };
+  });
+}
+
+const WATCHED = `(SELECT tgrelid FROM pg_trigger WHERE tgname = '${OWN}')`;
+
+/** Replication fires no trigger, so these notice only other writers. On the way back, the source is read-only instead. */
+export async function watchWrites({ database, to }: Flow, lockTimeout = '0'): Promise<void> {
+  if (to.side === 'source') return;
+  for (const name of await to.list(
+    database,
+    `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN ${WATCHED}`,
+  ))
+    await to.rows(
+      database,
+      restoring(`SET LOCAL lock_timeout = '${lockTimeout}';
+        CREATE TRIGGER ${OWN} AFTER INSERT OR UPDATE OR DELETE ON ${name} FOR EACH ROW EXECUTE FUNCTION ${OWN}.void_proof()`),
+    );
+}
+
+/** Dropping a trigger locks its table, so this must happen before the clients come. */
+export async function unwatchWrites({ database, to }: Flow): Promise<void> {
+  if (to.side === 'source') return;
+  for (const name of await to.list(database, `SELECT tgrelid::regclass::text FROM ${WATCHED} t`))
+    await to.rows(database, restoring(`DROP TRIGGER ${OWN} ON ${name}`));
+}
+
+/**
+ * Compares the tables that have no proof, while the clients work.
+ * @param names the tables to consider. The default is all.
+ * @returns what differs. The next copy renews those tables.
+ */
+export async function proveTables(
+  task: ImportTask,
+  flow: Flow,
+  names?: readonly string[],
+): Promise<readonly RowsDiffer[]> {
+  const { database, to } = flow;
+  if (to.side === 'cluster')
+    await to.rows(
+      database,
+      `UPDATE ${OWN}.tables SET proof = NULL WHERE relid IN (SELECT oid FROM ${TABLES} c) AND relid NOT IN ${WATCHED}`,
+    );
+  await watchWrites(flow);
+  const due = (await proofsOf(flow)).filter(
+    ({ table, restless }) => restless === undefined && (names?.includes(table.name) ?? true),
+  );
+  const total = due.reduce((sum, { table }) => sum + table.pages, 0);
+  const differences: RowsDiffer[] = [];
+  let done = 0;
+  for (const { table, stamp } of due) {
+    const before = done;
+    const onProgress = (share: number): Promise<void> =>
+      task.progress(`${database} is compared`, (before + share * table.pages) / total);
+    await record(flow, table.name, `proof = 'comparing'`);
+    try {
+      const keys = await compareTable(task, flow, table, onProgress);
+      await record(
+        flow,
+        table.name,
+        `proof = CASE tables.proof WHEN 'comparing' THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
+         differs = false, timeline = DEFAULT`,
+      );
+    } catch (error) {
+      if (!(error instanceof RowsDiffer)) throw error;
+      await recordDifference(flow, error);
+      differences.push(error);
+    }
+    done += table.pages;
+  }
+  return differences;
+}
+
+const recordDifference = (flow: Flow, { table }: RowsDiffer): Promise<void> =>
+  record(flow, table, `proof = NULL, differs = ${flow.to.side === 'cluster'}`);
+
+/** Changes the record of a table or a view. */
+export async function record(flow: Flow, name: string, change: string): Promise<void> {
+  const relid = `${literal(name)}::regclass`;
+  await serversOf(flow).cluster.rows(
+    flow.database,
+    restoring(
+      `INSERT INTO ${OWN}.tables (relid) VALUES (${relid}) ON CONFLICT DO NOTHING; UPDATE ${OWN}.tables SET ${change} WHERE relid = ${relid}`,
+    ),
+  );
+}
+
+/** Clients would wait for seconds while a larger table is compared. */
+const MAX_PAUSE_PAGES = 8_192;
+
+/**
+ * What is left to compare in the pause: rows that never stood still, and tables that were just truncated or rewritten.
+ * @throws PgcmError `refused` if that would take long
+ */
+export async function unprovenRows(flow: Flow): Promise<readonly Unproven[]> {
+  return (await proofsOf(flow)).flatMap(({ table, restless }) => {
+    if (restless !== undefined) return restless.length === 0 ? [] : { table, keys: restless };
+    if (table.pages <= MAX_PAUSE_PAGES) return wholeOf(table);
+    throw new PgcmError(
+      'refused',
+      `database ${flow.database}: ${table.name} has been altered or rewritten since its comparison. Repeat the command`,
+    );
+  });
+}
+
+/** Call this while nobody writes, and all changes have arrived. @throws RowsDiffer */
+export async function proveRest(flow: Flow, unproven: readonly Unproven[]): Promise<void> {
+  try {
+    await requireEqual(flow, unproven);
+  } catch (error) {
+    if (error instanceof RowsDiffer) await recordDifference(flow, error);
+    throw error;
+  }
+}

@@ -1,0 +1,170 @@
+import assert from 'node:assert/strict';
+import { after, before, describe, it } from 'node:test';
+import { eventually } from '../support/eventually.js';
+import { ImportPair, PAIR_SETTINGS } from './import-pair.js';
+import { startPostgres } from './postgres-server.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+
+const SCHEMA = `
+  CREATE TYPE mood AS ENUM ('fine'); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+  CREATE FUNCTION label() RETURNS text LANGUAGE sql AS $$ SELECT 'a' $$;
+  CREATE TABLE big (id serial PRIMARY KEY, m mood, p positive, note text DEFAULT label(), n int CONSTRAINT once UNIQUE);
+  INSERT INTO big (m) SELECT 'fine' FROM generate_series(1, 100);
+  CREATE TABLE a (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, big int REFERENCES big, x int); INSERT INTO a (big, x) VALUES (1, 1);
+  CREATE TABLE "B b" (id serial PRIMARY KEY, a int REFERENCES a, old text); INSERT INTO "B b" (a) VALUES (1);
+  CREATE TABLE gone (id int PRIMARY KEY);
+  CREATE VIEW seen AS SELECT a.id, a.big FROM a GROUP BY a.id; CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM seen;
+  CREATE UNIQUE INDEX ON total (count); COMMENT ON COLUMN big.note IS 'it IS ''odd'''; COMMENT ON TABLE a IS 'stays';
+  CREATE TABLE events (day int PRIMARY KEY, big int REFERENCES big) PARTITION BY LIST (day); CREATE INDEX ON events (big);
+  CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE later PARTITION OF events DEFAULT; INSERT INTO events VALUES (1), (2);
+  CREATE TRIGGER same BEFORE UPDATE ON events FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+  CREATE POLICY few ON big USING (id < 10); ALTER TABLE big ENABLE ROW LEVEL SECURITY; CREATE STATISTICS both_columns ON id, n FROM big;
+  GRANT SELECT, UPDATE (x) ON a TO PUBLIC`;
+
+/** Each with the tables that must be copied again. Its writes stop the replication, until the copy is repeated. */
+const MIGRATIONS = [
+  ['nothing', '', ''],
+  [
+    'added, dropped and renamed columns and tables, with writes in between',
+    `ALTER TABLE a ADD token uuid DEFAULT gen_random_uuid(); INSERT INTO a (x) VALUES (2); INSERT INTO big DEFAULT VALUES;
+     INSERT INTO gone VALUES (1); DROP TABLE gone; UPDATE "B b" SET old = 'x'; ALTER TABLE "B b" DROP old;
+     ALTER TABLE "B b" RENAME TO c; UPDATE c SET a = 2; ALTER TABLE c RENAME TO b; INSERT INTO big DEFAULT VALUES`,
+    'public.a, public.b',
+  ],
+  [
+    'changes that leave the rows of a table as they are',
+    `ALTER TYPE mood ADD VALUE 'bad' BEFORE 'fine'; ALTER TYPE mood ADD VALUE 'good'; UPDATE big SET m = 'bad' WHERE id = 1;
+     ALTER TABLE big DROP CONSTRAINT once; UPDATE big SET n = 1; CREATE INDEX CONCURRENTLY ON big (n); ALTER INDEX big_pkey RENAME TO big_key;
+     CREATE OR REPLACE FUNCTION label() RETURNS text LANGUAGE sql AS $$ SELECT 'b' $$; COMMENT ON COLUMN big.note IS NULL;
+     DROP POLICY few ON big; ALTER TABLE big DISABLE ROW LEVEL SECURITY; ALTER SEQUENCE big_id_seq INCREMENT 2; DROP STATISTICS both_columns;
+     CREATE OR REPLACE VIEW seen AS SELECT id, big, 1 AS more FROM a; REVOKE SELECT ON a FROM PUBLIC; VACUUM FULL big;
+     ALTER INDEX day1_big_idx RENAME TO day1_big; CREATE EXTENSION pg_trgm`,
+    '',
+  ],
+  [
+    'a new partition that takes rows from the default one, and a detached one',
+    `CREATE TABLE day2 (day int CONSTRAINT own_name PRIMARY KEY, big int); INSERT INTO day2 TABLE later; DELETE FROM later;
+     ALTER TABLE events ATTACH PARTITION day2 FOR VALUES IN (2); ALTER TABLE events DETACH PARTITION day1`,
+    'public.day1, public.day2',
+  ],
+  ['a rewrite that keeps the definition', 'ALTER TABLE a ALTER x TYPE int USING x * 100', 'public.a'],
+  ['a renamed value of an enum', `ALTER TYPE mood RENAME VALUE 'fine' TO 'well'`, 'public.big'],
+] as const;
+
+/** Copying a table with this check waits while the cluster has the role `waiting`. */
+const PASSES = `CREATE FUNCTION passes() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+  WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'waiting') LOOP PERFORM pg_sleep(0.1); END LOOP;
+  RETURN NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'failing'); END $$`;
+
+const brought = (said: string): string =>
+  [...said.matchAll(/^bringing .* in shop: (.*)/gm)].map(([, names]) => names).join('; ');
+
+describe('another pgcm import copy', () => {
+  let pair: ImportPair;
+  before(async () => {
+    pair = await ImportPair.start();
+    pair.psql(`${SCHEMA}; ${PASSES}`);
+    await copy();
+  });
+  after(() => pair.stop());
+
+  async function copy(): Promise<string> {
+    const said = await pair.run('copy');
+    assert.match(said, /^done/);
+    pair.assertEqualDumps();
+    assert.equal(await pair.ask('source', 'SELECT count(*) FROM pg_replication_slots'), '1');
+    return said;
+  }
+
+  for (const [title, migration, renewed] of MIGRATIONS)
+    it(`follows ${title}`, async () => {
+      pair.psql(migration);
+      assert.equal(brought(await copy()), renewed);
+      assert.match(await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'), /^done/);
+    });
+
+  it('yields to the application, and keeps the other tables when one is migrated meanwhile', async () => {
+    pair.psql(`CREATE TABLE slow (id int PRIMARY KEY CHECK (id > 1 OR passes()), pad text);
+      INSERT INTO slow SELECT generate_series(1, 400), repeat('x', 100000); ALTER DATABASE shop SET statement_timeout = '20s'`);
+    await pair.ask('cluster', 'CREATE ROLE waiting');
+    const disturb = async (): Promise<void> => {
+      await eventually(
+        async () =>
+          (await pair.ask('cluster', `SELECT true FROM pg_stat_activity WHERE wait_event = 'PgSleep'`)) ===
+          true,
+        { limit: 60_000 },
+      );
+      await pair.ask(
+        'source',
+        `SET lock_timeout = '5s'; TRUNCATE slow; INSERT INTO slow VALUES (2); ALTER TABLE b RENAME TO d; UPDATE d SET a = 1`,
+      );
+    };
+    const [said] = await Promise.all([
+      copy(),
+      disturb().finally(() => pair.ask('cluster', 'DROP ROLE waiting')),
+    ]);
+    assert.match(said, /yielding to a session .* lock on public\.slow/);
+    assert.equal(brought(said), 'public.slow; public.d');
+  });
+
+  it('names a table that cannot be copied, and keeps the others', async () => {
+    pair.psql(
+      'CREATE TABLE bad (id int PRIMARY KEY CHECK (passes())); INSERT INTO bad VALUES (1); CREATE TABLE good (id int PRIMARY KEY)',
+    );
+    await pair.ask('cluster', 'CREATE ROLE failing');
+    const said = await pair.run('copy');
+    await pair.ask('cluster', 'DROP ROLE failing');
+    assert.match(said, /^stopped.*rows of public\.bad: .*violates check constraint/);
+    assert.equal(await pair.ask('source', 'SELECT count(*) FROM pg_replication_slots'), '1');
+    assert.equal(brought(await copy()), 'public.bad');
+  });
+
+  it('drops no rows that only the cluster has', async () => {
+    await pair.ask('cluster', 'CREATE TABLE notes AS SELECT 1');
+    assert.match(await pair.run('copy'), /^stopped.*did not come from the source, in public\.notes/);
+    await pair.ask('cluster', 'DROP TABLE notes');
+    await copy();
+  });
+
+  it('renews exactly the tables from which a failover has taken changes', async () => {
+    assert.match(await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'), /^done/);
+    const standby = await startPostgres({ settings: PAIR_SETTINGS, standbyOf: pair.cluster });
+    const client = await standby.connect();
+    await client.query(`ALTER SYSTEM SET primary_conninfo = ''`);
+    await client.query('SELECT pg_reload_conf()');
+    await eventually(async () => (await client.query('TABLE pg_stat_wal_receiver')).rowCount === 0).finally(
+      () => client.end(),
+    );
+    pair.psql('INSERT INTO good VALUES (1); DELETE FROM slow');
+    const isGivenUp = `SELECT confirmed_flush_lsn >= '${String(await pair.ask('source', 'SELECT pg_current_wal_lsn()'))}' FROM pg_replication_slots`;
+    await eventually(async () => (await pair.ask('source', isGivenUp)) === true, { limit: 30_000 });
+    await pair.cluster.stop();
+    pair.cluster = standby;
+    await standby.promote();
+    assert.match((await pair.trouble()) ?? '', /may lack changes/);
+    assert.match(
+      await pair.run('switch', 'one-way', 'accept-new-types'),
+      /^refused.*public\.good differs.*differ too: public\.slow/s,
+    );
+    assert.equal(brought(await copy()), 'public.good, public.slow');
+    assert.equal(await pair.trouble(), '');
+  });
+
+  it('renews a table that stops the replication', async () => {
+    for (const side of ['cluster', 'source'] as const) await pair.ask(side, 'INSERT INTO good VALUES (2)');
+    const said = await copy();
+    assert.match(said, /replication of public\.good .*duplicate key/);
+    assert.equal(brought(said), 'public.good');
+  });
+
+  it('ends with equal dumps, and leaves nothing on the source', async () => {
+    assert.match(await pair.run('switch', 'one-way', 'accept-new-types'), /^done/);
+    assert.match(await pair.run('finish'), /^done/);
+    pair.assertEqualDumps();
+    const left =
+      'SELECT FROM pg_publication UNION ALL SELECT FROM pg_replication_slots UNION ALL SELECT FROM pg_db_role_setting WHERE setrole <> 0';
+    assert.equal(await pair.ask('source', `SELECT count(*) FROM (${left}) t`), '0');
+  });
+});

@@ -1,8 +1,8 @@
 /** `bench import`: the copy and the pause of `pgcm import`, on the cluster that the README installs. The source is on app1. */
 import type { Hosts } from '../playground/hosts/hosts.js';
 import { bootReadmeHosts, createCluster, readmeHosts } from '../playground/hosts/installed.js';
-import { runNumbers } from './benchmark.js';
-import { spread, type Spread } from './measure.js';
+import { runNumbers } from './common/benchmark.js';
+import { spread, type Spread } from './common/measure.js';
 import { statements, upgradeCases } from './upgrade.js';
 
 export interface ImportOptions {

@@ -2,21 +2,21 @@
  * `npm run bench -- BENCHMARK`. The last line on standard output is the
  * report, a JSON object.
  */
-import { readOptions } from './arguments.js';
-import { help } from './help.js';
+import { readOptions } from './cli/arguments.js';
+import { help } from './cli/help.js';
 import { benchImport } from './import.js';
-import { benchOnPlayground } from './on-playground.js';
+import { benchOnPlayground } from './cli/on-playground.js';
 import { benchOutage } from './outage.js';
-import { etcdRoles } from './records.js';
+import { etcdRoles } from './load/records.js';
 import { contenders } from './peers/contenders.js';
 import { benchPeers } from './peers/peers.js';
-import { benchPooler } from './pooler.js';
-import { benchRestart } from './restart.js';
-import { benchRoutes } from './routes.js';
-import { milliseconds, oneOf, runProgram, UsageError, wholeNumber } from './program.js';
+import { benchPooler } from './pooler/pooler.js';
+import { benchRestart } from './peers/restart.js';
+import { benchRoutes } from './routes/routes.js';
+import { milliseconds, oneOf, runProgram, UsageError, wholeNumber } from './cli/program.js';
 import { benchStart } from './start.js';
 import { benchUpgrade, upgradeCases, type UpgradeCase } from './upgrade.js';
-import { stopwatch } from './with-playground.js';
+import { stopwatch } from './cluster/with-playground.js';
 
 const benchNames = [
   'switchover',

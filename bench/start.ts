@@ -1,7 +1,7 @@
 /** `bench start`: measures how long short commands take on a Debian host that has pgcm's package. */
 import { Hosts } from '../playground/hosts/hosts.js';
 import { debianPackage } from '../playground/hosts/installed.js';
-import { spread, type Spread } from './measure.js';
+import { spread, type Spread } from './common/measure.js';
 
 export interface StartOptions {
   readonly runs: number;

@@ -3,8 +3,8 @@ import { z } from 'zod';
 import { Hosts } from '../playground/hosts/hosts.js';
 import { bootReadmeHosts } from '../playground/hosts/installed.js';
 import { createOlderCluster } from '../playground/hosts/postgresql.js';
-import { runNumbers } from './benchmark.js';
-import { spread, type Spread } from './measure.js';
+import { runNumbers } from './common/benchmark.js';
+import { spread, type Spread } from './common/measure.js';
 
 export const upgradeCases = {
   small: { tables: 10, megabytes: 100 },

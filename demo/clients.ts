@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { chart, type Mark } from '../bench/chart.js';
-import { machineClock } from '../bench/clock.js';
+import { chart, type Mark } from '../bench/demo/chart.js';
+import { machineClock } from '../bench/common/clock.js';
 import { LoadClient } from '../bench/inside/load-client.js';
-import { longestGap, longestWait, lostAndDoubt, mostPerClient } from '../bench/measure.js';
-import type { LoadConfig, LoadRecord } from '../bench/records.js';
+import { longestGap, longestWait, lostAndDoubt, mostPerClient } from '../bench/common/measure.js';
+import type { LoadConfig, LoadRecord } from '../bench/load/records.js';
 import type { Cluster } from './cluster.js';
 
 export interface Experience {

@@ -1,7 +1,7 @@
 /** `npm run demo`: shows a planned switchover and the loss of a primary. Needs no root. */
-import { machineClock } from '../bench/clock.js';
-import { readArguments, runProgram, UsageError } from '../bench/program.js';
-import { stopwatch } from '../bench/with-playground.js';
+import { machineClock } from '../bench/common/clock.js';
+import { readArguments, runProgram, UsageError } from '../bench/cli/program.js';
+import { stopwatch } from '../bench/cluster/with-playground.js';
 import { Clients, count, rate, type Experience } from './clients.js';
 import { Cluster } from './cluster.js';
 import { findPrograms } from './programs.js';

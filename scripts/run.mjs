@@ -81,7 +81,7 @@ const commands = {
     prepare(false);
     return runAsOrdinaryUser('demo/main', args);
   },
-  'demo-pacemaker': (args) => runOnPlayground('bench/demo-main', args),
+  'demo-pacemaker': (args) => runOnPlayground('bench/demo/demo-main', args),
   bench: (args) => runOnPlayground('bench/main', args),
   torture: (args) => runOnPlayground('test/torture/main', args),
   faults: (args) => runOnPlayground('test/faults/main', args),

@@ -5,8 +5,8 @@ import { follow } from '../../src/adapters/etcd/client/watch.js';
 import type { Log } from '../../src/domain/log.js';
 import { proxyState } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
 import { WakeUp } from '../../src/util/tasks/wake-up.js';
-import { machineClock } from '../clock.js';
-import type { Sighting } from '../route-figures.js';
+import { machineClock } from '../common/clock.js';
+import type { Sighting } from '../routes/route-figures.js';
 
 const followed = { pollInterval: 60_000, getTimeout: 3_000 };
 

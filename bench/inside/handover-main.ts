@@ -6,8 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from 'pg';
-import { machineClock } from '../clock.js';
-import type { HandoverConfig, HandoverRecord } from '../records.js';
+import { machineClock } from '../common/clock.js';
+import type { HandoverConfig, HandoverRecord } from '../load/records.js';
 import { Emitter, stopSignal } from './emit.js';
 import { PlainServer } from './plain-server.js';
 

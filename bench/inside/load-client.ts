@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client, type ClientConfig } from 'pg';
-import { machineClock } from '../clock.js';
-import type { Failure, LoadConfig, LoadRecord, Target } from '../records.js';
+import { machineClock } from '../common/clock.js';
+import type { Failure, LoadConfig, LoadRecord, Target } from '../load/records.js';
 import { firstWritable } from './multi-host.js';
 import { ssl } from './tls.js';
 

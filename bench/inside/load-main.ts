@@ -2,8 +2,8 @@
  * Runs the benchmark clients, which insert rows. This program runs on the client host. Its only argument is a
  * LoadConfig as JSON.
  */
-import { machineClock } from '../clock.js';
-import type { LoadConfig } from '../records.js';
+import { machineClock } from '../common/clock.js';
+import type { LoadConfig } from '../load/records.js';
 import { Emitter, stopSignal } from './emit.js';
 import { LoadClient } from './load-client.js';
 

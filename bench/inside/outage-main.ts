@@ -6,10 +6,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { EtcdServers, type EtcdMember } from '../../test/contract/etcd-server.js';
 import { closeClients, connect, Follow, routesOf } from '../../test/contract/etcd-support.js';
 import { eventually } from '../../test/support/eventually.js';
-import { spread } from '../measure.js';
+import { spread } from '../common/measure.js';
 import type { OutageConfig } from '../outage.js';
-import { runProgram } from '../program.js';
-import { stopwatch } from '../with-playground.js';
+import { runProgram } from '../cli/program.js';
+import { stopwatch } from '../cluster/with-playground.js';
 
 const { runs, seconds } = JSON.parse(process.argv[2] ?? '') as OutageConfig;
 

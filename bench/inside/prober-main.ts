@@ -4,8 +4,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
-import { machineClock } from '../clock.js';
-import type { ProbeConfig, ProbeRecord } from '../records.js';
+import { machineClock } from '../common/clock.js';
+import type { ProbeConfig, ProbeRecord } from '../load/records.js';
 import { Emitter, stopSignal } from './emit.js';
 import { ssl } from './tls.js';
 

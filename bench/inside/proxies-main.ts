@@ -11,8 +11,8 @@ import { createEtcd } from '../../src/adapters/etcd/client/client.js';
 import { EtcdProxyRegistry } from '../../src/adapters/etcd/stores/cluster/proxy-registry.js';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { createLog } from '../../src/adapters/telemetry/log.js';
-import { machineClock } from '../clock.js';
-import type { ProxiesConfig } from '../records.js';
+import { machineClock } from '../common/clock.js';
+import type { ProxiesConfig } from '../load/records.js';
 import { Emitter, stopSignal } from './emit.js';
 import { etcdOptions, followed, SimulatedProxy, warningsOnly } from './simulated-proxy.js';
 

@@ -3,9 +3,9 @@ import { parseAddress } from '../../src/domain/address.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import type { EtcdRouteStore } from '../../src/adapters/etcd/stores/cluster/route-store.js';
 import type { EtcdMember, EtcdServers } from '../../test/contract/etcd-server.js';
-import { machineClock } from '../clock.js';
-import type { EtcdRole } from '../records.js';
-import type { Put } from '../route-figures.js';
+import { machineClock } from '../common/clock.js';
+import type { EtcdRole } from '../load/records.js';
+import type { Put } from '../routes/route-figures.js';
 import type { Acknowledgements } from './acknowledgements.js';
 
 /**

@@ -4,9 +4,9 @@
  * The last line of the output is the report.
  */
 import { EtcdServers } from '../../test/contract/etcd-server.js';
-import { runProgram } from '../program.js';
-import type { RoutesConfig } from '../records.js';
-import { stopwatch } from '../with-playground.js';
+import { runProgram } from '../cli/program.js';
+import type { RoutesConfig } from '../load/records.js';
+import { stopwatch } from '../cluster/with-playground.js';
 import { measureSize, type SizeReport } from './route-size.js';
 
 const config = JSON.parse(process.argv[2] ?? '') as RoutesConfig;

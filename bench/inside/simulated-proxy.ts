@@ -12,7 +12,7 @@ import { proxyDaemon, type ProxyDaemon } from '../../src/daemons/proxy/daemon.js
 import type { VerifiedRoute } from '../../src/proxy/routing/route-applier.js';
 import type { Latest } from '../../src/util/tasks/latest.js';
 import { runServices, type Service } from '../../src/util/tasks/service-group.js';
-import type { ProxiesConfig } from '../records.js';
+import type { ProxiesConfig } from '../load/records.js';
 import { SimulatedBouncer } from './simulated-bouncer.js';
 
 const template =

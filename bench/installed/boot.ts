@@ -13,7 +13,7 @@ import {
 import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { cacheRoot, makePrivate } from '../../playground/paths.js';
 import { chooseRelease } from '../../playground/release.js';
-import { waitUntilHealthy } from '../cluster.js';
+import { waitUntilHealthy } from '../cluster/cluster.js';
 import { InstalledCluster } from './cluster.js';
 
 export interface InstalledOptions {

@@ -1,7 +1,7 @@
 /** `--flush`: runs a benchmark on hosts whose disks are slow. */
 import type { Playground } from '../../playground/client.js';
-import { waitUntilHealthy } from '../cluster.js';
-import { UsageError } from '../program.js';
+import { waitUntilHealthy } from '../cluster/cluster.js';
+import { UsageError } from '../cli/program.js';
 import { InstalledCluster } from './cluster.js';
 
 /** Hosts that are not installed must have booted with losing disks. Only their database hosts have any. */

@@ -1,6 +1,6 @@
 import type { Playground, UpOptions } from '../../playground/client.js';
 import type { HostStatus } from '../../playground/protocol.js';
-import type { Target } from '../records.js';
+import type { Target } from '../load/records.js';
 
 export const events = ['switchover', 'loss', 'restart'] as const;
 export type PeerEvent = (typeof events)[number];

@@ -2,11 +2,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import type { HostStatus } from '../../playground/protocol.js';
-import { machineClock } from '../clock.js';
-import type { InsideProgram } from '../inside-program.js';
-import { answeredSince } from '../lose.js';
-import type { LoadRecord, Target } from '../records.js';
-import { idsOnNode, makeTables, startLoad, stopLoad, type ClientsView } from '../under-load.js';
+import { machineClock } from '../common/clock.js';
+import type { InsideProgram } from '../load/inside-program.js';
+import { answeredSince } from '../loss/lose.js';
+import type { LoadRecord, Target } from '../load/records.js';
+import { idsOnNode, makeTables, startLoad, stopLoad, type ClientsView } from '../load/under-load.js';
 import type { Contender, PeerEvent, ConnectionMethod } from './contender.js';
 import { primaryOf } from './replication.js';
 

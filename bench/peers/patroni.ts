@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import { asPostgres, look, type Missing } from '../../playground/cluster.js';
 import type { HostStatus } from '../../playground/protocol.js';
-import { waitUntilNothingMissing } from '../cluster.js';
+import { waitUntilNothingMissing } from '../cluster/cluster.js';
 import {
   giveUpOnSilence,
   multiHost,

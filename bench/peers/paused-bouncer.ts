@@ -1,8 +1,8 @@
 /** The strongest peer: Patroni behind PgBouncer, with a script that pauses the clients around the switchover. */
 import type { Playground } from '../../playground/client.js';
 import { shellWord } from '../../src/util/text/shell-word.js';
-import { shell } from '../backups.js';
-import { sql } from '../cluster.js';
+import { shell } from '../backup/backups.js';
+import { sql } from '../cluster/cluster.js';
 import { ofKind, type ConnectionMethod } from './contender.js';
 import { primaryOf } from './replication.js';
 

@@ -7,8 +7,8 @@ import {
   slowestRate,
   spread,
   type Spread,
-} from '../measure.js';
-import { clientsOf } from '../switch.js';
+} from '../common/measure.js';
+import { clientsOf } from '../switchover/switch.js';
 import type { Observation } from './observe.js';
 
 /** The figures of one run. Times are in milliseconds. */

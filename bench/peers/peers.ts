@@ -4,11 +4,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Playground } from '../../playground/client.js';
 import { version } from '../../src/util/version.js';
-import { waitUntilHealthy } from '../cluster.js';
-import { distinctFailures } from '../figures.js';
+import { waitUntilHealthy } from '../cluster/cluster.js';
+import { distinctFailures } from '../common/figures.js';
 import { setFlush } from '../installed/slow-disks.js';
-import { rateWarnings } from '../under-load.js';
-import { withPlayground } from '../with-playground.js';
+import { rateWarnings } from '../load/under-load.js';
+import { withPlayground } from '../cluster/with-playground.js';
 import { Refused, type Contender, type PeerEvent, type ConnectionMethod } from './contender.js';
 import { contenders } from './contenders.js';
 import { observe, type Observation } from './observe.js';

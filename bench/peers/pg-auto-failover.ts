@@ -1,6 +1,6 @@
 import type { Playground } from '../../playground/client.js';
 import { asPostgres, type Missing } from '../../playground/cluster.js';
-import { sql, waitUntilNothingMissing } from '../cluster.js';
+import { sql, waitUntilNothingMissing } from '../cluster/cluster.js';
 import { giveUpOnSilence, multiHost, ofKind, type Contender } from './contender.js';
 import { missingReplication } from './replication.js';
 import { CLIENT_RULE, requireSecured, secure } from './secure.js';

@@ -1,9 +1,9 @@
 import type { Playground } from '../../playground/client.js';
 import { clusterKinds } from '../../playground/clusters/kinds.js';
-import { commandHost, repairCluster, rolesOf, waitUntilHealthy } from '../cluster.js';
-import { runFailover } from '../failover-command.js';
-import { restore } from '../faults.js';
-import { spreadClients } from '../under-load.js';
+import { commandHost, repairCluster, rolesOf, waitUntilHealthy } from '../cluster/cluster.js';
+import { runFailover } from '../cluster/failover-command.js';
+import { restore } from '../loss/faults.js';
+import { spreadClients } from '../load/under-load.js';
 import { Refused, type Contender } from './contender.js';
 
 /**

@@ -1,7 +1,7 @@
 import type { Playground } from '../../playground/client.js';
 import type { Missing } from '../../playground/cluster.js';
 import type { HostStatus } from '../../playground/protocol.js';
-import { isPrimary, sql } from '../cluster.js';
+import { isPrimary, sql } from '../cluster/cluster.js';
 
 /** Returns the running node that accepts writes. Throws if there is no such node, or more than one. */
 export async function primaryOf(playground: Playground): Promise<HostStatus> {

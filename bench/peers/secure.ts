@@ -1,8 +1,8 @@
 /** Gives the cluster of a peer what `pgcm init` sets up: TLS, SCRAM for the clients, and archive_mode. */
 import { randomUUID } from 'node:crypto';
 import type { Playground } from '../../playground/client.js';
-import { shell } from '../backups.js';
-import { sql } from '../cluster.js';
+import { shell } from '../backup/backups.js';
+import { sql } from '../cluster/cluster.js';
 import { primaryOf } from './replication.js';
 
 export const CLIENT_RULE = 'host all app all scram-sha-256';

@@ -1,5 +1,5 @@
 /** Formats the benchmark results of pgcm, Patroni and pg_auto_failover as a Markdown table. */
-import type { Spread } from '../measure.js';
+import type { Spread } from '../common/measure.js';
 import type { PeerEvent } from './contender.js';
 import type { PeerFigures } from './peer-figures.js';
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { etcdMembers } from '../../bench/etcd-members.js';
+import { etcdMembers } from '../../bench/cluster/etcd-members.js';
 import { Playground, type UpOptions } from '../../playground/client.js';
 import { asPostgres, look, missingInCluster, type ClusterView } from '../../playground/cluster.js';
 import { rejoin } from '../../playground/rejoin.js';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, before, it } from 'node:test';
 import { copyProgram } from '../../bench/installed/equip.js';
-import { lostAndDoubt } from '../../bench/measure.js';
-import type { Failure, LoadConfig, LoadRecord } from '../../bench/records.js';
+import { lostAndDoubt } from '../../bench/common/measure.js';
+import type { Failure, LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { bootReadmeHosts, readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { CREATE_RULES_FUNCTION } from '../../src/setup/takeover/client-rules.js';

@@ -1,5 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import type { Playground } from '../../playground/client.js';
 import { signalIfThere } from '../../playground/exec.js';
 import { eventually } from '../support/eventually.js';

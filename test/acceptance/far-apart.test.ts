@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { spread } from '../../bench/measure.js';
+import { spread } from '../../bench/common/measure.js';
 import type { DelayLine } from '../../playground/delay.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, tokensIn, type ReadmeHost } from '../../playground/hosts/installed.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { faults, restore, type FaultName } from '../../bench/faults.js';
-import { machineClock } from '../../bench/clock.js';
+import { faults, restore, type FaultName } from '../../bench/loss/faults.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { onLine } from '../../playground/lines.js';
 import { asPostgres } from '../../playground/cluster.js';
 import type { HostStatus } from '../../playground/protocol.js';

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { build } from 'rolldown';
-import { machineClock } from '../../bench/clock.js';
-import { lostAndDoubt, mostPerClient } from '../../bench/measure.js';
-import type { LoadConfig, LoadRecord } from '../../bench/records.js';
+import { machineClock } from '../../bench/common/clock.js';
+import { lostAndDoubt, mostPerClient } from '../../bench/common/measure.js';
+import type { LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import type { RunResult } from '../../playground/exec.js';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import {

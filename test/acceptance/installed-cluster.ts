@@ -1,8 +1,8 @@
 /** Helpers for a cluster that was installed from the Debian package, on the hosts of the README. */
 import assert from 'node:assert/strict';
 import { copyProgram } from '../../bench/installed/equip.js';
-import { lostAndDoubt } from '../../bench/measure.js';
-import type { LoadConfig, LoadRecord } from '../../bench/records.js';
+import { lostAndDoubt } from '../../bench/common/measure.js';
+import type { LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import type { RunResult } from '../../playground/exec.js';
 import type { Hosts } from '../../playground/hosts/hosts.js';
 import { readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { lostAndDoubt } from '../../bench/measure.js';
-import { idsOnNode, makeTables, spreadClients, startLoad, stopLoad } from '../../bench/under-load.js';
+import { lostAndDoubt } from '../../bench/common/measure.js';
+import { idsOnNode, makeTables, spreadClients, startLoad, stopLoad } from '../../bench/load/under-load.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { eventually } from '../support/eventually.js';
 import { Cluster } from './cluster.js';

@@ -1,5 +1,5 @@
 /** Runs the demo's cluster with the pgcm at the given path, and moves the primary while clients write. Prints JSON. */
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { Clients } from '../../demo/clients.js';
 import { Cluster } from '../../demo/cluster.js';
 import { findPrograms } from '../../demo/programs.js';

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { faults } from '../../bench/faults.js';
-import { distinctFailures, everyTarget, figuresOf } from '../../bench/figures.js';
-import { loseUnderLoad } from '../../bench/lose.js';
-import { lossFigures } from '../../bench/loss-figures.js';
-import { switchUnderLoad } from '../../bench/switch.js';
+import { faults } from '../../bench/loss/faults.js';
+import { distinctFailures, everyTarget, figuresOf } from '../../bench/common/figures.js';
+import { loseUnderLoad } from '../../bench/loss/lose.js';
+import { lossFigures } from '../../bench/loss/loss-figures.js';
+import { switchUnderLoad } from '../../bench/switchover/switch.js';
 import type { Cluster } from './cluster.js';
 
 /** How long clients write before and after the primary is moved or lost. */

@@ -1,8 +1,15 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
 import type { Client } from 'pg';
-import { lostAndDoubt } from '../../bench/measure.js';
-import type { Ack, Failure, LoadConfig, LoadRecord, ProbeConfig, ProbeRecord } from '../../bench/records.js';
+import { lostAndDoubt } from '../../bench/common/measure.js';
+import type {
+  Ack,
+  Failure,
+  LoadConfig,
+  LoadRecord,
+  ProbeConfig,
+  ProbeRecord,
+} from '../../bench/load/records.js';
 import { eventually } from '../support/eventually.js';
 import { Writer } from '../torture/inside/writer.js';
 import type { WriterRecord } from '../torture/records.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
 import type { Client } from 'pg';
-import type { LoadConfig, LoadRecord } from '../../bench/records.js';
+import type { LoadConfig, LoadRecord } from '../../bench/load/records.js';
 import { eventually } from '../support/eventually.js';
 import { BenchProgram } from './bench-program.js';
 import { startPostgres, type PostgresServer } from './postgres-server.js';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, it } from 'node:test';
-import type { ProxiesConfig, ProxiesRecord } from '../../bench/records.js';
+import type { ProxiesConfig, ProxiesRecord } from '../../bench/load/records.js';
 import type { ProxyListing } from '../../src/domain/stores.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { EtcdFailoverLock } from '../../src/adapters/etcd/stores/switchover/lock.js';

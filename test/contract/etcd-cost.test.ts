@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { readMetrics, sumOf, workBetween, type Metrics } from '../../bench/etcd-metrics.js';
-import type { ProxiesConfig, ProxiesRecord } from '../../bench/records.js';
+import { readMetrics, sumOf, workBetween, type Metrics } from '../../bench/routes/etcd-metrics.js';
+import type { ProxiesConfig, ProxiesRecord } from '../../bench/load/records.js';
 import { eventually } from '../support/eventually.js';
 import { BenchProgram } from './bench-program.js';
 import { EtcdServers } from './etcd-server.js';

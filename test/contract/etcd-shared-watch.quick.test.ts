@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, it } from 'node:test';
-import { readMetrics, total } from '../../bench/etcd-metrics.js';
+import { readMetrics, total } from '../../bench/routes/etcd-metrics.js';
 import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { follow } from '../../src/adapters/etcd/client/watch.js';
 import { FakeLog } from '../fakes/log.js';

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { FailoverRun } from '../acceptance/failover-run.js';
 import { eventually } from '../support/eventually.js';
 import { longestSilence, type Check, type CaseState } from './case-state.js';

@@ -1,5 +1,5 @@
-import { machineClock } from '../../bench/clock.js';
-import { InsideProgram } from '../../bench/inside-program.js';
+import { machineClock } from '../../bench/common/clock.js';
+import { InsideProgram } from '../../bench/load/inside-program.js';
 import type { UpOptions } from '../../playground/client.js';
 import { Cluster } from '../acceptance/cluster.js';
 import { eventually } from '../support/eventually.js';

@@ -1,6 +1,6 @@
-import { machineClock } from '../../bench/clock.js';
-import { InsideProgram, type Place } from '../../bench/inside-program.js';
-import type { Ack, Failure, LoadConfig, LoadRecord, Target } from '../../bench/records.js';
+import { machineClock } from '../../bench/common/clock.js';
+import { InsideProgram, type Place } from '../../bench/load/inside-program.js';
+import type { Ack, Failure, LoadConfig, LoadRecord, Target } from '../../bench/load/records.js';
 import { asPostgres } from '../../playground/cluster.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { eventually } from '../support/eventually.js';

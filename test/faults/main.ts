@@ -4,7 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { readArguments, regularExpression, UsageError, wholeNumber } from '../../bench/program.js';
+import { readArguments, regularExpression, UsageError, wholeNumber } from '../../bench/cli/program.js';
 import { repository } from '../../playground/paths.js';
 import { Arena } from './arena.js';
 import { allCases, subset, type FaultCase } from './cases.js';

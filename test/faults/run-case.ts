@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import type { Arena } from './arena.js';
 import { afterwards } from './afterwards.js';

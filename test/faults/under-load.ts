@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import type { Arena } from './arena.js';
 import { Load } from './load.js';
 

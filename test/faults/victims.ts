@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { etcdMembers } from '../../bench/etcd-members.js';
+import { etcdMembers } from '../../bench/cluster/etcd-members.js';
 import type { FailoverRun } from '../acceptance/failover-run.js';
 import type { Arena, Roles } from './arena.js';
 import type { FaultSignal, Victim } from './cases.js';

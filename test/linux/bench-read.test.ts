@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { chart } from '../../bench/chart.js';
-import { machineClock, onMachineClock } from '../../bench/clock.js';
-import { patroniRequests } from '../../bench/daemon-logs.js';
-import { readLogLine } from '../../bench/failover-command.js';
-import { parseStat, usageOf, type ProcessStat } from '../../bench/process-tree.js';
-import { clientsOf } from '../../bench/switch.js';
+import { chart } from '../../bench/demo/chart.js';
+import { machineClock, onMachineClock } from '../../bench/common/clock.js';
+import { patroniRequests } from '../../bench/cluster/daemon-logs.js';
+import { readLogLine } from '../../bench/cluster/failover-command.js';
+import { parseStat, usageOf, type ProcessStat } from '../../bench/idle/process-tree.js';
+import { clientsOf } from '../../bench/switchover/switch.js';
 import { toLogfmt } from '../../src/adapters/telemetry/log.js';
 
 const record = {

@@ -6,7 +6,7 @@ import {
   runProgram,
   UsageError,
   wholeNumber,
-} from '../../bench/program.js';
+} from '../../bench/cli/program.js';
 import { repository } from '../../playground/paths.js';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { FileRunner } from '../../scripts/test/runner/file-runner.js';

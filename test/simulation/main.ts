@@ -1,6 +1,6 @@
 // npm run simulate
 import { register } from 'node:module';
-import { oneOf, readArguments, runProgram, UsageError, wholeNumber } from '../../bench/program.js';
+import { oneOf, readArguments, runProgram, UsageError, wholeNumber } from '../../bench/cli/program.js';
 import { plants } from './plants.js';
 import type { Run } from './simulate.js';
 import { HIGHEST_SEED } from '../torture/random.js';

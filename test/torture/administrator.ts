@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { messageOf } from '../../playground/errors.js';
 import { archiveSettings, backupHost, disturbArchive } from './archive.js';

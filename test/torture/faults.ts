@@ -1,4 +1,4 @@
-import { runFailover } from '../../bench/failover-command.js';
+import { runFailover } from '../../bench/cluster/failover-command.js';
 import { messageOf } from '../../playground/errors.js';
 import { cutOff, divergedStandby, staleSuccessor, lostClaim, powerAtChange } from './compound.js';
 import { changedPages } from './changed-pages.js';

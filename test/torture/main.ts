@@ -1,8 +1,8 @@
 /** `npm run torture`: injects random faults into a real cluster, and checks that no acknowledged commit is lost. */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { runProgram } from '../../bench/program.js';
-import { stopwatch } from '../../bench/with-playground.js';
+import { runProgram } from '../../bench/cli/program.js';
+import { stopwatch } from '../../bench/cluster/with-playground.js';
 import { Cluster } from '../acceptance/cluster.js';
 import { faultKinds, openers } from './kinds.js';
 import { mistakeKinds } from './mistake-schedule.js';

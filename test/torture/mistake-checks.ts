@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { trySql } from './mistake-tools.js';
 import type { Site } from './site.js';
 import { seconds } from './timeline.js';

@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import type { RunResult } from '../../playground/exec.js';
 import { Random } from './random.js';
 import type { Site } from './site.js';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { UsageError, wholeNumber } from '../../bench/program.js';
+import { UsageError, wholeNumber } from '../../bench/cli/program.js';
 import { repository } from '../../playground/paths.js';
 import type { AgentName } from '../../playground/plan.js';
 import { clusters, kindsWith, openers, type FaultKind, type TortureCluster } from './kinds.js';

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { UsageError } from '../../bench/program.js';
+import { UsageError } from '../../bench/cli/program.js';
 import { repository } from '../../playground/paths.js';
 import { clusters, type TortureCluster } from './kinds.js';
 import type { MistakeKind } from './mistake-schedule.js';

@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import { rejoin } from '../../playground/rejoin.js';
 import type { AgentName } from '../../playground/plan.js';

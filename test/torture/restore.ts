@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { asPostgres } from '../../playground/cluster.js';
 import { archiveFolder, backupHost, restoreCommand } from './archive.js';
 import { limits } from './bad-settings.js';

@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { testWithoutOneNode, waitUntilHealthy } from './recovery.js';

@@ -1,4 +1,4 @@
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import { messageOf } from '../../playground/errors.js';
 import type { PlannedFault, Storm } from './schedule.js';
 import { freeDisk, routeNormally, thawAll } from './inside-host.js';

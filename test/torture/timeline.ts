@@ -1,5 +1,5 @@
 import { appendFileSync } from 'node:fs';
-import { machineClock } from '../../bench/clock.js';
+import { machineClock } from '../../bench/common/clock.js';
 import type { WriterRecord } from './records.js';
 
 const stallMs = 1_000;

@@ -1,5 +1,5 @@
-import { machineClock } from '../../bench/clock.js';
-import { InsideProgram } from '../../bench/inside-program.js';
+import { machineClock } from '../../bench/common/clock.js';
+import { InsideProgram } from '../../bench/load/inside-program.js';
 import { asPostgres } from '../../playground/cluster.js';
 import type { Cluster } from '../acceptance/cluster.js';
 import { oldRows } from './changed-pages.js';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { milestonesOf, events, intervals, summariseIntervals } from '../../bench/breakdown.js';
-import { onMachineClock } from '../../bench/clock.js';
-import { moveIssuedAt, type DaemonLine } from '../../bench/daemon-logs.js';
-import type { LogLine } from '../../bench/failover-command.js';
-import { addCounts, readProgress } from '../../bench/pgbench.js';
-import { complaintsIn } from '../../bench/proxies.js';
-import type { Ack } from '../../bench/records.js';
-import type { SwitchResult } from '../../bench/switch.js';
+import { milestonesOf, events, intervals, summariseIntervals } from '../../bench/switchover/breakdown.js';
+import { onMachineClock } from '../../bench/common/clock.js';
+import { moveIssuedAt, type DaemonLine } from '../../bench/cluster/daemon-logs.js';
+import type { LogLine } from '../../bench/cluster/failover-command.js';
+import { addCounts, readProgress } from '../../bench/load/pgbench.js';
+import { complaintsIn } from '../../bench/switchover/proxies.js';
+import type { Ack } from '../../bench/load/records.js';
+import type { SwitchResult } from '../../bench/switchover/switch.js';
 
 /**
  * The same moment on the wall clock (`date`) and on the monotonic clock (`zero`). All times below are milliseconds

@@ -8,9 +8,9 @@ import {
   throughputOf,
   timeUnprotected,
   type BusyFigures,
-} from '../../bench/busy-figures.js';
-import { readEntitled, type Entitled } from '../../bench/entitlement-watch.js';
-import { errorsOf, readTransactions, type Transaction } from '../../bench/full-speed.js';
+} from '../../bench/switchover/busy-figures.js';
+import { readEntitled, type Entitled } from '../../bench/cluster/entitlement-watch.js';
+import { errorsOf, readTransactions, type Transaction } from '../../bench/load/full-speed.js';
 
 const version = (at: number, primary: string, ...standbys: string[]): Entitled => ({ at, primary, standbys });
 const endingAt = (...times: number[]): Transaction[] => times.map((done) => ({ sent: done - 1, done }));

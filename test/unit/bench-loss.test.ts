@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { firstCommit, type LossResult } from '../../bench/lose.js';
-import { lossFigures, lossEvents, summariseLosses } from '../../bench/loss-figures.js';
-import { fencingIn } from '../../bench/fencing.js';
-import { mostPerClient } from '../../bench/measure.js';
-import type { Ack, Failure } from '../../bench/records.js';
+import { firstCommit, type LossResult } from '../../bench/loss/lose.js';
+import { lossFigures, lossEvents, summariseLosses } from '../../bench/loss/loss-figures.js';
+import { fencingIn } from '../../bench/loss/fencing.js';
+import { mostPerClient } from '../../bench/common/measure.js';
+import type { Ack, Failure } from '../../bench/load/records.js';
 import type { HostStatus } from '../../playground/protocol.js';
 
 const pg = (name: string): HostStatus => ({

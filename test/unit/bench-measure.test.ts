@@ -7,9 +7,9 @@ import {
   lostAndDoubt,
   slowestRate,
   spread,
-} from '../../bench/measure.js';
-import type { Ack, Failure } from '../../bench/records.js';
-import { summarise, type RunFigures } from '../../bench/figures.js';
+} from '../../bench/common/measure.js';
+import type { Ack, Failure } from '../../bench/load/records.js';
+import { summarise, type RunFigures } from '../../bench/common/figures.js';
 
 function ack(done: number, { id = 1, client = 0, sent = done - 1 } = {}): Ack {
   return { kind: 'ack', client, id, sent, done };

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { readOptions } from '../../bench/arguments.js';
-import { alternate } from '../../bench/compare.js';
-import { milliseconds } from '../../bench/program.js';
+import { readOptions } from '../../bench/cli/arguments.js';
+import { alternate } from '../../bench/common/compare.js';
+import { milliseconds } from '../../bench/cli/program.js';
 
 describe('a comparison with another commit', () => {
   it('gives both builds the same blocks, and lets them take turns at going first', () => {

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { firstWritable, type Session } from '../../bench/inside/multi-host.js';
-import { waitUntilNothingMissing } from '../../bench/cluster.js';
+import { waitUntilNothingMissing } from '../../bench/cluster/cluster.js';
 import { multiHost } from '../../bench/peers/contender.js';
 import { contenders } from '../../bench/peers/contenders.js';
 import type { Observation } from '../../bench/peers/observe.js';
 import { peerRun, summarisePeer, type PeerRun } from '../../bench/peers/peer-figures.js';
 import { table } from '../../bench/peers/table.js';
-import type { Ack, Failure } from '../../bench/records.js';
+import type { Ack, Failure } from '../../bench/load/records.js';
 import type { HostStatus } from '../../playground/protocol.js';
 
 const pg = (number: number): HostStatus => ({

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { poolerFigures, readPgbench, type PoolerRun } from '../../bench/pooler-figures.js';
+import { poolerFigures, readPgbench, type PoolerRun } from '../../bench/pooler/pooler-figures.js';
 
 describe("the figures of the pooler's benchmark", () => {
   it('compare each run with the direct run of its own round and workload', () => {

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { parseMetrics, sumOf, workBetween } from '../../bench/etcd-metrics.js';
+import { parseMetrics, sumOf, workBetween } from '../../bench/routes/etcd-metrics.js';
 import {
   percentiles,
   routeFigures,
   type Put,
   type RouteFigures,
   type Sighting,
-} from '../../bench/route-figures.js';
+} from '../../bench/routes/route-figures.js';
 
 function saw(proxy: string, revision: number, at: number): Sighting {
   return { proxy, revision, at };

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
-import { machineClock } from '../../../bench/clock.js';
+import { machineClock } from '../../../bench/common/clock.js';
 import { stopSignal } from '../../../bench/inside/emit.js';
 import type { Sample, SamplerConfig } from '../samples.js';
 

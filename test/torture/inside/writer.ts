@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
-import { machineClock } from '../../../bench/clock.js';
+import { machineClock } from '../../../bench/common/clock.js';
 import type { WriterRecord, WritersConfig, WriterTarget } from '../records.js';
 
 /** The row ids of client N start at N times this number, so that they are unique. */

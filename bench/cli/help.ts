@@ -1,0 +1,144 @@
+import { contenders } from '../peers/contenders.js';
+import { minRate, targetRate } from '../load/under-load.js';
+
+export const help = `Usage: npm run bench -- BENCHMARK [OPTIONS]
+
+Measures a cluster on this machine. Progress goes to stderr. The last line on stdout is the report, a JSON object.
+
+Benchmarks
+  switchover  How long must clients wait while \`pgcm failover\` moves the primary?
+  loss        How long must clients wait when the primary or its synchronous standby fails?
+  peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
+              Markdown. docs/reference/benchmarks.md explains how each cluster is set up.
+  restart     How long must clients wait during \`pgcm restart\`, compared with a switchover, and with
+              \`patronictl restart\`? It has the options of \`peers\`.
+  backup      How long do a backup and a restore take, compared with pgBackRest alone? It measures a database of
+              --pgbench-scale and one of a tenth of that, --runs times each.
+  archive     Does the WAL archive keep up with pgbench at full speed, and does a backup succeed meanwhile? It runs for
+              --seconds (300), with --clients (8), on a database of --pgbench-scale.
+  upgrade     How long must clients wait during \`pgcm upgrade\`, compared with pg_upgrade alone? Always on Debian 13.
+              --only selects among small (10 tables, 100 MB), large (1 GB), many (1,000 tables) and most (5,000).
+              --name uses a playground from: PGCM_POSTGRESQL=15 npm run playground -- up --installed --release trixie
+  import      How long must clients wait in \`pgcm import\` with 1,000 tables and 100 MB, and how long does its copy
+              take, compared with pg_dump | psql? It makes --runs moves, to the cluster and back in turn.
+  size        What grows with the data? Under pgbench and on a real disk, it makes a backup, --runs switchovers, a
+              power loss, a rejoin, a rebuild and a restore: first with a tenth of --gigabytes (5), and then with all.
+              It fails if a write is lost. The hosts share a disk of 40 GB, which must hold four copies and their WAL.
+  routes      How fast do many proxies redirect their PgBouncer when the primary changes?
+  idle        How much memory and CPU time do \`pgcm supervise\` and \`pgcm proxy\` use when nothing happens?
+  outage      How soon does a proxy use a new primary after all etcd members have been killed, or frozen?
+  start       How long do \`pgcm --help\` and \`pgcm version\` take on a host with the Debian package?
+  pooler      How much throughput does pgbench lose through the pooled and the session endpoint?
+
+What \`switchover\` and \`loss\` report
+  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert.
+  Before the primary is moved or lost, each client must reach ${minRate} inserts per second. Otherwise the benchmark warns
+  that the machine is too busy for useful results.
+  stall_ms      longest time in which no client got an acknowledgement for a write
+  max_wait_ms   longest time that one successful statement took
+  manager_ms    the cluster manager's share of stall_ms: the time from the request to move the primary (\`switchover\`)
+                or from the failure (\`loss\`) until the new primary accepts writes
+  overhead_ms   stall_ms minus manager_ms
+  errors        failed statements and connections
+  lost          writes that were acknowledged, but are missing on the new primary
+  doubt         writes that were reported as failed, but exist on the new primary
+  errors_per_client_max  only with \`loss\`: errors that the most affected client saw in one run
+  command_ms             only with \`switchover\`: how long the whole \`pgcm failover\` took
+  postgres_handover_ms   only with \`switchover\` in a native cluster: how long PostgreSQL needs for a clean handover
+                         without pgcm, with the same TLS and archive_mode
+
+Default values are in parentheses.
+
+Options of \`switchover\`, \`loss\` and \`peers\`
+  --runs N            number of runs (5)
+  --clients N         number of clients, spread over all PgBouncers (switchover and peers: 9, loss: 8)
+  --breakdown         show the events of each run; with \`switchover\`, the report also contains the duration of each
+                      phase; no effect with \`peers\`
+
+Options of \`switchover\`
+  --before SECONDS    how long the clients write before each switchover (3; with --pgbench: 10, --busy: 6, --against: 1)
+  --after SECONDS     how long they write after it (3; with --pgbench: 10, --busy: 5, --against: 1)
+  --busy              run pgbench at full speed, with eager autovacuum. Only in a native cluster. The report contains:
+          repairs             how often a member needed pg_rewind or a copy
+          unprotected_ms      time after the promotion in which no standby may be promoted
+          throughput_percent  pgbench's throughput in each second after the pause, compared with tps_before
+  --recycled N        each run is done twice: as usual, and with N recycled WAL files on the target
+  --cold              measure pgbench's reads in the ten seconds after a switchover to a target with empty caches, on
+                      a real disk. Each run is done twice: as usual, and with --no-checkpoint, which loads no pages.
+  --report            begin a long read-only transaction through PgBouncer just before each switchover
+  --report-seconds N  how long this transaction takes (10)
+  --delay TIME        delay each packet between the hosts of the cluster, for example by 2ms. A round trip takes
+                      twice as long. Not with --busy, --pgbench or --proxies.
+  --pgbench           add the write load of pgbench. Each run is done twice, with and without a checkpoint before the
+                      switchover. The transactions and errors of pgbench are counted separately.
+  --pgbench-scale N   size of pgbench's tables, in units of 15 MB (30); also for --busy and --cold
+  --pgbench-rate N    transactions per second (200)
+  --proxies N         repeat the measurement with N additional proxies, each with a simulated PgBouncer. In the
+                      report, growth_ms is how much these proxies add to the median of overhead_ms.
+
+Options of \`loss\`
+  --fault FAULT       what fails (power):
+          power       the host of the primary loses its power
+          postgres    the postmaster of the primary is killed with SIGKILL
+          cut         the network cable of the primary's host is unplugged
+          standby     the host of the synchronous standby loses its power
+  --leads-etcd        make the etcd member on the failing host the leader of etcd before each failure. (In a native
+                      cluster, pgcm normally keeps the etcd leader away from the primary's host.)
+
+Options of \`peers\`
+  --fault power       measure a power loss of the primary's host instead of a planned switchover
+  --flush TIME        each flush takes this long in every cluster, but not in the repairs between the runs
+  --only NAME,...     measure only the clusters with these names: ${contenders.map(({ name }) => name).join(', ')}
+
+Options of \`routes\`
+  --proxies N         number of proxies (1000); the benchmark also measures 10 and 100 proxies
+  --puts N            how many times the primary changes (50)
+  --kill ROLE         which etcd member the benchmark kills and later restarts: follower or leader (default: follower).
+                      Killing the leader interrupts the watches on all etcd members.
+  --seconds SECONDS   how long to measure resource usage while the primary does not change (20)
+  The report contains:
+  applied_ms          time from a change of the primary until PgBouncer used the new primary
+  acked_ms            time from a change of the primary until the proxy confirmed in etcd that it had applied the change
+  missed              the larger of two counts: how often a proxy did not apply a change within 10 s, and how often a
+                      proxy did not confirm a change within 10 s
+  reordered           how often a proxy applied or confirmed an older change after a newer change
+  idle                resource usage while the primary does not change
+
+Options of \`idle\`
+  --settle SECONDS    how long to wait before the measurement (60)
+  --seconds SECONDS   how long to measure (60)
+
+Options of \`outage\` and \`start\`
+  --runs N            number of runs (5)
+  --seconds SECONDS   only with \`outage\`: how long etcd is down (10)
+
+Options of \`pooler\`
+  --runs N            number of runs for each workload and each way to connect (5)
+  --seconds SECONDS   length of one run (10)
+  --clients N         number of pgbench's connections (8)
+  The report contains:
+  tps                 transactions per second
+  percent_of_direct   tps, compared with the neighbouring run without PgBouncer
+  pgbouncer_cpu_us    PgBouncer's CPU time for one transaction, in microseconds
+
+Options of \`switchover\`, \`loss\` and \`idle\`
+  --cluster KIND      the cluster manager: native, pacemaker or patroni (native). A native cluster is installed as the
+                      README says, with TLS, SCRAM, three endpoints and archive_mode. The others have no TLS, and
+                      neither has a native cluster with --delay or --proxies.
+  --flush TIME        each flush of each host's disks takes this long, for example 5ms, and a power loss discards
+                      unsynced data. Needs FUSE and loop devices. Only in a native cluster, and not with --delay,
+                      --proxies or --cold. With --name, hosts without losing disks get them, and reboot.
+                      Between the runs of \`loss\`, the lost host returns on fast disks.
+  --agent NAME        only with Pacemaker: the resource agent that runs PostgreSQL, either pgcm or stock (pgcm);
+                      stock means ocf:heartbeat:pgsql
+  --name NAME         use the playground NAME, which must be up already, and do not remove it; without this option, the
+                      benchmark creates a new playground
+  --keep              if the benchmark succeeds, do not remove the new playground
+  --against COMMIT    also measure this commit of the git history. The two builds take turns, and each makes --runs
+                      runs (idle: 2). Not with --name, --keep, --pgbench or --proxies.
+  --backups           like --against, but compares a native cluster with backups and one without
+  --block N           with --against or --backups: how many runs a side makes in one turn, on a new playground (5; idle: 1)
+
+Options of all benchmarks except \`routes\` and \`outage\`
+  --release NAME      Debian release of the hosts: bookworm or trixie ($PGCM_RELEASE if set, else this machine's)
+`;

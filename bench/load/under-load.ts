@@ -1,0 +1,128 @@
+/** Runs clients that write through PgBouncer during a switchover or a failure, and collects their results. */
+import type { Playground } from '../../playground/client.js';
+import type { HostStatus } from '../../playground/protocol.js';
+import { sql } from '../cluster/cluster.js';
+import { InsideProgram } from './inside-program.js';
+import type { Window } from '../common/measure.js';
+import { patient } from '../cluster/patience.js';
+import type { Ack, Failure, LoadConfig, LoadRecord, ProbeConfig, ProbeRecord, Target } from './records.js';
+
+/** What the clients observed. */
+export interface ClientsView {
+  /** The measured period. It starts once all clients are connected, and ends when they are told to stop. */
+  readonly window: Window;
+  readonly acks: readonly Ack[];
+  readonly failures: readonly Failure[];
+}
+
+/** The clients exit after this time if nobody has stopped them. */
+const longestSeconds = 300;
+/**
+ * A client gives up on a statement after this time. The limit is longer than any switchover, so the benchmark measures
+ * the full time that a client waits. A hanging statement can delay stopLoad() by up to this time.
+ */
+const statementTimeoutMs = 60_000;
+const probeTimeoutMs = 1_000;
+/**
+ * How many inserts per second each client tries to make. This value is higher than minRate, because timers fire late
+ * and the clients therefore stay slightly below their target.
+ */
+export const targetRate = 55;
+/**
+ * Before the switchover or failure, every client must reach this many inserts per second. A lower rate means that the
+ * machine is overloaded.
+ */
+export const minRate = 50;
+export const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
+
+/**
+ * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
+ * On slow disks, a low rate is expected.
+ */
+export function rateWarnings(rate: number, flushMs = 0): string[] {
+  if (rate >= minRate || flushMs > 0) return [];
+  return [
+    'the results of this run may be wrong, because this machine is too busy: ' +
+      `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${minRate})`,
+  ];
+}
+
+/** Creates empty tables for the clients and the probers (see startProber). */
+export async function makeTables(playground: Playground, primary: string): Promise<void> {
+  const statements = [
+    `drop table if exists ${tables.load}, ${tables.prober}`,
+    `create table ${tables.load} (id bigint primary key, client int not null)`,
+    `create table ${tables.prober} (at timestamptz not null default clock_timestamp())`,
+    `alter table ${tables.load} owner to app`,
+    `alter table ${tables.prober} owner to app`,
+  ];
+  await sql(playground, primary, statements.join('; '), 'app');
+}
+
+/** Spreads the clients evenly over the PgBouncers of these hosts. */
+export function spreadClients(hosts: readonly HostStatus[], clients: number): Target[] {
+  return hosts
+    .map(({ name, address }, index) => ({
+      name,
+      host: address,
+      port: 6432,
+      clients: Math.floor(clients / hosts.length) + (index < clients % hosts.length ? 1 : 0),
+    }))
+    .filter((target) => target.clients > 0);
+}
+
+export function startLoad(
+  playground: Playground,
+  targets: readonly Target[],
+  seconds: number = longestSeconds,
+): Promise<InsideProgram<LoadRecord>> {
+  return InsideProgram.start<LoadRecord>(playground, 'load-main', {
+    targets,
+    table: tables.load,
+    seconds: patient(playground, seconds),
+    rate: targetRate,
+    statementTimeoutMs: patient(playground, statementTimeoutMs),
+  } satisfies LoadConfig);
+}
+
+/** Stops the load and waits until the last statement has been answered. */
+export async function stopLoad(load: InsideProgram<LoadRecord>): Promise<ClientsView> {
+  await load.stop(statementTimeoutMs + 15_000);
+  const acks = load.records.filter((record) => record.kind === 'ack');
+  const failures = load.records.filter((record) => record.kind === 'failure');
+  const started = load.records.find((record) => record.kind === 'started');
+  const ended = load.records.find((record) => record.kind === 'ended');
+  if (started === undefined || ended === undefined)
+    throw new Error('the clients of the benchmark did not report when they started and ended');
+  return { acks, failures, window: { from: started.at, to: ended.stopped } };
+}
+
+/**
+ * Starts a prober: a program that repeatedly checks whether PostgreSQL on the given host accepts writes. It connects
+ * directly, without PgBouncer.
+ */
+export function startProber(
+  playground: Playground,
+  { address }: HostStatus,
+  intervalMs: number,
+): Promise<InsideProgram<ProbeRecord>> {
+  return InsideProgram.start<ProbeRecord>(playground, 'prober-main', {
+    host: address,
+    port: 5432,
+    table: tables.prober,
+    seconds: patient(playground, longestSeconds),
+    timeoutMs: patient(playground, probeTimeoutMs),
+    intervalMs,
+  } satisfies ProbeConfig);
+}
+
+/** The row ids that exist on this node. */
+export async function idsOnNode(playground: Playground, node: string): Promise<ReadonlySet<number>> {
+  const ids = await sql(playground, node, `select id from ${tables.load}`, 'app');
+  return new Set(
+    ids
+      .split('\n')
+      .filter((line) => line !== '')
+      .map(Number),
+  );
+}

@@ -1,0 +1,87 @@
+/** `bench loss`: how long clients wait when a node fails, and how much of this time is due to pgcm. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Playground } from '../../playground/client.js';
+import { inTurn, type Benchmark } from '../common/benchmark.js';
+import { repairCluster } from '../cluster/cluster.js';
+import { faults, restore, type FaultName } from './faults.js';
+import { distinctFailures, type Figures } from '../common/figures.js';
+import { atFullSpeed } from '../installed/slow-disks.js';
+import type { Spread } from '../common/measure.js';
+import { loseUnderLoad, type LossResult } from './lose.js';
+import { describeRun, lossFigures, lossEvents, summariseLosses, type LossFigures } from './loss-figures.js';
+import { flushOf } from '../cluster/patience.js';
+import { rateWarnings } from '../load/under-load.js';
+
+export interface LossBenchOptions {
+  readonly fault: FaultName;
+  readonly clients: number;
+  /** Whether to move the etcd leader to the host that will fail. */
+  readonly leadsEtcd: boolean;
+  readonly breakdown: boolean;
+  readonly print: (line: string) => void;
+  readonly signal: AbortSignal;
+}
+
+export interface LossReport extends Figures {
+  readonly bench: 'loss';
+  readonly fault: FaultName;
+  readonly clients: number;
+  readonly errors_per_client_max: number;
+  /**
+   * How long fencing took, in the runs in which a host was fenced. This time is included in `manager_ms`, the cluster
+   * manager's share of the outage.
+   */
+  readonly fencing_ms?: Spread;
+}
+
+const leadMs = 3_000;
+/**
+ * The delay before each run. After a host has booted, its etcd member needs time to catch up, and Pacemaker
+ * needs time to probe the resources on that host.
+ */
+const calmMs = 5_000;
+
+export function lossBenchmark(options: LossBenchOptions): Benchmark<LossFigures, LossReport> {
+  const { fault, clients, print, signal } = options;
+  return {
+    async measure(playground, { numbers }) {
+      await repairCluster(playground, signal);
+      print(`the failure: ${faults[fault].words}`);
+      return inTurn(numbers, async (number) => {
+        await delay(calmMs, undefined, { signal });
+        return measure(playground, options, number);
+      });
+    },
+    report: (runs) => ({ bench: 'loss', fault, clients, ...summariseLosses(runs) }),
+  };
+}
+
+async function measure(
+  playground: Playground,
+  { fault, clients, leadsEtcd, breakdown, print, signal }: LossBenchOptions,
+  number: number,
+): Promise<LossFigures> {
+  const result = await loseUnderLoad(playground, { fault, clients, leadsEtcd, leadMs, signal });
+  const { before, primary } = result;
+  const figures = lossFigures(result);
+  const lost = before[faults[fault].victim];
+  print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
+  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+    print(`  ${line}`);
+  if (breakdown) for (const line of lossEvents(result)) print(line);
+  await atFullSpeed(playground, () => restore(playground, fault, lost, primary, signal));
+  return figures;
+}
+
+/** Reasons why the results of this run may be inaccurate. */
+function accuracyWarnings({ faultTime }: LossResult, { rate }: LossFigures, flushMs: number): string[] {
+  const took = faultTime.to - faultTime.from;
+  return [
+    ...rateWarnings(rate, flushMs),
+    ...(took > 100
+      ? [
+          `manager_ms may be up to ${took.toFixed(0)} ms too high, because injecting the failure took that long`,
+        ]
+      : []),
+  ];
+}

@@ -1,0 +1,115 @@
+/** Measures the steps of `bench size`, while pgbench runs, and another client notes each acknowledged row. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Playground } from '../../playground/client.js';
+import type { DaemonName } from '../../playground/clusters/kind.js';
+import type { HostStatus } from '../../playground/protocol.js';
+import { machineClock } from '../common/clock.js';
+import { waitUntilNothingMissing } from '../cluster/cluster.js';
+import type { InsideProgram } from '../load/inside-program.js';
+import { longestGap } from '../common/measure.js';
+import { Pgbench } from '../load/pgbench.js';
+import type { Ack, LoadRecord } from '../load/records.js';
+import { spreadClients, startLoad, stopLoad } from '../load/under-load.js';
+
+export const LONGEST_MS = 3_600_000;
+
+/** How long pgbench runs before each step. */
+const LEAD_MS = 3_000;
+
+export interface StepFigures {
+  readonly step: string;
+  readonly took_ms: number;
+  readonly stall_ms: number;
+  readonly errors: number;
+  readonly pgbench_transactions: number;
+  readonly pgbench_errors: number;
+  /** The highest resident memory of one daemon since the step before. */
+  readonly supervise_peak_mb: number;
+  readonly proxy_peak_mb: number;
+}
+
+interface StepOptions {
+  readonly rate: number;
+  readonly print: (line: string) => void;
+  readonly signal: AbortSignal;
+}
+
+export class Steps {
+  readonly figures: StepFigures[] = [];
+
+  private constructor(
+    private readonly playground: Playground,
+    private readonly bouncer: HostStatus,
+    private readonly load: InsideProgram<LoadRecord>,
+    private readonly options: StepOptions,
+  ) {}
+
+  static async start(playground: Playground, options: StepOptions): Promise<Steps> {
+    const [bouncer] = await playground.hosts('app');
+    if (bouncer === undefined) throw new Error('this benchmark needs an application host');
+    const load = await startLoad(playground, spreadClients([bouncer], 1), LONGEST_MS / 1_000);
+    await load.reached('started', options.signal);
+    return new Steps(playground, bouncer, load, options);
+  }
+
+  get acks(): readonly Ack[] {
+    return this.load.records.filter((record) => record.kind === 'ack');
+  }
+
+  /** Each step has its own pgbench, because that gives up after an error. */
+  async take(step: string, work: () => Promise<void>): Promise<void> {
+    const { print, signal } = this.options;
+    const pgbench = await Pgbench.start(this.playground, this.bouncer, this.options, LONGEST_MS / 1_000);
+    try {
+      await delay(LEAD_MS, undefined, { signal });
+      const from = machineClock();
+      await work();
+      const to = machineClock();
+      await this.untilWritten();
+      const stall = longestGap(this.acks, { from, to });
+      const figures: StepFigures = {
+        step,
+        took_ms: Math.round(to - from),
+        stall_ms: Math.round(stall.to - stall.from),
+        errors: this.load.records.filter((one) => one.kind === 'failure' && one.done > from).length,
+        pgbench_transactions: pgbench.counts.transactions,
+        pgbench_errors: pgbench.counts.errors,
+        supervise_peak_mb: await this.#peakOf('supervise'),
+        proxy_peak_mb: await this.#peakOf('proxy'),
+      };
+      this.figures.push(figures);
+      print(
+        Object.entries(figures)
+          .map((pair) => pair.join('='))
+          .join(' '),
+      );
+    } finally {
+      await pgbench.stop();
+    }
+  }
+
+  /** Waits for the acknowledgement of a write that is sent from now on. */
+  untilWritten(): Promise<void> {
+    const now = machineClock();
+    const missing = (): Promise<string | undefined> =>
+      Promise.resolve((this.acks.at(-1)?.sent ?? 0) > now ? undefined : 'a write');
+    return waitUntilNothingMissing(missing, 120_000, this.options.signal);
+  }
+
+  async stop(): Promise<void> {
+    await stopLoad(this.load);
+  }
+
+  /** Reads the kernel's high-water mark, and resets it. */
+  async #peakOf(daemon: DaemonName): Promise<number> {
+    const script = `cd "/proc/$(${this.playground.pidOf(daemon)})"; grep VmHWM status; echo 5 >clear_refs`;
+    let peak = 0;
+    for (const { name, power } of await this.playground.hostsWith(daemon)) {
+      if (power !== 'on') continue;
+      const { status, stdout, stderr } = await this.playground.exec(name, ['sh', '-ec', script]);
+      if (status !== 0) throw new Error(`${name}: cannot read the memory of pgcm ${daemon}: ${stderr}`);
+      peak = Math.max(peak, Number(/\d+/.exec(stdout)?.[0]));
+    }
+    return Math.round(peak / 1_000);
+  }
+}

@@ -4,7 +4,7 @@
  */
 import { readOptions } from './cli/arguments.js';
 import { help } from './cli/help.js';
-import { benchImport } from './import.js';
+import { benchImport, importCases } from './import/import.js';
 import { benchOnPlayground } from './cli/on-playground.js';
 import { benchOutage } from './outage.js';
 import { etcdRoles } from './load/records.js';
@@ -67,7 +67,8 @@ const status = await runProgram('bench', async (signal) => {
     return 0;
   }
   if (bench === 'import') {
-    console.log(JSON.stringify(await benchImport({ runs, release: values.release, print, signal })));
+    const cases = values.only?.split(',').map((name) => oneOf('only', name, importCases)) ?? importCases;
+    console.log(JSON.stringify(await benchImport({ runs, cases, release: values.release, print, signal })));
     return 0;
   }
   if (bench === 'upgrade') {

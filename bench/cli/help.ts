@@ -19,8 +19,9 @@ Benchmarks
   upgrade     How long must clients wait during \`pgcm upgrade\`, compared with pg_upgrade alone? Always on Debian 13.
               --only selects among small (10 tables, 100 MB), large (1 GB), many (1,000 tables) and most (5,000).
               --name uses a playground from: PGCM_POSTGRESQL=15 npm run playground -- up --installed --release trixie
-  import      How long must clients wait in \`pgcm import\` with 1,000 tables and 100 MB, and how long does its copy
-              take, compared with pg_dump | psql? It makes --runs moves, to the cluster and back in turn.
+  import      How long must clients wait in \`pgcm import\`, and how long does its copy take, compared with
+              pg_dump | psql? It makes --runs moves, to the cluster and back in turn. --only chooses the source:
+              many (1,000 tables and 100 MB), or busy (2 GB under pgbench, for which it also measures the lag).
   size        What grows with the data? Under pgbench and on a real disk, it makes a backup, --runs switchovers, a
               power loss, a rejoin, a rebuild and a restore: first with a tenth of --gigabytes (5), and then with all.
               It fails if a write is lost. The hosts share a disk of 40 GB, which must hold four copies and their WAL.

@@ -96,6 +96,7 @@ export const operationTexts = {
       '`check URI` names every obstacle. `copy URI` brings roles, schemas and rows, and sends clients on to the source. ' +
         '`switch` moves them to the cluster in a pause, and `back` returns. `finish` cleans up. After pgcm cancel import, ' +
         '`detach` stops sending clients to the source.',
+      'Repeat `copy` after a migration. To import a database under another name, write NAME=NEW_NAME.',
       'Requires cluster-manager = "native".',
     ],
     statuses: operationStatuses,

@@ -4,7 +4,7 @@ import type { ImportTask } from './task.js';
 import { privilegeRules, OBSTACLE_RULES, NOTE_RULES, type SourceRule, KEYLESS_TABLES } from './rules.js';
 import { databaseIn, propertiesOf } from './databases.js';
 import { publicationsOn } from './tables/publications.js';
-import type { ImportServer} from './servers.js';
+import type { ImportServer } from './servers.js';
 import { OWN, rejectionOf, type ImportServers, ident } from './servers.js';
 import { renumberedTypes, typesWarning } from './schema/objects.js';
 import { describeChanged } from './schema/differences.js';

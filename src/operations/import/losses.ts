@@ -46,8 +46,12 @@ export async function carryOrName(
         `the source hides the options of the user mapping for ${name}. Set them in the cluster after the switch`,
     ),
     ...(await jobsLeftBehind(source, database, databases)),
+    ...(await cluster.list(database, JOBS_WITHOUT_LOGIN)),
   ];
 }
+
+const JOBS_WITHOUT_LOGIN = `SELECT 'the jobs of pg_cron would need passwords in the cluster. Run: pgcm config set cron.use_background_workers=on --restart'
+  FROM pg_extension WHERE extname = 'pg_cron' AND current_setting('cron.use_background_workers', true) = 'off'`;
 
 const HIDDEN_MAPPINGS = `SELECT usename || ' on ' || srvname FROM pg_user_mappings WHERE umoptions IS NULL AND NOT current_setting('is_superuser')::bool`;
 

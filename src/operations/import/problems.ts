@@ -1,4 +1,4 @@
-import type { ImportServer} from './servers.js';
+import type { ImportServer } from './servers.js';
 import { some, ident } from './servers.js';
 import { oneLine } from '../../domain/one-line.js';
 

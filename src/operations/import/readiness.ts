@@ -1,5 +1,5 @@
 import { type ImportTask, proxyObstacles, persisting, beginPause } from './task.js';
-import { type Flow, some, Interrupted } from './servers.js';
+import { type Flow, some, TransientError } from './servers.js';
 import { wayBackObstacles } from './capacity.js';
 import { describeProblem } from './problems.js';
 import { createRecords } from './records.js';
@@ -75,7 +75,7 @@ export class Readiness {
     const [first, ...others] = await yielding(task, from, database, () => persisting(task, compare)).catch(
       async (error: unknown) => {
         // A migration makes the comparison fail in ways that do not name it.
-        if (!(error instanceof Interrupted)) await requireSameSchema(flow);
+        if (!(error instanceof TransientError)) await requireSameSchema(flow);
         throw error;
       },
     );

@@ -51,7 +51,7 @@ export const describeLogin = (error: unknown): string =>
     .replace('postgres-tls', 'sslmode');
 
 /** The same work may succeed if it is repeated: a connection has broken, or has yielded to the application. */
-export class Interrupted extends PgcmError {
+export class TransientError extends PgcmError {
   constructor(message: string) {
     super('unavailable', message);
   }
@@ -202,7 +202,7 @@ export class ImportServer {
         this.#sessions.delete(key);
       }
       if (isRejected) throw new StatementError(message, error);
-      throw hasCode(error, 'refused') ? new PgcmError('unavailable', message) : new Interrupted(message);
+      throw hasCode(error, 'refused') ? new PgcmError('unavailable', message) : new TransientError(message);
     }
   }
 

@@ -1,5 +1,5 @@
 import { describeError, PgcmError } from '../../domain/errors.js';
-import type { ImportServer} from './servers.js';
+import type { ImportServer } from './servers.js';
 import { OWN, type Flow, RECONNECT_LIMIT, COPY_AGAIN, literal } from './servers.js';
 import { until } from '../../util/time/until.js';
 import { dropPublications, publicationsOn } from './tables/publications.js';

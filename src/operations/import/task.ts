@@ -3,7 +3,7 @@ import type { ImportAccess, ImportState } from '../../domain/operations/import.j
 import type { ImportStore } from '../../domain/operations/import-store.js';
 import type { Pauser, PauseState } from '../../domain/operations/upgrade.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
-import { OWN, type Flow, type ImportServers, RECONNECT_LIMIT, Interrupted } from './servers.js';
+import { OWN, type Flow, type ImportServers, RECONNECT_LIMIT, TransientError } from './servers.js';
 import type { Result } from '../../domain/operations/progress.js';
 import type { OperationOf } from '../../domain/operations/operation.js';
 import type { SwitchoverOverrides } from '../../domain/operations/requests.js';
@@ -84,7 +84,7 @@ export async function persisting<T>({ progress, signal }: ImportTask, work: () =
       return await work();
     } catch (error) {
       if (since === undefined || monotonic() - began > RECONNECT_LIMIT / 2) since = monotonic();
-      if (!(error instanceof Interrupted) || monotonic() - since > RECONNECT_LIMIT) throw error;
+      if (!(error instanceof TransientError) || monotonic() - since > RECONNECT_LIMIT) throw error;
       await progress(`pgcm can go on after this interruption: ${error.message}`);
       if ((await sleep(1_000, signal)) === 'aborted') throw error;
     }

@@ -1,6 +1,6 @@
 import type { ImportState } from '../../domain/operations/import.js';
 import { roundedSize } from '../../util/text/sizes.js';
-import type { ImportServer} from './servers.js';
+import type { ImportServer } from './servers.js';
 import { OWN, type ImportServers, some } from './servers.js';
 import { flowsOf, namesIn } from './task.js';
 import { hasRecords, differingTables, doubtfulTables } from './records.js';
@@ -53,7 +53,7 @@ async function gapsIn(cluster: ImportServer, database: string): Promise<readonly
 
 export function slotTrouble(
   slot: ImportSlot | undefined,
-  { stage, side }: Pick<ImportState, 'stage' | 'side'>,
+  { stage, side, isSettled }: Pick<ImportState, 'stage' | 'side' | 'isSettled'>,
 ): string {
   if (slot === undefined && stage === 'copying') return '';
   if (slot === undefined || slot.isLost)
@@ -61,5 +61,6 @@ export function slotTrouble(
   // Rounded down to a power of two, so that the text seldom changes.
   if (slot.kept >= Math.min(MUCH_WAL, slot.room ?? Infinity))
     return `keeps over ${roundedSize(2 ** Math.floor(Math.log2(slot.kept)))} of WAL on the disk of the ${side}`;
-  return slot.isActive || stage === 'copying' ? '' : `does not replicate, so WAL piles up on the ${side}`;
+  const isCopyRunning = stage === 'copying' && !isSettled;
+  return slot.isActive || isCopyRunning ? '' : `does not replicate, so WAL piles up on the ${side}`;
 }

@@ -81,11 +81,16 @@ const LOGINS = `pg_locks WHERE locktype = 'object' AND classid = 'pg_database'::
 /** For the open transaction of a client that is not pooled. */
 const GRACE: Milliseconds = 1_000;
 
-const ownRoleOn = (server: ImportServer): string => (server.side === 'source' ? server.login.user : OWN);
-
-/** Waits until all commits are on the disks of the server and its synchronous standbys. In a closed database, this write changes nothing. */
+/**
+ * Commits a write that changes nothing, and so waits until all commits are on the disks of the server and its synchronous
+ * standbys. On the source, other subscribers could see a logical message, so it repeats the grant of `shutOut`.
+ */
 export async function flushClosed(server: ImportServer, database: string): Promise<void> {
-  await server.rows(database, grantOf(server.nameOf(database), [ownRoleOn(server)]));
+  const write =
+    server.side === 'source'
+      ? grantOf(server.nameOf(database), [server.login.user])
+      : `SELECT pg_logical_emit_message(true, '${OWN}', '')`;
+  await server.rows(database, write);
 }
 
 /** When this returns, only pgcm, and a superuser who insists, can commit in the database. */
@@ -94,7 +99,7 @@ export async function shutOut(
   { name, admitted }: ImportedDatabase,
   signal: AbortSignal,
 ): Promise<void> {
-  const own = ownRoleOn(server);
+  const own = server.side === 'source' ? server.login.user : OWN;
   const readOnly = onlyIf(
     `${READ_ONLY_VALUE}::bool IS NOT TRUE`,
     `ALTER DATABASE ${ident(server.nameOf(name))} SET ${READ_ONLY} = '${OWN_TRUE}'`,

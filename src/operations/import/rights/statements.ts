@@ -1,5 +1,5 @@
 import type { ImportSide } from '../../../domain/operations/import.js';
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { OWN, ident, literal } from '../servers.js';
 import { CLOSED_SETTING } from './connect-rights.js';
 import { OBJECT_KEYWORD, SUPERUSERS, SCHEMAS } from '../schema/catalog.js';

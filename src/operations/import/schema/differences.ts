@@ -1,4 +1,4 @@
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { OWN, type Flow, serversOf, some, COPY_AGAIN } from '../servers.js';
 import type { Rehearsed } from './rehearsal.js';
 import { type SchemaDifference, differencesOf, objectsOf } from './objects.js';

@@ -3,8 +3,8 @@ import { env } from 'node:process';
 import { programOf, reasonIn } from '../../../adapters/postgres/process/programs.js';
 import { exec, WHILE_ADVANCING, type ExecOptions } from '../../../util/exec.js';
 import type { ImportTask } from '../task.js';
-import type { ImportServer} from '../servers.js';
-import { Interrupted, OWN } from '../servers.js';
+import type { ImportServer } from '../servers.js';
+import { TransientError, OWN } from '../servers.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { sourceAddress, AUTHORITY_FILE, conninfo } from '../source/addresses.js';
 import { rehearsalFolder } from './rehearsal-server.js';
@@ -92,7 +92,7 @@ export async function dumpSchema(
     if (result.status === 0) return result.stdout;
     const reason = reasonIn({ ...result, stdout: '' });
     throw PASSING.test(reason) && !reason.includes('certificate')
-      ? new Interrupted(`${what}: ${reason}`)
+      ? new TransientError(`${what}: ${reason}`)
       : new PgcmError('unavailable', `${what}: ${reason}`);
   };
   const address =

@@ -1,5 +1,5 @@
 import { SCHEMAS, SUPERUSERS, ofExtensions, FUNCTIONS, RELATIONS, ofUsers } from './catalog.js';
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { OWN, type Flow, onBoth, some } from '../servers.js';
 import { CLOSED_SETTING } from '../rights/connect-rights.js';
 

@@ -3,7 +3,7 @@ import type { RenewCopyPermit } from '../../../domain/permits/import-copy.js';
 import type { Rehearsed } from './rehearsal.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import { TABLES, OBJECT_KEYWORD, ofUsers } from './catalog.js';
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { restoring, rejectionOf, type ImportServers, literal } from '../servers.js';
 
 /**

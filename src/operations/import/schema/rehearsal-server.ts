@@ -9,7 +9,7 @@ import { exec, WHILE_ADVANCING, type ExecResult } from '../../../util/exec.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { removeTree } from '../../../util/files/folders.js';
 import type { ImportTask } from '../task.js';
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { ident } from '../servers.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { PgcmError } from '../../../domain/errors.js';

@@ -4,7 +4,7 @@ import { type SourceTable, sourceTables } from '../tables/publications.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import type { ImportProblem } from '../problems.js';
 import type { ImportServer, StatementError } from '../servers.js';
-import { Interrupted, rejectionOf, type ImportServers } from '../servers.js';
+import { TransientError, rejectionOf, type ImportServers } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { withRehearsalServer } from './rehearsal-server.js';
 import { copyRoles } from '../rights/roles.js';
@@ -43,7 +43,7 @@ export const isCurrent = async (
   schema: SourceSchema,
 ): Promise<boolean> => isDeepStrictEqual(await schemaOf(source, database), schema);
 
-/** @throws Interrupted if the source changes its schema meanwhile */
+/** @throws TransientError if the source changes its schema meanwhile */
 export async function rehearse(task: ImportTask, database: string): Promise<Rehearsed> {
   const { source } = task;
   await task.progress(`the schema of ${database} is rehearsed`);
@@ -51,7 +51,7 @@ export async function rehearse(task: ImportTask, database: string): Promise<Rehe
     const schema = await schemaOf(source, database);
     const entries = await dumpSchema(task, source, database);
     if (!(await isCurrent(source, database, schema)))
-      throw new Interrupted(`the schema of ${database} on ${source.title} has changed while pgcm read it`);
+      throw new TransientError(`the schema of ${database} on ${source.title} has changed while pgcm read it`);
     const result = await restore({ ...task, cluster: server }, database, entries);
     return {
       schema,

@@ -1,4 +1,4 @@
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { OWN, literal } from '../servers.js';
 import type { Milliseconds } from '../../../domain/time.js';
 import type { ImportTask } from '../task.js';

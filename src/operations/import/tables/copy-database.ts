@@ -6,8 +6,8 @@ import {
   mayRenewCopy,
 } from '../../../domain/permits/import-copy.js';
 import { type ImportTask, persisting } from '../task.js';
-import type { ImportServer} from '../servers.js';
-import { type Flow, OWN, Interrupted, some, restoring, literal } from '../servers.js';
+import type { ImportServer } from '../servers.js';
+import { type Flow, OWN, TransientError, some, restoring, literal } from '../servers.js';
 import { ReplicationWorkers } from './workers.js';
 import { type Rehearsed, isCurrent, rehearse } from '../schema/rehearsal.js';
 import { PgcmError, hasCode } from '../../../domain/errors.js';
@@ -122,7 +122,7 @@ export class DatabaseCopy {
       return await this.#pass();
     } catch (error) {
       if (
-        error instanceof Interrupted ||
+        error instanceof TransientError ||
         hasCode(error, 'refused', 'timed-out') ||
         !(await hasSlot(this.#flow))
       )

@@ -1,15 +1,5 @@
-import type {
-  ImportServer} from '../servers.js';
-import {
-  type Flow,
-  serversOf,
-  OWN,
-  onBoth,
-  restoring,
-  rejectionOf,
-  some,
-  literal,
-} from '../servers.js';
+import type { ImportServer } from '../servers.js';
+import { type Flow, serversOf, OWN, onBoth, restoring, rejectionOf, some, literal } from '../servers.js';
 import { isOpen } from '../databases.js';
 
 /**

@@ -1,4 +1,4 @@
-import type { ImportServer} from '../servers.js';
+import type { ImportServer } from '../servers.js';
 import { OWN, type Flow, some } from '../servers.js';
 import { COLUMNS_VERSION, TABLES, NO_IDENTITY } from '../schema/catalog.js';
 import { PgcmError } from '../../../domain/errors.js';

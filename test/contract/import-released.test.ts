@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict';
+import { it, type TestContext } from 'node:test';
+import { ImportPair } from './import-pair.js';
+import { becomeServerUser } from './server-process.js';
+
+becomeServerUser();
+
+/** A restore prints this check differently. */
+const SCHEMA = `SET ROLE app; CREATE TABLE a (id serial PRIMARY KEY, kind varchar CHECK (kind IN ('x', 'y'))); CREATE TABLE b (id int PRIMARY KEY)`;
+
+const MARKER = `CREATE SCHEMA pgcm_import; CREATE TABLE pgcm_import.marker (id int PRIMARY KEY, token text); INSERT INTO pgcm_import.marker VALUES (1)`;
+
+/** Leaves both servers and the record as `pgcm import copy` of release 0.3.0 does. */
+async function begun(t: TestContext): Promise<ImportPair> {
+  const pair = await ImportPair.start();
+  t.after(() => pair.stop());
+  const { port } = pair.source;
+  const slot = 'pgcm_import_0123abcd_0';
+  pair.psql(
+    `${SCHEMA}; RESET ROLE; ${MARKER}; CREATE PUBLICATION pgcm_import FOR TABLE pgcm_import.marker, a, b;
+     SELECT pg_create_logical_replication_slot('${slot}', 'pgoutput')`,
+    'mover',
+  );
+  const check = await pair.ask(
+    'source',
+    `SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'a_kind_check'`,
+  );
+  await pair.ask(
+    'cluster',
+    'CREATE ROLE app LOGIN; CREATE ROLE mover IN ROLE app, pg_signal_backend; CREATE ROLE pgcm_import REPLICATION',
+    'postgres',
+  );
+  await pair.ask('cluster', 'CREATE DATABASE shop OWNER app', 'postgres');
+  await pair.ask(
+    'cluster',
+    `${SCHEMA.replace(/CHECK .*?\)\)/, String(check))}; SET ROLE mover; ${MARKER}; RESET ROLE;
+     CREATE TABLE pgcm_import.differences AS SELECT 's0123456789abcdefthe constraint a_kind_check' AS line;
+     REVOKE CONNECT ON DATABASE shop FROM PUBLIC, app; GRANT CONNECT ON DATABASE shop TO pgcm_import;
+     CREATE SUBSCRIPTION pgcm_import CONNECTION 'host=127.0.0.1 port=${port} user=mover dbname=shop' PUBLICATION pgcm_import
+       WITH (slot_name = ${slot}, create_slot = false, copy_data = false, streaming = off, synchronous_commit = 'on')`,
+  );
+  pair.state = {
+    id: '0123abcd',
+    access: 'a',
+    stage: 'ready',
+    side: 'source',
+    listed: ['shop'],
+    isRouted: true,
+    isSettled: true,
+    pausedFor: '',
+    trouble: '',
+    source: { host: '127.0.0.1', port, user: 'mover', tls: 'disable', authority: '' },
+    databases: [{ name: 'shop', admitted: [] }],
+  };
+  pair.psql('INSERT INTO a DEFAULT VALUES');
+  return pair;
+}
+
+const TRACES = `SELECT count(*) FROM (SELECT FROM pg_publication UNION ALL SELECT FROM pg_replication_slots
+  UNION ALL SELECT FROM pg_namespace WHERE nspname = 'pgcm_import') t`;
+
+it('an import of release 0.3.0 can be switched and finished', async (t) => {
+  const pair = await begun(t);
+  assert.match(await pair.run('switch', 'one-way'), /^done/);
+  assert.match(await pair.run('finish'), /^done/);
+  pair.assertEqualDumps('--data-only');
+  assert.deepEqual([await pair.ask('source', TRACES), await pair.ask('cluster', TRACES)], ['0', '0']);
+});
+
+it('an import of release 0.3.0 keeps its unchanged tables in another copy, and can be cancelled', async (t) => {
+  const pair = await begun(t);
+  pair.psql('ALTER TABLE b ADD n int; INSERT INTO b VALUES (1, 1)');
+  assert.match(await pair.run('copy'), /^done.*bringing 1 of the 2 tables in shop: public\.b/s);
+  pair.assertEqualDumps('--data-only');
+  assert.match(await pair.run('cancel'), /^cancelled/);
+  assert.equal(await pair.ask('source', TRACES), '0');
+});

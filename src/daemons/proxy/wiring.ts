@@ -8,11 +8,10 @@ import { proxyRegistration } from '../../adapters/etcd/stores/cluster/proxy-regi
 import { proxyDaemon, type ProxyDaemon, type ProxyParts } from './daemon.js';
 import { PatientProbe } from '../../proxy/holding/patient-probe.js';
 import { HEALTH_POLL_INTERVAL } from '../../proxy/proxy-answers.js';
-import { sleep } from '../../util/time/deadline.js';
+import { choosingEtcdMember } from './etcd-choice.js';
 import { probeHost } from '../../util/net/probe-host.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { STUCK_AFTER, type Vitals } from '../../util/tasks/vitals.js';
-import { proxyRounds } from '../../util/tasks/rounds.js';
 import { entitlementStore, pauseRequests, routeStore, topologyStore } from '../parts.js';
 import { monotonic } from '../../util/time/clock.js';
 
@@ -112,24 +111,5 @@ export function wireProxy(config: ConfigOf<'proxy'>, adapters: ProxyAdapters): W
     lookInterval: config['http-address'] === 'off' ? undefined : HEALTH_POLL_INTERVAL,
     onIteration: vitals.watch('applying routes', STUCK_AFTER + 10 * config['pgbouncer-timeout'].span),
   });
-  return { daemon, choosing: choosingEtcdMember(etcd, daemon), silence };
-}
-
-/**
- * The proxy chooses which etcd member to send its requests to. It chooses again periodically, and after each route
- * change. A route change usually means that a switchover is running, which keeps clients and etcd busy. To avoid adding
- * load at that moment, the proxy waits for ETCD_CHOICE_DELAY before each choice.
- */
-const ETCD_CHOICE_DELAY: Milliseconds = 5_000;
-
-function choosingEtcdMember(etcd: Etcd, { proxy: { verified } }: ProxyDaemon): Service {
-  return {
-    name: 'choosing an etcd member',
-    async run(signal) {
-      while ((await sleep(ETCD_CHOICE_DELAY, signal)) === 'elapsed') {
-        await etcd.chooseMember(verified.value?.route.address, signal);
-        await verified.changed(proxyRounds.etcdMember, signal);
-      }
-    },
-  };
+  return { daemon, choosing: choosingEtcdMember(etcd, daemon.proxy.verified), silence };
 }

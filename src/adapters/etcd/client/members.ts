@@ -163,7 +163,7 @@ export class EtcdConnections {
         await probe(member, { signal, timeout: spanOf(this.#timeout) });
         const reason = 'pgcm prefers the etcd member on its own host, and avoids the host of the primary';
         const why = new MemberFailure('no-answer', current.url, reason);
-        this.#answered(member, [why]);
+        this.#answered(member, this.#current, [why]);
         return;
       } catch (error) {
         if (!(error instanceof MemberFailure)) throw error;
@@ -208,7 +208,7 @@ export class EtcdConnections {
     return this.#heardAt;
   }
 
-  /** The member that answered most recently. */
+  /** The member that gets each request first. */
   get current(): EtcdConnection {
     const member = this.#current ?? this.#members[0];
     if (member === undefined) throw new PgcmError('internal', 'etcd: no member is known');
@@ -244,7 +244,7 @@ export class EtcdConnections {
       try {
         const value = await call(member, { signal, timeout });
         this.pace.note(monotonic() - sentAt);
-        this.#answered(member);
+        this.#answered(member, member);
         return value;
       } catch (error) {
         if (!(error instanceof MemberFailure)) throw error;
@@ -292,9 +292,10 @@ export class EtcdConnections {
 
   async #rounds<T>(what: string, signal: AbortSignal, end: Milliseconds, call: MemberCall<T>): Promise<T> {
     for (;;) {
+      const askedFirst = this.#current;
       const outcome = await this.#round(signal, end, call);
       if ('member' in outcome) {
-        this.#answered(outcome.member, outcome.failures);
+        this.#answered(outcome.member, askedFirst, outcome.failures);
         return outcome.value;
       }
       // If a member was reached, but could not execute the call, etcd is probably electing a leader. That takes a
@@ -374,10 +375,17 @@ export class EtcdConnections {
     return members.toSorted((one, other) => this.#rank(hostOf(one)) - this.#rank(hostOf(other)));
   }
 
-  #answered(member: EtcdConnection, failures: readonly MemberFailure[] = []): void {
-    this.#answeredAt = this.#heardAt = monotonic();
-    if (this.#current === member) return;
-    const previous = this.#current;
+  /** Switches to the member that has answered. @param previous the current member when the request was sent */
+  #answered(
+    member: EtcdConnection,
+    previous: EtcdConnection | undefined,
+    failures: readonly MemberFailure[] = [],
+  ): void {
+    this.#heardAt = monotonic();
+    // A late answer must not undo a switch that was made while the request was on its way.
+    if (this.#current !== previous) return;
+    this.#answeredAt = this.#heardAt;
+    if (member === previous) return;
     this.#current = member;
     const why = failures.find(({ url }) => url === previous?.url)?.message;
     this.#log.info(events.etcdConnected, {

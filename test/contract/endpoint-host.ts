@@ -104,7 +104,7 @@ export class EndpointHost {
     const abilities = new BouncerAbilities([bouncer]);
     await abilities.look(this.#stop.signal);
     const files = { abilities, configFile: iniFile, templateFile: this.file('template'), timeout };
-    const staged = stagedFiles(timeout, this.log, folder);
+    const staged = stagedFiles({ timeout, log: this.log }, folder);
     const config = await PgBouncerIni.open(
       { ...files, writer: staged.add(iniFile, [bouncer]) },
       this.#stop.signal,

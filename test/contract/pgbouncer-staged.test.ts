@@ -3,6 +3,7 @@ import { chmodSync, mkdirSync, promises, readdirSync, readFileSync } from 'node:
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, it, mock } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { StagedFile } from '../../src/adapters/pgbouncer/loading/staged-file.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
@@ -17,14 +18,17 @@ for (const version of ['old', 'new'] as const) {
     let stop: AbortController;
     let running: Promise<void>;
     let disk: 'works' | 'hangs' | 'fails';
+    let isPaused: boolean;
 
     beforeEach(async () => {
       server = await startPgBouncer({ version, databases: 'app = host=127.0.0.1' });
       mkdirSync((folder = join(server.folder, 'run')));
+      isPaused = false;
       file = new StagedFile(server.iniFile, [server.bouncer.loader], {
         folder,
         timeout: 5_000,
         log: new FakeLog(),
+        isPaused: () => isPaused,
       });
       stop = new AbortController();
       running = file.run(stop.signal);
@@ -71,6 +75,16 @@ for (const version of ['old', 'new'] as const) {
         assert.match(readFileSync(server.iniFile, 'utf8'), /host=127.0.0.3/);
       });
     }
+
+    it('is saved later while clients are paused, but does not wait for the end of a long pause', async () => {
+      const isSaved = (): boolean => readFileSync(server.iniFile, 'utf8').includes('host=127.0.0.2');
+      isPaused = true;
+      const routing = routeTo('127.0.0.2');
+      await delay(300);
+      assert.equal(isSaved(), false);
+      await routing;
+      await eventually(isSaved);
+    });
 
     it('goes through the disk if PgBouncer cannot read the copy', { skip: !serverIdentity() }, async () => {
       chmodSync(folder, 0o700);

@@ -49,7 +49,11 @@ import { keepHostName } from '../../setup/host-name.js';
 export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
   const abilities = new BouncerAbilities(bouncers);
-  const staged = stagedFiles(config['pgbouncer-timeout'], log);
+  const staged = stagedFiles({
+    timeout: config['pgbouncer-timeout'],
+    log,
+    isPaused: (): boolean => daemon.pauses.paused,
+  });
   const writer = staged.add(config['pgbouncer-config-file'], bouncers);
   // Read the pgbouncer.ini template first: if it is invalid, pgcm exits before it has changed anything.
   const bouncerConfig = await openTemplate(config, { abilities, readers: bouncers, writer }, signal);

@@ -1,7 +1,5 @@
-import type { Log } from '../../domain/log.js';
-import type { Limit } from '../../domain/time.js';
 import type { PgBouncer } from '../../adapters/pgbouncer/console.js';
-import { StagedFile } from '../../adapters/pgbouncer/loading/staged-file.js';
+import { StagedFile, type Staging } from '../../adapters/pgbouncer/loading/staged-file.js';
 import { runtimeFolder } from './runtime.js';
 
 export interface StagedFiles {
@@ -11,7 +9,7 @@ export interface StagedFiles {
 }
 
 /** @param folder gets the copies */
-export function stagedFiles(timeout: Limit, log: Log, folder = runtimeFolder()): StagedFiles {
+export function stagedFiles(options: Omit<Staging, 'folder'>, folder = runtimeFolder()): StagedFiles {
   const services: StagedFile[] = [];
   return {
     services,
@@ -20,7 +18,7 @@ export function stagedFiles(timeout: Limit, log: Log, folder = runtimeFolder()):
       const file = new StagedFile(
         path,
         readers.map(({ loader }) => loader),
-        { folder, timeout, log },
+        { ...options, folder },
       );
       services.push(file);
       return file;

@@ -31,7 +31,8 @@ export interface ReadOnlyEndpointOptions {
 /** Before the first topology, no standby looks healthy. So a proxy that has just started waits this long for it. */
 const FIRST_TOPOLOGY: Milliseconds = 2_000;
 
-const SHORT_PAUSE: Milliseconds = 500;
+/** How long a RELOAD waits for the end of a pause, counted from its start and again from each news of a new primary. */
+const LONGEST_DELAY: Milliseconds = 500;
 
 /** After a pause, PgBouncer needs this long for its logins to the new primary. */
 const FIRST_LOGINS: Milliseconds = 100;
@@ -47,8 +48,8 @@ export class ReadOnlyEndpoint implements Service {
   #told: 'open' | 'paused' | 'unknown' = 'unknown';
   /** Whether PgBouncer may still send readers to the primary, although the newest topology does not. */
   #usedPrimary = false;
-  /** Whether this pause has delayed the endpoint already. */
-  #gaveWay = false;
+  /** Until when the present pause delays the endpoint, and the primary that was known when this was set. */
+  #delay: { readonly primary: string; readonly endsAt: Milliseconds } | undefined;
   /** A RESUME must not overtake a PAUSE. */
   #pause: Promise<unknown> = Promise.resolve();
 
@@ -94,7 +95,7 @@ export class ReadOnlyEndpoint implements Service {
     if (this.#told !== 'open') await applier.reporting(() => this.#resume(never), never);
   }
 
-  /** In a short pause, the pooled clients come first. Readers of standbys lose nothing by a later RELOAD. */
+  /** The paused clients get the processors first. Readers of standbys lose nothing by a later RELOAD. */
   async #giveWay(signal: AbortSignal): Promise<void> {
     const { pausing, routes, topology, outage = pausing } = this.#options;
     const concernsReaders = (): boolean =>
@@ -103,15 +104,18 @@ export class ReadOnlyEndpoint implements Service {
       this.#wantsPrimary ||
       this.#options.outage?.value === true;
     const isPausing = (): boolean => pausing.value;
-    if (!isPausing() || this.#gaveWay) {
-      this.#gaveWay = pausing.value;
-      return;
+    const wasPausing = isPausing();
+    while (isPausing() && !concernsReaders() && !signal.aborted) {
+      // The topology and the route name a new primary in either order.
+      const primary = [topology.value?.primary.name, this.#route?.route.address].join();
+      if (this.#delay?.primary !== primary) this.#delay = { primary, endsAt: monotonic() + LONGEST_DELAY };
+      const left = this.#delay.endsAt - monotonic();
+      if (left <= 0) break;
+      await anyChanged([pausing, routes, topology, outage], signal, left);
     }
-    const end = monotonic() + SHORT_PAUSE;
-    while (isPausing() && !concernsReaders() && monotonic() < end && !signal.aborted)
-      await anyChanged([pausing, routes, topology, outage], signal, end - monotonic());
-    if (!isPausing() && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
-    this.#gaveWay = pausing.value;
+    if (isPausing()) return;
+    this.#delay = undefined;
+    if (wasPausing && !concernsReaders()) await sleep(FIRST_LOGINS, signal);
   }
 
   async #follow(signal: AbortSignal): Promise<void> {

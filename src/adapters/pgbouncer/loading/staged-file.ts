@@ -22,10 +22,15 @@ export interface Staging {
   /** The option pgbouncer-timeout. */
   readonly timeout: Limit;
   readonly log: Log;
+  /** Whether clients are paused or held. */
+  readonly isPaused?: () => boolean;
 }
 
 /** The clients that have waited for the new text get the processors first. */
 const SAVE_DELAY: Milliseconds = 50;
+
+/** While they are still paused, the delay is repeated, up to this total. */
+const LONGEST_SAVE_DELAY: Milliseconds = 500;
 
 const RETRY_INTERVAL: Milliseconds = 1_000;
 
@@ -95,7 +100,10 @@ export class StagedFile implements Service, ConfigSource, IniWriter {
       ));
     let isSettled = true;
     while ((await this.#due.wait(isSettled ? undefined : RETRY_INTERVAL, signal)) !== 'aborted') {
-      await sleep(SAVE_DELAY, signal);
+      for (let waited = 0; waited < LONGEST_SAVE_DELAY; waited += SAVE_DELAY) {
+        await sleep(SAVE_DELAY, signal);
+        if (this.#staging.isPaused?.() !== true) break;
+      }
       isSettled = await settle(signal);
     }
     if (!isSettled || this.#unsaved !== undefined) await settle(AbortSignal.timeout(RETRY_INTERVAL));

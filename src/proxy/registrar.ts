@@ -73,6 +73,7 @@ export class Registrar implements Service {
   readonly #inspections = new Latest<readonly InspectedBouncer[]>([]);
   readonly #public = new Latest<readonly string[]>([]);
   readonly #listen = new Latest<ProxyState['listen']>(undefined);
+  readonly #packetRuleError = new Latest<string | undefined>(undefined);
   #published: ProxyState | undefined;
   /** Backends come and go all the time. Thousands of proxies must not write each change to etcd. */
   readonly #backendWrites = new WriteBudget(10, proxyRounds.inspection);
@@ -117,6 +118,9 @@ export class Registrar implements Service {
       if (found !== undefined && !isDeepStrictEqual(found, this.#public.value)) this.#public.set(found);
       const listen = await this.#options.listen?.();
       if (!isDeepStrictEqual(listen, this.#listen.value)) this.#listen.set(listen);
+      // All PgBouncers of a host use the same nft, so one answers for all.
+      const ruleError = works() ? await bouncers[0]?.packetRuleError?.(signal) : undefined;
+      if (ruleError !== this.#packetRuleError.value) this.#packetRuleError.set(ruleError);
     });
   }
 
@@ -155,6 +159,7 @@ export class Registrar implements Service {
           this.#inspections,
           this.#public,
           this.#listen,
+          this.#packetRuleError,
           ...endpoints,
           ...[backends?.pooled, backends?.sessions, pooledTools, rehearsal].filter(
             (latest) => latest !== undefined,
@@ -229,6 +234,7 @@ export class Registrar implements Service {
       ...(this.#options.awaitsRoles?.value === true && { awaitsRoles: true }),
       ...(shutOut.length > 0 ? { shutOut } : {}),
       ...(inspections.some(({ cannotPrepare }) => cannotPrepare) ? { preparesStatements: false } : {}),
+      ...(this.#packetRuleError.value !== undefined && { packetRuleError: this.#packetRuleError.value }),
       ...(this.#options.rehearsal && { rehearsal: this.#options.rehearsal.value }),
       error: troubleOf(routes.states.value),
     };

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
+import { eventually } from '../support/eventually.js';
 import { databaseHosts, primaryOf, sql, untilWell, Writers } from './installed-cluster.js';
 import { bootReadmeCluster } from './readme-disks.js';
 
 const count = Number(process.env['PGCM_SWITCHOVERS'] ?? 6);
+const withoutNftables = process.env['PGCM_WITHOUT_NFTABLES'] === '1';
 const patient = { timeoutMs: 600_000 };
 const names = [...databaseHosts, 'app1'] as const;
 const ALL_ROWS = `select count(*), md5(string_agg(id::text, ' ' order by id)) from (${names
@@ -16,6 +18,12 @@ describe(`${count} switchovers in a row, on installed hosts with backups`, () =>
   let writers: Writers;
   before(async () => {
     hosts = await bootReadmeCluster('t-many-switchovers');
+    if (withoutNftables) {
+      for (const host of names) await hosts.check(host, 'rm /usr/sbin/nft && systemctl restart pgcm-proxy');
+      await eventually(async () => /cannot\s+delay\s+packets/.test(await untilWell(hosts, 'app1')), {
+        limit: 90_000,
+      });
+    }
     await hosts.check('pg01', 'install --directory --owner=postgres /mnt/shared/backups');
     await hosts.check('pg01', 'pgcm backup setup /mnt/shared/backups --verify-every 0', patient);
     writers = await Writers.start(hosts, names);

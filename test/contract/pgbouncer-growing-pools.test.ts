@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { after, afterEach, before, describe, it } from 'node:test';
+import { after, afterEach, before, describe, it, type TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from 'pg';
 import type { ConsoleOptions } from '../../src/adapters/pgbouncer/console-connection.js';
 import { PgBouncer } from '../../src/adapters/pgbouncer/console.js';
 import { describeError } from '../../src/domain/errors.js';
 import { events } from '../../src/domain/events.js';
+import type { PauseScope } from '../../src/domain/routing/bouncer.js';
 import { PacketGate } from '../../src/util/net/packet-gate.js';
 import { FakeLog } from '../fakes/log.js';
 import { eventually } from '../support/eventually.js';
@@ -44,7 +45,7 @@ for (const version of ['new', 'old'] as const) {
     }
 
     async function start(loginSeconds: number, options: Partial<ConsoleOptions> = {}): Promise<void> {
-      const settings = 'server_login_retry = 0.1\nlisten_addr = 127.0.0.1, ::1';
+      const settings = 'server_login_retry = 0.1\nlisten_addr = 127.0.0.1, ::1\ndefault_pool_size = 23';
       server = await startPgBouncer({ version, databases: databases('127.0.0.1', loginSeconds), settings });
       log = new FakeLog();
       const login = { user: 'pgbouncer', password: '', database: 'pgbouncer' };
@@ -78,6 +79,121 @@ for (const version of ['new', 'old'] as const) {
       await bouncer.hold(['app'], never);
       return { waiting };
     }
+
+    const poolSize = (): Promise<string> => bouncer.setting('default_pool_size', never);
+
+    const untilSomeoneWaits = (): Promise<unknown> =>
+      eventually(async () => (await bouncer.pools(never)).some(({ clientsWaiting }) => clientsWaiting > 0));
+
+    async function pauseAsInSwitchover(scope: PauseScope = 'all'): Promise<void> {
+      await bouncer.untilNoLogins(scope, never);
+      await bouncer.pause(scope, never);
+    }
+
+    it('the pool size is back while the PAUSE still waits, even if an administrator had set it on the console', async () => {
+      await start(0);
+      const writer = await connect();
+      // The size 0 means no limit, but the old PgBouncer opens no connection with it.
+      for (const size of version === 'new' ? ['37', '0'] : ['37']) {
+        await server.console(`SET default_pool_size=${size}`);
+        await writer.query('BEGIN');
+        await bouncer.untilNoLogins('all', never);
+        assert.equal(await poolSize(), '1');
+        const pausing = bouncer.pause('all', never);
+        await eventually(async () => (await poolSize()) === size);
+        await writer.query('COMMIT');
+        await pausing;
+        await bouncer.resume(never);
+      }
+    });
+
+    it('the pool size is back if the pause is given up, or if its process dies', async () => {
+      await start(0);
+      const successor = server.bouncer;
+      for (const resuming of [bouncer, successor]) {
+        await bouncer.untilNoLogins('all', never);
+        assert.equal(await poolSize(), '1');
+        await resuming.resume(never);
+        assert.equal(await poolSize(), '23');
+      }
+    });
+
+    it('a pool size that an administrator sets just before the PAUSE stays', async () => {
+      await start(0);
+      await bouncer.untilNoLogins('all', never);
+      await server.console('SET default_pool_size=50');
+      await bouncer.pause('all', never);
+      await bouncer.resume(never);
+      assert.equal(await poolSize(), '50');
+    });
+
+    it('delays no packets after a pause that saw no login, also if the pause was repeated', async () => {
+      await start(0);
+      const first = await connect();
+      await pauseAsInSwitchover();
+      await bouncer.pause('all', never);
+      postgres.signal('SIGSTOP');
+      const waiting = first.query('SELECT 1');
+      await untilSomeoneWaits();
+      await bouncer.resume(never);
+      assert.ok(isGateGone());
+      postgres.signal('SIGCONT');
+      await waiting;
+    });
+
+    it('delays packets if an empty pool begins a login just before the PAUSE', async () => {
+      await start(0);
+      const first = await connect();
+      const idle = await connect();
+      await pauseAsInSwitchover();
+      await bouncer.resume(never);
+      await bouncer.untilNoLogins('all', never);
+      postgres.signal('SIGSTOP');
+      const waiting = first.query('SELECT 1');
+      await untilSomeoneWaits();
+      await bouncer.pause('all', never);
+      await bouncer.resume(never);
+      await Promise.all([waiting, idle.query('SELECT 1'), delay(100).then(() => postgres.signal('SIGCONT'))]);
+      await eventually(isGateGone);
+    });
+
+    it('delays packets after a pause of single databases, in which a new client can still begin a login', async () => {
+      await start(0);
+      const idle = await connect();
+      await pauseAsInSwitchover(['app']);
+      server.writeDatabases(databases('127.0.0.2', 0));
+      await bouncer.reload(never);
+      postgres.signal('SIGSTOP');
+      const connecting = connect();
+      await eventually(() => /127\.0\.0\.2:\d+ closing because: pause mode/.test(server.log()));
+      await bouncer.resume(never);
+      await Promise.all([
+        connecting,
+        idle.query('SELECT 1'),
+        delay(100).then(() => postgres.signal('SIGCONT')),
+      ]);
+      await eventually(isGateGone);
+    });
+
+    it('a pool at its connection limit delays only its own clients', async () => {
+      await start(0);
+      const idle = await connect();
+      const holder = await connect('other');
+      await holder.query('BEGIN');
+      const { waiting } = await interruptLogin();
+      await server.console('SET max_user_connections=1');
+      postgres.signal('SIGCONT');
+      await bouncer.resume(never);
+      const began = performance.now();
+      const late = idle.query('SELECT 1');
+      await connect('other');
+      const took = performance.now() - began;
+      await holder.query('COMMIT');
+      await Promise.all([waiting, late]);
+      assert.ok(took < 2_000, `a new client of another pool waited ${took} ms`);
+      await eventually(isGateGone);
+      assert.deepEqual(log.of(events.pgbouncerError), []);
+    });
 
     it('PgBouncer alone refuses the next statement, whatever its console is told', async () => {
       await start(0, { delaysPackets: false });
@@ -116,11 +232,12 @@ for (const version of ['new', 'old'] as const) {
       assert.ok(Math.min(...spans) < 90, spans.join());
     });
 
-    it('resumes without nftables, and warns once', async (context) => {
+    it('resumes without nftables, warns once, and uses nftables again as soon as it works', async (context) => {
       await start(0);
       const path = process.env['PATH'];
       context.after(() => (process.env['PATH'] = path));
       process.env['PATH'] = '/usr/bin';
+      assert.match((await bouncer.packetRuleError(never)) ?? '', /nft/);
       for (let round = 0; round < 2; round++) {
         const { waiting } = await interruptLogin();
         postgres.signal('SIGCONT');
@@ -128,6 +245,15 @@ for (const version of ['new', 'old'] as const) {
         await waiting;
       }
       assert.equal(log.of(events.pgbouncerError).length, 1);
+      process.env['PATH'] = path;
+      assert.equal(await bouncer.packetRuleError(never), undefined);
+      assert.ok(isGateGone());
+      const { waiting } = await interruptLogin();
+      await bouncer.resume(never);
+      assert.equal(isGateGone(), false);
+      postgres.signal('SIGCONT');
+      await waiting;
+      await eventually(isGateGone);
     });
 
     it('a gate for 10,000 clients opens by itself if its owner dies', async () => {
@@ -145,9 +271,13 @@ for (const version of ['new', 'old'] as const) {
       await gate.open(never);
     });
 
-    const [pauses, holds] = version === 'new' ? [200, 50] : [20, 5];
-    it(`no statement fails in ${pauses} pauses and ${holds} holds while the pool grows`, async (context) => {
-      await start(0.02);
+    /** Pauses, reloads and resumes under load, and fails if a client sees an error. */
+    async function pauseWhilePoolGrows(
+      context: TestContext,
+      rounds: number,
+      pause: (round: number) => Promise<void>,
+      hosts = ['127.0.0.1'],
+    ): Promise<void> {
       const errors: string[] = [];
       const done = new AbortController();
       let served = 0;
@@ -160,22 +290,17 @@ for (const version of ['new', 'old'] as const) {
           await delay(Math.random() * rest);
         }
       };
-      const kept = await Promise.all(Array.from({ length: 80 }, () => connect()));
+      const kept = await Promise.all(
+        Array.from({ length: 80 }, (_, n) => connect('app', hosts[n % hosts.length])),
+      );
       // The first clients never rest, so the pool always has too few connections. The last connects each time.
       const working = [...kept, undefined].map((one, n) =>
         work(one, n < 10 ? 0 : 800).catch((error: unknown) => errors.push(describeError(error))),
       );
-      // `untilNoLogins` is left out, because it would hide most interruptions.
       const resumes: number[] = [];
       try {
-        for (let round = 1; round <= pauses + holds && errors.length === 0; round++) {
-          const scope = round % 2 === 0 ? 'all' : ['app'];
-          if (round % 5 === 0) {
-            postgres.signal('SIGSTOP');
-            await delay(50);
-            await bouncer.hold(scope, never);
-            postgres.signal('SIGCONT');
-          } else await bouncer.pause(scope, never);
+        for (let round = 1; round <= rounds && errors.length === 0; round++) {
+          await pause(round);
           // Every third round moves the primary.
           server.writeDatabases(databases(`127.0.0.${1 + (Math.floor(round / 3) % 2)}`, 0.02));
           await bouncer.reload(never);
@@ -195,6 +320,27 @@ for (const version of ['new', 'old'] as const) {
       context.diagnostic(
         `${served} statements of resting clients; a resume took ${median} ms (median), at least ${Math.min(...resumes)}`,
       );
+    }
+
+    it('no statement fails in 200 pauses while the pool grows, without nftables, also on a Unix socket', async (context) => {
+      await start(0.02, { delaysPackets: false });
+      await pauseWhilePoolGrows(context, 200, () => pauseAsInSwitchover(), ['127.0.0.1', server.folder]);
+    });
+
+    const pauses = version === 'new' ? 200 : 20;
+    const holds = pauses / 4;
+    it(`no statement fails in ${pauses} pauses and ${holds} holds while the pool grows`, async (context) => {
+      await start(0.02);
+      // `untilNoLogins` is left out, because it would prevent the interruptions.
+      await pauseWhilePoolGrows(context, pauses + holds, async (round) => {
+        const scope = round % 2 === 0 ? 'all' : ['app'];
+        if (round % 5 === 0) {
+          postgres.signal('SIGSTOP');
+          await delay(50);
+          await bouncer.hold(scope, never);
+          postgres.signal('SIGCONT');
+        } else await bouncer.pause(scope, never);
+      });
       await eventually(isGateGone);
     });
   });

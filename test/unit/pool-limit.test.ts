@@ -71,6 +71,7 @@ describe('the keeper of the limit', () => {
     losesAnswers: boolean;
     isPaused: boolean;
     areLoginsSlow?: boolean;
+    onRead?: (() => void) | undefined;
   }
 
   async function keeping(work: (state: State) => Promise<unknown>): Promise<State> {
@@ -92,7 +93,12 @@ describe('the keeper of the limit', () => {
             })),
           ),
       },
-      reader: { read: () => Promise.resolve(state) },
+      reader: {
+        read() {
+          state.onRead?.();
+          return Promise.resolve(state);
+        },
+      },
       isPaused: () => state.isPaused,
       areLoginsSlow: () => state.areLoginsSlow === true,
     });
@@ -123,6 +129,18 @@ describe('the keeper of the limit', () => {
 
   it('restores the settings when it stops', async () => {
     assert.deepEqual((await keeping((state) => hasSize(state, 13))).settings, usual);
+  });
+
+  it("does not take the pool size of a pause for the site's own", async () => {
+    const { settings } = await keeping(async (state) => {
+      await hasSize(state, 13);
+      state.onRead = () => {
+        state.isPaused = true;
+        state.settings = { ...state.settings, default_pool_size: 1 };
+      };
+      await eventually(() => state.isPaused);
+    });
+    assert.deepEqual(settings, usual);
   });
 
   it('restores them when the load ends, even if the answers to SET were lost', () =>

@@ -80,6 +80,15 @@ describe('the registration of a proxy', () => {
     told = [];
   }
 
+  it('publishes why the packet rule cannot be set, until it can', async () => {
+    for (const error of ['nft is missing', undefined]) {
+      told = [];
+      Object.assign(bouncer, { packetRuleError: () => Promise.resolve(error) });
+      await eventually(() => told.length > 0, { limit: 70_000, every: 1_000 });
+      assert.equal(told.at(-1)?.packetRuleError, error);
+    }
+  });
+
   it('publishes an address that is absent, and that it has appeared', async () => {
     for (const isAbsent of [true, false]) {
       listen = [{ address: '172.17.0.1', isAbsent }];

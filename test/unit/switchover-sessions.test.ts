@@ -205,6 +205,12 @@ describe('pgcm status about the ways to connect', () => {
     assert.deepEqual(await found(new FakeCluster(), 'prepared-statements'), []);
   });
 
+  it('says why a proxy cannot set its packet rule', async () => {
+    const [text] = await found(await clusterWith({ packetRuleError: 'nft is missing' }), 'no-packet-rule');
+    assert.match(text ?? '', /^notice: .*app01 .*nft is missing.*delay-packets/);
+    assert.deepEqual(await found(new FakeCluster(), 'no-packet-rule'), []);
+  });
+
   it('reports an endpoint that does not work as a problem', async () => {
     const endpoints = [
       { name: 'session', error: 'no socket' },

@@ -24,6 +24,7 @@ import type { ClientWay } from '../../domain/checks/rehearsal.js';
 import { waysTo } from './client-ways.js';
 import { ConfigLoader } from './loading/config-loader.js';
 import { LoginGate } from './pausing/login-gate.js';
+import { PoolGrowth } from './pausing/pool-growth.js';
 import { PgBouncerPools } from './pool-reader.js';
 
 /** The answer to RESUME if nothing is paused. */
@@ -36,6 +37,11 @@ const NO_DATABASE = 'no such database';
 const DRAIN_CHECK_INTERVAL = 5;
 const LOGIN_CHECK_INTERVAL = 2;
 const LOGIN_WAIT = 250;
+
+/** With this many rows, the answer to SHOW SERVERS safely fits into a socket's buffer: see `ConsoleCommands`. */
+const MOST_SERVERS_IN_BUFFER = 300;
+
+const isLogin = (server: ConsoleRow): boolean => server['state'] === 'new';
 
 /**
  * PgBouncer normally answers within a few milliseconds. If a PAUSE has no answer after this time (in ms), pgcm assumes
@@ -64,6 +70,13 @@ export class PgBouncer implements Bouncer {
   readonly #options: ConsoleOptions;
   readonly #console: ConsoleClient;
   readonly #gate: LoginGate | undefined;
+  readonly #growth: PoolGrowth;
+  /**
+   * What is known about the logins in this pause:
+   * - `awaited`: they have ended, and the PAUSE will check that no other has begun.
+   * - `intact`: the PAUSE has interrupted none, so the RESUME needs no `LoginGate`.
+   */
+  #logins: 'unknown' | 'awaited' | 'intact' = 'unknown';
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
   /** Resolves when no RESUME is on its way. Each PAUSE waits for that, because a late RESUME would end it. */
@@ -73,6 +86,7 @@ export class PgBouncer implements Bouncer {
     this.#options = options;
     this.#console = new ConsoleClient(options);
     this.#gate = options.delaysPackets === false ? undefined : new LoginGate(this.#console, options);
+    this.#growth = new PoolGrowth(this.#console);
     this.loader = new ConfigLoader(this.#console);
     this.name = socketPath(options);
     this.connections = new PgBouncerConnections(this.#console, options.database, options.timeout);
@@ -98,50 +112,86 @@ export class PgBouncer implements Bouncer {
     await this.#resuming;
     this.#paused = scope;
     const commands = pauseCommands(scope);
-    const progress = { sent: false, answered: false };
+    const sent = new Set<string>();
+    const onSent = (command: string): void => {
+      sent.add(command);
+      // `restore` reads the size first, so its SET arrives after the PAUSE. If it fails, `resume` tries again.
+      if (sent.size === commands.length) this.#growth.restore().catch(() => undefined);
+    };
+    let isAnswered = false;
     try {
       await inLanes(commands, PAUSES_AT_ONCE, signal, (command, on) =>
-        this.#pauseOne(command, on, () => (progress.sent = true)),
+        this.#pauseOne(command, on, () => onSent(command)),
       );
-      progress.answered = true;
+      isAnswered = true;
       await this.#untilDrained(scope, signal);
-      this.#gate?.prepare();
+      this.#neededGate?.prepare();
     } catch (error) {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
-      const isRefused = commands.length === 1 && !progress.answered && hasCode(error, 'refused');
-      if (!progress.sent || isRefused) throw error;
+      const isRefused = commands.length === 1 && !isAnswered && hasCode(error, 'refused');
+      if (sent.size === 0 || isRefused) throw error;
       throw await this.#undo(error);
     }
   }
 
-  untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    return this.#untilNone((server) => this.#isIn(scope, server) && server['state'] === 'new', signal);
+  async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
+    if (this.#logins === 'intact') return;
+    await this.#briefly(() => this.#growth.stop(), signal);
+    const servers = await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
+    // While only single databases are paused, PgBouncer still begins logins for them, and interrupts each at once. No
+    // command shows those, so only a global PAUSE can be known to have interrupted none.
+    const canCheck = scope === 'all' && servers !== undefined && servers.length <= MOST_SERVERS_IN_BUFFER;
+    this.#logins = canCheck ? 'awaited' : 'unknown';
   }
 
-  async #untilNone(isLogin: (server: ConsoleRow) => boolean, signal: AbortSignal): Promise<void> {
+  /** @returns the last answer to SHOW SERVERS, or undefined if the wait was given up */
+  #untilNone(
+    matches: (server: ConsoleRow) => boolean,
+    signal: AbortSignal,
+  ): Promise<readonly ConsoleRow[] | undefined> {
+    return this.#briefly(async (on) => {
+      for (;;) {
+        const servers = await this.#console.ask('SHOW SERVERS', on);
+        if (!servers.some(matches)) return servers;
+        await sleep(LOGIN_CHECK_INTERVAL, on);
+      }
+    }, signal);
+  }
+
+  async #briefly<T>(work: (signal: AbortSignal) => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
     try {
-      await runWithDeadline(
-        'waiting for logins',
-        this.#options.loginWait ?? LOGIN_WAIT,
-        signal,
-        async (on) => {
-          while ((await this.#console.ask('SHOW SERVERS', on)).some(isLogin))
-            await sleep(LOGIN_CHECK_INTERVAL, on);
-        },
-      );
+      return await runWithDeadline('waiting for logins', this.#options.loginWait ?? LOGIN_WAIT, signal, work);
     } catch (error) {
       // A slow login must not prevent the command that follows. If the admin console is down, that command will fail
       // and report the error.
       if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
+      return undefined;
     }
   }
 
   async #pauseOne(command: string, signal: AbortSignal, onSent: () => void): Promise<void> {
+    // An empty pool, or one with its own pool_size, can begin a login at any moment before the PAUSE.
+    const checksLogins = this.#logins === 'awaited';
+    if (checksLogins) this.#logins = 'unknown';
     try {
-      await this.#console.askPatiently(command, signal, onSent);
+      const servers = await this.#console.askPatiently(
+        checksLogins ? ['SHOW SERVERS', command] : command,
+        signal,
+        onSent,
+      );
+      // A repeated PAUSE gets here only if PgBouncer was resumed or restarted in the meantime.
+      this.#logins = checksLogins && !servers.some(isLogin) ? 'intact' : 'unknown';
     } catch (error) {
       if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
     }
+  }
+
+  get #neededGate(): LoginGate | undefined {
+    return this.#logins === 'intact' ? undefined : this.#gate;
+  }
+
+  async packetRuleError(signal: AbortSignal): Promise<string | undefined> {
+    return this.#gate?.error(signal);
   }
 
   async hold(scope: PauseScope, signal: AbortSignal): Promise<void> {
@@ -150,7 +200,7 @@ export class PgBouncer implements Bouncer {
     await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
       this.#pauseWithoutWaiting(command, on),
     );
-    this.#gate?.prepare();
+    this.#neededGate?.prepare();
   }
 
   /**
@@ -172,10 +222,10 @@ export class PgBouncer implements Bouncer {
       overtake().catch(() => undefined);
     };
     try {
-      await withLinkedSignal(signal, enough.signal, (on) => this.#console.askPatiently(command, on, onSent));
+      await withLinkedSignal(signal, enough.signal, (on) => this.#pauseOne(command, on, onSent));
     } catch (error) {
-      if (enough.signal.aborted && !signal.aborted) return;
-      if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
+      if (!enough.signal.aborted || signal.aborted) throw error;
+      this.#logins = 'unknown';
     } finally {
       clearTimeout(timer);
       enough.abort();
@@ -192,12 +242,13 @@ export class PgBouncer implements Bouncer {
 
   resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
     const resuming =
-      this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
+      this.#neededGate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
     this.#resuming = Promise.allSettled([this.#resuming, resuming]).then(() => undefined);
     return resuming;
   }
 
   async #resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
+    this.#logins = 'unknown';
     const lifted: string[] = [];
     const lift = async (command: string): Promise<void> => {
       if (await this.#lift(command, signal)) lifted.push(command);
@@ -208,6 +259,12 @@ export class PgBouncer implements Bouncer {
       if (paused) await lift(`RESUME ${quoted(name)}`);
     }
     this.#paused = [];
+    await this.#growth.restore();
+    await this.#growth.recover(async () => {
+      await this.#untilNone(isLogin, signal);
+      // `loader` could point PgBouncer to a file in which the earlier process had not yet saved the newest route.
+      await this.#console.ask('RELOAD', signal);
+    });
     return lifted.length > 0 ? 'resumed' : 'was-not-paused';
   }
 
@@ -226,8 +283,7 @@ export class PgBouncer implements Bouncer {
   async reload(signal: AbortSignal): Promise<void> {
     // RELOAD frees the TLS settings that a handshake with PostgreSQL still reads, and PgBouncer can then crash. A login
     // to a lost primary has no TLS yet, so it does not delay a failover.
-    const isShakingHands = (server: ConsoleRow): boolean =>
-      server['state'] === 'new' && Boolean(server['tls']);
+    const isShakingHands = (server: ConsoleRow): boolean => isLogin(server) && Boolean(server['tls']);
     await this.loader.reload(() => this.#untilNone(isShakingHands, signal), signal);
   }
 

@@ -100,6 +100,17 @@ export function oldBouncerFindings(facts: Facts): readonly Finding[] {
   return [notice('prepared-statements', '', text, wayOut)];
 }
 
+export function packetRuleFindings(facts: Facts): readonly Finding[] {
+  const failing = proxiesOf(facts).filter(({ packetRuleError }) => packetRuleError !== undefined);
+  const error = failing[0]?.packetRuleError;
+  if (error === undefined) return [];
+  const text =
+    `the proxy on ${some(failing.map(({ id }) => id))} cannot delay packets, so PgBouncer can refuse statements ` +
+    `right after a failover: ${error}`;
+  const wayOut = 'install nftables and give pgcm-proxy CAP_NET_ADMIN, or set delay-packets = false';
+  return [notice('no-packet-rule', '', text, wayOut)];
+}
+
 const harms: Readonly<Record<SessionFeature, string>> = {
   dump: 'dumps or restores a database. This breaks other clients, and a dump may be impossible to restore',
   'advisory-lock': 'has left an advisory lock on a shared connection. Other clients can take the same lock',

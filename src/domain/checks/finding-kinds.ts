@@ -138,6 +138,7 @@ export const findingKinds = {
   'connections-used': { status: 'problem', alert: 'critical', harms: 'clients' },
   'pools-too-large': { status: 'note' },
   'reserved-name': { status: 'note' },
+  'no-packet-rule': { status: 'note' },
   'prepared-statements': { status: 'note' },
   'needs-session': { status: 'note' },
   'virtual-address': { status: 'note', alert: 'warning', harms: 'clients' },

@@ -142,6 +142,8 @@ export interface ProxyState {
   readonly publicAddresses?: readonly string[] | undefined;
   /** The option `listen`, if it is set. */
   readonly listen?: readonly { readonly address: string; readonly isAbsent: boolean }[] | undefined;
+  /** Why the proxy cannot set the rule of the option delay-packets. */
+  readonly packetRuleError?: string | undefined;
   /** False if a PgBouncer with transaction pooling cannot pool prepared statements. */
   readonly preparesStatements?: boolean | undefined;
   /** Older versions do not rehearse. */

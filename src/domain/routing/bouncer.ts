@@ -57,10 +57,14 @@ export interface Bouncer {
   pools(signal: AbortSignal): Promise<readonly BouncerPool[]>;
 
   /**
-   * Waits briefly for the logins to PostgreSQL that a PAUSE would interrupt: see docs/developers/architecture.md. Clients
-   * work meanwhile, so call this before the time limit for `pause` begins.
+   * Stops the pools from growing, and waits briefly for the logins to PostgreSQL that a PAUSE would interrupt: see
+   * docs/developers/architecture.md. Clients work meanwhile, so call this before the time limit for `pause` begins. If
+   * either of the two fails, the caller must call `resume`, which lets the pools grow again.
    */
   untilNoLogins?(scope: PauseScope, signal: AbortSignal): Promise<void>;
+
+  /** Why the option delay-packets has no effect. Undefined if it works, or is off. Never throws. */
+  packetRuleError?(signal: AbortSignal): Promise<string | undefined>;
 
   /**
    * Sends PAUSE, so that new statements wait. Returns when all open transactions have ended. Also succeeds if PgBouncer

@@ -70,8 +70,10 @@ export class PoolKeeper implements Chore<PoolSnapshot> {
   }
 
   async #tune(signal: AbortSignal): Promise<void> {
-    const { reader, bouncer, areLoginsSlow } = this.#options;
+    const { reader, bouncer, isPaused, areLoginsSlow } = this.#options;
     const { settings, pools } = await reader.read(signal);
+    // A pause lowers default_pool_size for a moment. That value must be neither kept as the usual one, nor overwritten.
+    if (isPaused()) return;
     const usual = this.#usualSettings(settings);
     this.#limit = totalLimit(usual);
     this.most.set(mostConnections(usual, pools));

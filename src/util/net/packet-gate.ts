@@ -7,6 +7,9 @@ import { execOk } from '../exec.js';
 
 const TIMEOUT: Milliseconds = 5_000;
 
+/** A SYN passes, because TCP would repeat it only after a second. */
+const DROP = 'tcp dport @closed tcp flags & syn == 0 drop';
+
 /** The other end of a TCP connection. */
 export interface TcpPeer {
   readonly address: string;
@@ -47,24 +50,25 @@ export class PacketGate {
   close(spared: readonly TcpPeer[], limit: Milliseconds): Promise<void> {
     const nft = this.#nft ?? startNft();
     this.#nft = undefined;
-    const spare = (version: number, family: string): string => {
-      const peers = spared
-        .filter(({ address }) => isIP(address) === version)
-        .map(({ address, port }) => `${address} . ${port}`);
-      return peers.length === 0 ? '' : `${family} saddr . tcp sport { ${[...new Set(peers)].join()} } accept`;
-    };
-    // A SYN passes, because TCP would repeat it only after a second. Nothing is deleted here, because nft would then
-    // wait for the kernel at its exit.
-    const table = `table ${this.#table} {
-      set closed { type inet_service; flags timeout; elements = { ${this.#port} timeout ${limit}ms }; }
-      chain input {
-        type filter hook input priority 0;
-        ${spare(4, 'ip')}
-        ${spare(6, 'ip6')}
-        tcp dport @closed tcp flags & syn == 0 drop
-      }
-    }`;
-    return nft(`${table}\n`);
+    return nft(`${this.#closedTable(spared, limit)}\n`);
+  }
+
+  /**
+   * Lets all clients but `delayed` through a closed gate. The time limit of `close` still applies.
+   * @throws PgcmError `unsupported`
+   */
+  narrow(delayed: readonly TcpPeer[]): Promise<void> {
+    const rules = matchesFor(delayed).map((match) => `add rule ${this.#table} input ${match} ${DROP}\n`);
+    return startNft()(`flush chain ${this.#table} input\n${rules.join('')}`);
+  }
+
+  /** Asks the kernel whether it would accept the rules, and changes nothing. @throws like `execOk` */
+  async check(signal: AbortSignal): Promise<void> {
+    await execOk('nft', ['--check', this.#closedTable([], TIMEOUT)], {
+      what: 'nft --check',
+      signal,
+      timeout: TIMEOUT,
+    });
   }
 
   /** @throws like `execOk` */
@@ -75,6 +79,29 @@ export class PacketGate {
       timeout: TIMEOUT,
     });
   }
+
+  /** Nothing is deleted here, because nft would then wait for the kernel at its exit. */
+  #closedTable(spared: readonly TcpPeer[], limit: Milliseconds): string {
+    const exceptions = matchesFor(spared).map((match) => `${match} accept`);
+    return `table ${this.#table} {
+      set closed { type inet_service; flags timeout; elements = { ${this.#port} timeout ${limit}ms }; }
+      chain input {
+        type filter hook input priority 0;
+        ${exceptions.join('\n')}
+        ${DROP}
+      }
+    }`;
+  }
+}
+
+/** The expressions that match the packets of these peers: one for each IP version in use. */
+function matchesFor(peers: readonly TcpPeer[]): readonly string[] {
+  return Object.entries({ ip: 4, ip6: 6 }).flatMap(([family, version]) => {
+    const elements = peers
+      .filter(({ address }) => isIP(address) === version)
+      .map(({ address, port }) => `${address} . ${port}`);
+    return elements.length === 0 ? [] : `${family} saddr . tcp sport { ${[...new Set(elements)].join()} }`;
+  });
 }
 
 /** Runs these commands as one transaction. */

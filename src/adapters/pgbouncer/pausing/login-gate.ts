@@ -1,9 +1,9 @@
-import { describeError, hasCode } from '../../../domain/errors.js';
+import { describeError } from '../../../domain/errors.js';
 import { events } from '../../../domain/events.js';
 import type { Log } from '../../../domain/log.js';
 import type { PauseScope } from '../../../domain/routing/bouncer.js';
 import type { Limit, Milliseconds } from '../../../domain/time.js';
-import { PacketGate } from '../../../util/net/packet-gate.js';
+import { PacketGate, type TcpPeer } from '../../../util/net/packet-gate.js';
 import { LogOnce } from '../../../util/tasks/log-once.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { until } from '../../../util/time/until.js';
@@ -14,12 +14,16 @@ import {
   type ConsoleRow,
 } from '../console-connection.js';
 import { multipliedBy } from '../../../util/time/limits.js';
+import { readConnectionLimits, type LimitCheck } from './connection-limits.js';
 
 /** Just before TCP's fourth repetition of a packet. */
 const LONGEST_DELAY: Milliseconds = 2_800;
 const CHECK_INTERVAL: Milliseconds = 20;
 
 const poolOf = ({ database, user }: ConsoleRow): string => JSON.stringify([database, user]);
+
+/** The pools that have yet to log in, each with the clients that PgBouncer could refuse until then. */
+type PendingPools = Map<string, TcpPeer[]>;
 
 /**
  * Keeps new statements away from PgBouncer between the RESUME and the first login of their pool. In that time, PgBouncer
@@ -33,7 +37,8 @@ export class LoginGate {
   readonly #closeTimeout: Limit;
   readonly #log: Log | undefined;
   readonly #problems = new LogOnce();
-  #state: 'idle' | 'paused' | 'unsupported' = 'idle';
+  #isPaused = false;
+  #isKnownToWork = false;
   #closing: Promise<unknown> = Promise.resolve();
   #watching = new AbortController();
   #opening: Promise<void> = Promise.resolve();
@@ -47,15 +52,27 @@ export class LoginGate {
     this.#log = options.log;
   }
 
+  /** Why the gate cannot be closed. Runs nft only on the first call, and after a failure. */
+  async error(signal: AbortSignal): Promise<string | undefined> {
+    if (this.#isKnownToWork) return undefined;
+    try {
+      await this.#gate.check(signal);
+      this.#isKnownToWork = true;
+      return undefined;
+    } catch (error) {
+      return signal.aborted ? undefined : describeError(error);
+    }
+  }
+
   /** Call this when a pause has begun. */
   prepare(): void {
-    if (this.#state !== 'idle') return;
-    this.#state = 'paused';
+    if (this.#isPaused) return;
+    this.#isPaused = true;
     const prepare = async (): Promise<void> => {
       const lists = await this.#console.ask('SHOW LISTS', new AbortController().signal);
       // The console is a pool too.
       const isUsed = lists.some(({ list, items }) => list === 'pools' && Number(items) > 1);
-      if (isUsed && this.#state === 'paused') this.#gate.prepare();
+      if (isUsed && this.#isPaused) this.#gate.prepare();
     };
     // `around` works without this, and reports the errors.
     prepare().catch(() => undefined);
@@ -63,18 +80,17 @@ export class LoginGate {
 
   /** Runs `resume`, also if the gate cannot be closed. The gate opens in the background. */
   async around<T>(paused: PauseScope, resume: () => Promise<T>, signal: AbortSignal): Promise<T> {
-    if (this.#state === 'unsupported' || (paused !== 'all' && paused.length === 0)) return resume();
-    this.#state = 'idle';
+    if (paused !== 'all' && paused.length === 0) return resume();
+    this.#isPaused = false;
     this.#watching.abort();
     const watching = (this.#watching = new AbortController());
-    const pools = new Set<string>();
+    const pools: PendingPools = new Map();
     try {
       await runWithDeadline('delaying packets', this.#closeTimeout, signal, (on) =>
         this.#close(paused, pools, on),
       );
     } catch (error) {
       watching.abort();
-      if (hasCode(error, 'unsupported')) this.#state = 'unsupported';
       // Without pools, the console has failed, and `resume` reports that.
       if (pools.size > 0) this.#warn(error);
     }
@@ -87,35 +103,52 @@ export class LoginGate {
   }
 
   /** Fills `pools` with those that will log in. */
-  async #close(paused: PauseScope, pools: Set<string>, signal: AbortSignal): Promise<void> {
+  async #close(paused: PauseScope, pools: PendingPools, signal: AbortSignal): Promise<void> {
     await this.#opening;
     const clients = await this.#console.ask('SHOW CLIENTS', signal);
     for (const client of clients) {
       const isPaused = paused === 'all' || paused.includes(String(client['database']));
-      if (isPaused && client['state'] === 'waiting') pools.add(poolOf(client));
+      if (isPaused && client['state'] === 'waiting') pools.set(poolOf(client), []);
     }
     if (pools.size === 0) return;
     // PgBouncer refuses no client that waits or has a server. Clients that connect later are not in this list.
-    const spared = clients
-      .filter((one) => one['state'] === 'waiting' || Boolean(one['link']) || !pools.has(poolOf(one)))
-      .map((one) => ({ address: String(one['addr']), port: Number(one['port']) }));
+    const spared: TcpPeer[] = [];
+    for (const client of clients) {
+      const peer = { address: String(client['addr']), port: Number(client['port']) };
+      const delayed = pools.get(poolOf(client));
+      if (delayed === undefined || client['state'] === 'waiting' || Boolean(client['link']))
+        spared.push(peer);
+      else delayed.push(peer);
+    }
     await (this.#closing = this.#gate.close(spared, LONGEST_DELAY));
     // With this answer, PgBouncer has also read the statements that passed just before.
     await this.#console.ask('SHOW VERSION', signal);
     this.#problems.settle('gate');
   }
 
-  async #open(pools: Set<string>, interrupt: AbortSignal): Promise<void> {
+  async #open(pools: PendingPools, interrupt: AbortSignal): Promise<void> {
     // An aborted command would cost the connection to the console.
     const { signal } = new AbortController();
+    let limits: Promise<LimitCheck> | undefined;
+    let narrowedTo: number | undefined;
     const haveLoggedIn = async (): Promise<boolean> => {
       if (interrupt.aborted) return true;
+      const servers = await this.#console.ask('SHOW SERVERS', signal);
       // A connection to the former primary does not count, because it is about to be closed.
-      for (const server of await this.#console.ask('SHOW SERVERS', signal))
+      for (const server of servers)
         if (server['state'] !== 'new' && Number(server['close_needed']) === 0) pools.delete(poolOf(server));
       if (pools.size === 0) return true;
       const all = await this.#console.ask('SHOW POOLS', signal);
-      return !all.some((pool) => pools.has(poolOf(pool)) && Number(pool['cl_waiting']) > 0);
+      const waiting = all.filter((pool) => pools.has(poolOf(pool)) && Number(pool['cl_waiting']) > 0);
+      if (waiting.length === 0) return true;
+      if (waiting.length === narrowedTo || waiting.some((pool) => Number(pool['sv_login']) > 0)) return false;
+      // A pool at a connection limit may wait for long. Only its own clients stay delayed for it.
+      const isAtLimit = await (limits ??= readConnectionLimits(this.#console, signal));
+      if (waiting.every((pool) => isAtLimit(pool, servers))) {
+        await this.#gate.narrow(waiting.flatMap((pool) => pools.get(poolOf(pool)) ?? []));
+        narrowedTo = waiting.length;
+      }
+      return false;
     };
     const polling = { what: 'waiting for logins', every: CHECK_INTERVAL, limit: LONGEST_DELAY };
     await Promise.allSettled([until(haveLoggedIn, polling, interrupt), this.#closing]);
@@ -123,12 +156,13 @@ export class LoginGate {
   }
 
   #warn(error: unknown): void {
+    this.#isKnownToWork = false;
     if (!this.#problems.isNew('gate', '')) return;
     this.#log?.warn(
       events.pgbouncerError,
       { bouncer: this.#name, error: describeError(error) },
       'pgcm could not delay new statements until PgBouncer has logged in to PostgreSQL. Right after a pause, some can ' +
-        'fail with "server login has been failing". Check what the option delay-packets needs, and restart pgcm-proxy',
+        'fail with "server login has been failing". Check what the option delay-packets needs',
     );
   }
 }

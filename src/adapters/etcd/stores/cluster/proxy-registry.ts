@@ -211,6 +211,10 @@ export const proxyState = new StoredRecord(
         10,
         'That option, if set.',
       ).optional(),
+      packet_rule_error: text(
+        500,
+        'Why the proxy cannot set the rule of `delay-packets`. Otherwise absent.',
+      ).optional(),
       prepares_statements: flag(
         'False if a PgBouncer with transaction pooling cannot pool prepared statements. Otherwise absent.',
       ).optional(),
@@ -233,6 +237,7 @@ export const proxyState = new StoredRecord(
     'shutOut',
     'publicAddresses',
     'listen',
+    'packetRuleError',
     'preparesStatements',
     'rehearsal',
   ),

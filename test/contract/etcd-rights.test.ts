@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createConnection, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { pipeline } from 'node:stream';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { parseAddress } from '../../src/domain/address.js';
@@ -117,6 +120,29 @@ describe('each pgcm command, with only the permissions of its own etcd role', ()
     await new EtcdMandateCheck(etcd, '/master').verify(undefined, forever);
     assert.deepEqual(await new EtcdHistoryStore(etcd).list(forever), { reports: [], problems: [] });
     await new EtcdHistoryStore(etcd).since(undefined, forever);
+  });
+
+  it("proxy can leave the etcd member on the primary's host", async (context) => {
+    // Two further addresses lead to the one member, and stand for two database hosts.
+    const hosts = ['127.0.0.2', '127.0.0.3'];
+    const port = Number(new URL(servers.endpoints[0] ?? '').port);
+    for (const host of hosts) {
+      const relay = createServer((client) =>
+        pipeline(client, createConnection(port, '127.0.0.1'), client, () => undefined),
+      );
+      context.after(() => relay.close());
+      await once(relay.listen(port, host), 'listening');
+    }
+    const etcd = connect(servers, {
+      endpoints: hosts.map((host) => `http://${host}:${port}`),
+      namespace: NAMESPACE,
+      auth: { user: 'pgcm-proxy', password: PASSWORD },
+    });
+    await etcd.getPrefix(keys.proxies, forever);
+    for (const primary of hosts) {
+      await etcd.chooseMember(primary, forever);
+      assert.notEqual(new URL(etcd.url).hostname, primary);
+    }
   });
 
   it('proxy can watch the route, register itself, and deregister on exit', async () => {

@@ -7,7 +7,7 @@ import type { Limit, Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { spanOf, withSpan } from '../../../util/time/limits.js';
 import { isOwnAddress, parseEndpoints, type EtcdTls } from './endpoint.js';
-import { MemberFailure, memberFailure } from './failure.js';
+import { isDenied, MemberFailure, memberFailure } from './failure.js';
 import { Keyspace, type KeyValue, type Range, type Txn } from './kv.js';
 import {
   answers,
@@ -282,7 +282,14 @@ export class Etcd {
   async chooseMember(primary: string | undefined, signal: AbortSignal): Promise<void> {
     await this.#members.update(signal, listedUrls);
     const rank = (host: string): number => (isOwnAddress(host) ? 0 : host === primary ? 2 : 1);
-    await this.#members.prefer(rank, signal, (member, limits) => this.#range(member, { key: '/' }, limits));
+    await this.#members.prefer(rank, signal, async (member, limits) => {
+      try {
+        await this.#range(member, { key: '/' }, limits);
+      } catch (error) {
+        // The role of a proxy may not read this key. The refusal shows just as well that the member answers.
+        if (!isDenied(error)) throw error;
+      }
+    });
   }
 
   /**

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '../support/eventually.js';
 import { ImportPair, PAIR_SETTINGS } from './import-pair.js';
 import { startPostgres } from './postgres-server.js';
@@ -17,10 +18,11 @@ const SCHEMA = `
   CREATE TABLE gone (id int PRIMARY KEY);
   CREATE VIEW seen AS SELECT a.id, a.big FROM a GROUP BY a.id; CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM seen;
   CREATE UNIQUE INDEX ON total (count); COMMENT ON COLUMN big.note IS 'it IS ''odd'''; COMMENT ON TABLE a IS 'stays';
-  CREATE TABLE events (day int PRIMARY KEY, big int REFERENCES big) PARTITION BY LIST (day); CREATE INDEX ON events (big);
+  CREATE TABLE events (day int PRIMARY KEY DEFAULT nextval('big_id_seq'), big int REFERENCES big) PARTITION BY LIST (day); CREATE INDEX ON events (big);
   CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE later PARTITION OF events DEFAULT; INSERT INTO events VALUES (1), (2);
   CREATE TRIGGER same BEFORE UPDATE ON events FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
   CREATE POLICY few ON big USING (id < 10); ALTER TABLE big ENABLE ROW LEVEL SECURITY; CREATE STATISTICS both_columns ON id, n FROM big;
+  UPDATE big SET p = 7; ALTER DOMAIN positive ADD CONSTRAINT small CHECK (VALUE < 5) NOT VALID; UPDATE big SET p = 1 WHERE id < 100;
   GRANT SELECT, UPDATE (x) ON a TO PUBLIC`;
 
 /** Each with the tables that must be copied again. Its writes stop the replication, until the copy is repeated. */
@@ -36,7 +38,7 @@ const MIGRATIONS = [
   [
     'changes that leave the rows of a table as they are',
     `ALTER TYPE mood ADD VALUE 'bad' BEFORE 'fine'; ALTER TYPE mood ADD VALUE 'good'; UPDATE big SET m = 'bad' WHERE id = 1;
-     ALTER TABLE big DROP CONSTRAINT once; UPDATE big SET n = 1; CREATE INDEX CONCURRENTLY ON big (n); ALTER INDEX big_pkey RENAME TO big_key;
+     ALTER TABLE big DROP CONSTRAINT once; UPDATE big SET n = 1 WHERE id < 100; CREATE INDEX CONCURRENTLY ON big (n); ALTER INDEX big_pkey RENAME TO big_key;
      CREATE OR REPLACE FUNCTION label() RETURNS text LANGUAGE sql AS $$ SELECT 'b' $$; COMMENT ON COLUMN big.note IS NULL;
      DROP POLICY few ON big; ALTER TABLE big DISABLE ROW LEVEL SECURITY; ALTER SEQUENCE big_id_seq INCREMENT 2; DROP STATISTICS both_columns;
      CREATE OR REPLACE VIEW seen AS SELECT id, big, 1 AS more FROM a; REVOKE SELECT ON a FROM PUBLIC; VACUUM FULL big;
@@ -45,7 +47,7 @@ const MIGRATIONS = [
   ],
   [
     'a new partition that takes rows from the default one, and a detached one',
-    `CREATE TABLE day2 (day int CONSTRAINT own_name PRIMARY KEY, big int); INSERT INTO day2 TABLE later; DELETE FROM later;
+    `CREATE TABLE day2 (day int DEFAULT nextval('big_id_seq') CONSTRAINT own_name PRIMARY KEY, big int); INSERT INTO day2 TABLE later; DELETE FROM later;
      ALTER TABLE events ATTACH PARTITION day2 FOR VALUES IN (2); ALTER TABLE events DETACH PARTITION day1`,
     'public.day1, public.day2',
   ],
@@ -84,6 +86,44 @@ describe('another pgcm import copy', () => {
       assert.equal(brought(await copy()), renewed);
       assert.match(await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'), /^done/);
     });
+
+  it('computes generated columns and indexes again after their function has changed', async () => {
+    const times = (factor: number): string =>
+      `CREATE OR REPLACE FUNCTION times(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT $1 * ${factor}'`;
+    pair.psql(`${times(2)}; CREATE TABLE computed (id int PRIMARY KEY, n int GENERATED ALWAYS AS (times(id)) STORED);
+      INSERT INTO computed VALUES (1); CREATE INDEX ON big (times(id))`);
+    await copy();
+    assert.match(await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'), /^done/);
+    pair.psql(`${times(3)}; UPDATE computed SET id = id; REINDEX TABLE big`);
+    await copy();
+    assert.equal(
+      await pair.ask('cluster', 'SET enable_seqscan = off; SELECT id FROM big WHERE times(id) = 6'),
+      2,
+    );
+    assert.match(
+      await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'),
+      /^refused.*computed differs/,
+    );
+    assert.equal(brought(await copy()), 'public.computed');
+  });
+
+  it('brings a table although a transaction is older than its publication', async () => {
+    const client = await pair.source.connect('shop');
+    await client.query('BEGIN; UPDATE big SET n = 2 WHERE id = 1');
+    pair.psql(
+      'CREATE TABLE archive (id int PRIMARY KEY); INSERT INTO archive VALUES (1); REVOKE INSERT ON archive FROM app',
+    );
+    const commit = async (): Promise<void> => {
+      const isPublished = `SELECT true FROM pg_publication_tables WHERE tablename = 'archive'`;
+      await eventually(async () => (await pair.ask('source', isPublished)) === true, {
+        limit: 60_000,
+        every: 200,
+      });
+      await delay(3_000);
+      await client.query('COMMIT').finally(() => client.end());
+    };
+    await Promise.all([copy(), commit()]);
+  });
 
   it('yields to the application, and keeps the other tables when one is migrated meanwhile', async () => {
     pair.psql(`CREATE TABLE slow (id int PRIMARY KEY CHECK (id > 1 OR passes()), pad text);

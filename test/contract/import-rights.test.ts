@@ -51,9 +51,19 @@ describe('what the roles can do after an import', () => {
       await pair.ask('cluster', `SELECT count(*) FROM pg_roles WHERE oid > 16383`, 'postgres'),
       '0',
     );
+    await pair.ask('cluster', 'CREATE ROLE reader IN ROLE pg_monitor', 'postgres');
     pair.psql(pair.script, 'postgres', 'postgres');
     assert.match(await pair.run('copy'), /^done/);
     pair.assertEqualDumps();
+  });
+
+  it('includes what a role of the cluster had before the import', async () => {
+    assert.equal(await pair.ask('cluster', `SELECT pg_has_role('reader', 'pg_monitor', 'USAGE')`), true);
+    assert.match(
+      await pair.run('switch', 'one-way'),
+      /^refused.*only the cluster has "GRANT pg_monitor TO reader/s,
+    );
+    await pair.ask('cluster', 'REVOKE pg_monitor FROM reader');
   });
 
   it('is not changed by a dry run, which shows no value of a setting', async () => {

@@ -84,6 +84,8 @@ export async function checkServers(
   const user = ident(access.source.user);
   const [theirs, ours] = (await capacitiesOf(task, first)) as [Capacity, Capacity];
   const refusal = await source.tryReplication(first).then(() => '', describeError);
+  const isRds = await source.has(first, `pg_roles WHERE rolname = 'rds_replication'`);
+  const allowing = isRds ? `GRANT rds_replication TO ${user}` : `ALTER ROLE ${user} REPLICATION`;
   const sizes = `SELECT sum(pg_database_size(oid)) FROM pg_database WHERE datname = ANY ($1) AND has_database_privilege(oid, 'CONNECT')`;
   const size = Number(
     await source.value(
@@ -102,8 +104,8 @@ export async function checkServers(
     theirs.isStandby && 'the source is a standby. Name its primary in the URI',
     !theirs.isLogical && 'the source needs wal_level = logical. Set that, and restart it',
     refusal !== '' && {
-      text: `replication is refused by ${refusal}. Run there: ALTER ROLE ${user} REPLICATION`,
-      statements: [`ALTER ROLE ${user} REPLICATION`],
+      text: `replication is refused by ${refusal}. Run there: ${allowing}`,
+      statements: [allowing],
     },
     theirs.sends < slots && `the source has too few free slots. Raise ${SENDERS} by ${slots - theirs.sends}`,
     ours.receives < workers &&

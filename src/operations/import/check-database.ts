@@ -30,6 +30,12 @@ export async function checkDatabase(
   hasBegun: boolean,
 ): Promise<DatabaseCheck> {
   const { source, cluster } = task;
+  // Its work tables would get remedies that disturb it.
+  if (await source.has(name, `pg_trigger WHERE tgname = 'repack_trigger'`))
+    return {
+      obstacles: [{ text: 'pg_repack is running, or has left its trigger behind. Wait for its end' }],
+      notes: [],
+    };
   const lacking = [
     ...(await applyRules(source, name, privilegeRules(ident(source.login.user)))),
     ...(await lackingInCluster(task, name)),

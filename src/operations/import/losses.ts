@@ -27,7 +27,13 @@ export async function carryOrName(
   const found = await compareRights(task, database, databases);
   const possible = found.filter(({ obstacle }) => obstacle === undefined);
   // On the way back, pgcm changes no right. What the cluster could never have is no loss there.
-  if (flow.to === source) return [...possible.map(describeRight), ...(await changedExtensionRows(flow))];
+  if (flow.to === source) {
+    const changed = found.filter(({ side, obstacle }) => side === 'cluster' || obstacle === undefined);
+    return [
+      ...changed.map((one) => describeRight({ ...one, obstacle: undefined })),
+      ...(await changedExtensionRows(flow)),
+    ];
+  }
 
   let left: readonly RightDifference[] = found.filter(({ obstacle }) => obstacle !== undefined);
   if (possible.length > 0 && !operation.isDryRun) {

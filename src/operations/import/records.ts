@@ -7,6 +7,8 @@ import { TABLES } from './schema/catalog.js';
  * What pgcm knows about a copy is stored in that database. It shares the WAL with the rows, so no crash can keep a
  * record and lose the rows that it describes.
  *
+ * `rights` has each right for all databases that a role has had on the source during the import.
+ *
  * `tables` has a row for each table that the import has filled:
  * - `timeline`: the cluster's timeline when the table was copied, or last found equal. A promotion may lose changes.
  * - `proof`: the table's stamp when it was found equal. `restless` has the keys that never stood still then.
@@ -15,7 +17,7 @@ import { TABLES } from './schema/catalog.js';
 const RECORDS = `
   CREATE SCHEMA IF NOT EXISTS ${OWN};
   CREATE TABLE IF NOT EXISTS ${OWN}.differences (line text);
-  CREATE TABLE IF NOT EXISTS ${OWN}.roles (name text PRIMARY KEY);
+  CREATE TABLE IF NOT EXISTS ${OWN}.rights (role text, statement text, PRIMARY KEY (role, statement));
   CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),
     proof text, restless text[] NOT NULL DEFAULT '{}', differs bool NOT NULL DEFAULT false);
   CREATE OR REPLACE FUNCTION ${OWN}.void_proof() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS

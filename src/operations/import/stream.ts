@@ -7,7 +7,7 @@ import { IMPORT_WAL_TIMEOUT } from '../../adapters/postgres/settings/keep-settin
 import { whileAdvancing, Stalled } from '../../util/time/advancing.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { monotonic } from '../../util/time/clock.js';
-import { RELATIONS, ofExtensions } from './schema/catalog.js';
+import { RELATIONS, ofExtensions, TABLES } from './schema/catalog.js';
 
 /** The logical replication of one database: publications and a slot on one side, and a subscription on the other. */
 
@@ -49,10 +49,11 @@ export const subscribedPublications = ({ database, to }: Flow): Promise<readonly
  * which covers a crash. But a promoted standby may lack changes that the slot has given up: see records.ts.
  */
 export async function applyOptions({ database, to }: Flow): Promise<string> {
-  // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy stops.
-  const isForced =
-    (await to.version(database)) >= 16 && (await to.has(database, 'pg_class WHERE relforcerowsecurity'));
-  return `synchronous_commit = 'off', streaming = off ${isForced ? ', run_as_owner = true' : ''}`;
+  // Since PostgreSQL 16, changes are applied as the owner of the table, whom a forced policy or a REVOKE stops.
+  const restricted = `${TABLES} c, unnest('{SELECT,INSERT,UPDATE,DELETE,TRUNCATE}'::text[]) privilege
+    WHERE relforcerowsecurity OR NOT has_table_privilege(relowner, oid, privilege)`;
+  const isRestricted = (await to.version(database)) >= 16 && (await to.has(database, restricted));
+  return `synchronous_commit = 'off', streaming = off ${isRestricted ? ', run_as_owner = true' : ''}`;
 }
 
 /** Creates a disabled subscription to the tables that are published. They must be equal on both sides. */

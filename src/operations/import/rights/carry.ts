@@ -5,7 +5,7 @@ import { clusterRoles } from './roles.js';
 import type { ImportServer } from '../servers.js';
 import { OWN, rejectionOf, restoring } from '../servers.js';
 
-/** Gives each role in the cluster the rights that it has on the source, and no others. */
+/** Gives each role in the cluster the rights that it has on the source, and takes away those that it has lost there. */
 
 /** A right that only one side has. */
 export interface RightDifference {
@@ -15,7 +15,9 @@ export interface RightDifference {
   readonly obstacle: string | undefined;
 }
 
-/** @param databases all databases of the import */
+const textOf = ({ text, give }: RoleRight): string => text ?? give;
+
+/** Also records what the source has. @param databases all databases of the import */
 export async function compareRights(
   task: ImportTask,
   database: string,
@@ -23,10 +25,12 @@ export async function compareRights(
 ): Promise<readonly RightDifference[]> {
   const { source, cluster } = task;
   const existing = await clusterRoles(cluster, databases);
+  const seen = await cluster.rows<{ role: string; statement: string }>(database, `TABLE ${OWN}.rights`);
+  const fromSource = new Set(seen.map(({ statement }) => statement));
   // A role that the source has dropped since the copy has no rights there.
   const names = [
     ...(await source.list(database, `SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'`)),
-    ...(await cluster.list(database, `SELECT name FROM ${OWN}.roles`)),
+    ...seen.map(({ role }) => role),
   ];
   const scope = {
     database,
@@ -34,12 +38,23 @@ export async function compareRights(
     mover: source.login.user,
     versions: { source: await source.version(database), cluster: await cluster.version(database) },
   };
-  const obstacleTo = ({ role = '', group = '', isUnlimited = false }: RoleRight): string | undefined => {
+  const obstacleTo = (right: RoleRight, side: ImportSide): string | undefined => {
+    const { role, group = '', isUnlimited = false } = right;
     if (isUnlimited || existing.get(group)?.isReserved === true || /^pg_.*_server_/.test(group))
       return 'it would give control of the whole cluster';
-    return existing.get(role)?.isUsed === true ? 'other databases of the cluster use this role' : undefined;
+    if (role === null) return undefined;
+    if (existing.get(role)?.isUsed === true) return 'other databases of the cluster use this role';
+    return side === 'cluster' && !fromSource.has(textOf(right))
+      ? 'pgcm takes away only what the source has had'
+      : undefined;
   };
   const [theirs, ours] = await Promise.all([rightsOn(source, scope), rightsOn(cluster, scope)]);
+  await cluster.rows(
+    database,
+    `INSERT INTO ${OWN}.rights SELECT * FROM unnest($1::text[], $2::text[]) t (role) WHERE role IS NOT NULL ON CONFLICT DO NOTHING`,
+    theirs.map(({ role }) => role),
+    theirs.map(textOf),
+  );
   const onlyOn = (
     side: ImportSide,
     rights: readonly RoleRight[],
@@ -48,7 +63,7 @@ export async function compareRights(
     const known = new Set(others.map(({ give }) => give));
     return rights
       .filter(({ give }) => !known.has(give))
-      .map((right) => ({ right, side, obstacle: obstacleTo(right) }));
+      .map((right) => ({ right, side, obstacle: obstacleTo(right, side) }));
   };
   return [
     ...onlyOn(
@@ -69,12 +84,7 @@ export async function carryRights(
   database: string,
   databases: readonly string[],
 ): Promise<readonly RightDifference[]> {
-  const { source, cluster } = task;
-  await cluster.rows(
-    database,
-    `INSERT INTO ${OWN}.roles SELECT unnest($1::text[]) ON CONFLICT DO NOTHING`,
-    await source.list(database, `SELECT rolname FROM pg_roles WHERE rolname !~ '^pg_'`),
-  );
+  const { cluster } = task;
   const errors = new Map<string, string>();
   for (let round = 0; ; round += 1) {
     const left = (await compareRights(task, database, databases)).map((one) => ({
@@ -93,7 +103,7 @@ export async function carryRights(
 }
 
 export const describeRight = ({ right, side, obstacle }: RightDifference): string =>
-  `only the ${side} has "${right.text ?? right.give}"${obstacle === undefined ? '' : `, because ${obstacle}`}`;
+  `only the ${side} has "${textOf(right)}"${obstacle === undefined ? '' : `, because ${obstacle}`}`;
 
 /** The roles with whose rights anything can run: those that log in, the owners of views and functions, and their groups. */
 const ACTING = `
@@ -111,7 +121,6 @@ export async function thatMatter(
 ): Promise<readonly RightDifference[]> {
   const acting = await cluster.list(database, ACTING);
   return differences.filter(
-    ({ right, obstacle }) =>
-      right.role === undefined || obstacle === undefined || acting.includes(right.role),
+    ({ right, obstacle }) => right.role === null || obstacle === undefined || acting.includes(right.role),
   );
 }

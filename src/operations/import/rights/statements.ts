@@ -12,8 +12,8 @@ export interface RoleRight {
   readonly take: string | null;
   /** For messages, if `give` may contain a secret. */
   readonly text?: string;
-  /** The role that has it in all databases. Undefined for a right in one database. */
-  readonly role?: string;
+  /** The role that has it in all databases. Null for a right in one database. */
+  readonly role: string | null;
   /** The role of which it makes `role` a member. */
   readonly group?: string;
   /** SUPERUSER and REPLICATION. */
@@ -100,7 +100,7 @@ async function settingsOn(
       text,
       give: `${text} = ${items.map(literal).join() || "''"}`,
       take: `${alter} RESET ${ident(name)}`,
-      ...(isGlobal && { role }),
+      role: isGlobal ? role : null,
     };
   });
   return [...new Map(rights.map((right) => [right.text, right])).values()];
@@ -131,7 +131,7 @@ const OWNED = {
  * only a superuser can own, belongs to the cluster's superuser.
  */
 const OWNERS = `
-  (SELECT format('ALTER %s %s OWNER TO %s', ${OBJECT_KEYWORD}, identity, owner::regrole) AS give, NULL AS take
+  (SELECT format('ALTER %s %s OWNER TO %s', ${OBJECT_KEYWORD}, identity, owner::regrole) AS give, NULL AS take, NULL AS role
   FROM (${Object.entries(OWNED)
     .map(
       ([catalog, prefix]) =>
@@ -143,7 +143,7 @@ const OWNERS = `
     AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, objsubid) = (catalog, object, 0)
       AND (deptype = 'i' OR deptype = 'e' AND owner IN ${SUPERUSERS}))
   ORDER BY type = 'sequence')
-  UNION ALL SELECT format('ALTER DATABASE %I %s', $1::text, unnest(ARRAY['OWNER TO ' || datdba::regrole, 'CONNECTION LIMIT ' || datconnlimit])), NULL
+  UNION ALL SELECT format('ALTER DATABASE %I %s', $1::text, unnest(ARRAY['OWNER TO ' || datdba::regrole, 'CONNECTION LIMIT ' || datconnlimit])), NULL, NULL
   FROM pg_database WHERE datname = current_database()`;
 
 const GRANTED_SCHEMAS = `(${SCHEMAS} UNION SELECT 'pg_catalog'::regnamespace)`;
@@ -181,7 +181,7 @@ function privileges(sourceVersion: number): string {
   return `
     WITH roles AS (SELECT $2::text[] AS imported)
     SELECT CASE WHEN place IS NULL THEN revoking ELSE granting END AS give, CASE WHEN place IS NULL THEN granting ELSE revoking END AS take,
-      privilege_type = 'ALTER SYSTEM' AS "isUnlimited"
+      privilege_type = 'ALTER SYSTEM' AS "isUnlimited", CASE WHEN target LIKE 'ON PARAMETER %' THEN pg_get_userbyid(grantee) END AS role
     FROM (${ACLS} ${sourceVersion >= 15 ? `UNION ALL ${PARAMETER_ACLS}` : ''}) o (catalog, object, part, prefix, target, acl, usual)
       LEFT JOIN pg_init_privs ON (classoid, objoid, objsubid) = (catalog, object, part),
       LATERAL (SELECT grantee, privilege_type, coalesce(has.is_grantable, had.is_grantable) AS is_grantable, has.place

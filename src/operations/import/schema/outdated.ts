@@ -2,7 +2,7 @@ import type { ImportTask } from '../task.js';
 import type { RenewCopyPermit } from '../../../domain/permits/import-copy.js';
 import type { Rehearsed } from './rehearsal.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
-import { TABLES, OBJECT_KEYWORD, ofUsers } from './catalog.js';
+import { TABLES, OBJECT_KEYWORD, ofUsers, RELATIONS, FUNCTIONS } from './catalog.js';
 import type { ImportServer } from '../servers.js';
 import { restoring, rejectionOf, type ImportServers, literal } from '../servers.js';
 
@@ -20,6 +20,8 @@ export async function dropOutdated(
   const { cluster } = task;
   await addEnumValues(task, database);
   await updateExtensions(task, database);
+  for (const statement of await cluster.list(database, FREEING_SEQUENCES))
+    await cluster.rows(database, restoring(statement));
   const unsubscribed = `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT srrelid FROM pg_subscription_rel)`;
   for (const name of await cluster.list(database, unsubscribed))
     await cluster.rows(database, restoring(`DROP TABLE IF EXISTS ${name} CASCADE`));
@@ -30,32 +32,62 @@ export async function dropOutdated(
   // A drop can make another object outdated. For example, a type takes the columns with it that use it.
   for (;;) {
     const present = await dumpSchema(task, cluster, database);
-    const outdated = present.filter(({ sql }) => !current.has(sql) && !handled.has(sql));
-    if (outdated.length === 0) {
-      const kept = new Set(present.filter(({ sql }) => current.has(sql)).map(identityOf));
-      return entries.filter((entry) => !kept.has(identityOf(entry)));
-    }
+    const kept = new Set(present.filter(({ sql }) => current.has(sql)).map(identityOf));
+    const missing = entries.filter((entry) => !kept.has(identityOf(entry)));
+    // A check that is NOT VALID would refuse the old rows of a table that is copied again.
+    const dropsChecks = missing.some(({ type }) => type === 'TABLE');
+    const outdated = present.filter(
+      ({ type, sql }) =>
+        !handled.has(sql) && (!current.has(sql) || (dropsChecks && type === 'CHECK CONSTRAINT')),
+    );
+    if (outdated.length === 0) return missing;
     for (const entry of outdated) {
       handled.add(entry.sql);
-      if (!(await replaceFunction(cluster, database, wanted.get(identityOf(entry)))))
+      if (entry.type === 'FUNCTION')
+        for (const index of await cluster.rows<CatalogRow>(database, INDEXES_AFTER, entry.oid))
+          await dropObject(cluster, database, index);
+      if (!(await alter(cluster, database, wanted.get(identityOf(entry)))))
         await drop(cluster, database, entry);
     }
   }
 }
 
+/** A table would take its sequence with it, and so the defaults of other tables. The dump links them again. */
+const FREEING_SEQUENCES = `SELECT format('ALTER SEQUENCE %s OWNED BY NONE', c.oid::regclass) FROM ${RELATIONS} c JOIN pg_depend ON refobjid = c.oid
+  WHERE relkind = 'S' AND classid = 'pg_attrdef'::regclass GROUP BY c.oid HAVING count(*) > 1`;
+
+type CatalogRow = Pick<DumpEntry, 'catalog' | 'oid'>;
+
+/** The indexes that may hold results of the function $1. PostgreSQL does not record which function calls which. */
+const INDEXES_AFTER = `SELECT classid AS catalog, objid AS oid FROM pg_depend JOIN pg_index ON indexrelid = objid
+  WHERE classid = 'pg_class'::regclass AND refobjid IN (SELECT oid FROM ${FUNCTIONS} p) AND (SELECT provolatile FROM pg_proc WHERE oid = $1) = 'i'`;
+
 /** pg_dump names operators without their arguments, so that several can have one name. */
 const identityOf = (entry: DumpEntry): string =>
   entry.type.startsWith('OPERATOR') ? entry.sql : keyOf(entry);
 
-/** This spares the tables that use the function. @returns false if it must be dropped instead, as for another result type */
-async function replaceFunction(
+/** For the objects that tables depend on: from the statement that creates one, the statement that changes it in place. */
+const ALTERATIONS: Readonly<Record<string, (sql: string) => string>> = {
+  FUNCTION: (sql) => sql.replace(/^CREATE/, 'CREATE OR REPLACE'),
+  SEQUENCE: (sql) =>
+    [
+      sql.replace(/^CREATE/, 'ALTER').slice(0, -1),
+      /^ +AS /m.test(sql) ? '' : 'AS bigint',
+      sql.endsWith(' CYCLE;') ? '' : 'NO CYCLE',
+    ].join(' '),
+};
+
+/** @returns false if the object must be dropped instead, such as a function with another result type */
+async function alter(
   cluster: ImportServer,
   database: string,
   wanted: DumpEntry | undefined,
 ): Promise<boolean> {
-  if (wanted?.type !== 'FUNCTION') return false;
-  const statement = restoring(wanted.sql.replace(/^CREATE/, 'CREATE OR REPLACE'));
-  return (await rejectionOf(cluster.rows(database, statement))) === undefined;
+  const statement =
+    wanted?.sql.startsWith('CREATE') === true ? ALTERATIONS[wanted.type]?.(wanted.sql) : undefined;
+  return (
+    statement !== undefined && (await rejectionOf(cluster.rows(database, restoring(statement)))) === undefined
+  );
 }
 
 /** SQL up to the next keyword. A quoted name may contain such a word. */
@@ -98,10 +130,16 @@ async function drop(
       cluster.rows(database, restoring(sql.replace(new RegExp(`^${pattern}.*`, 's'), opposite))),
     );
     if (error !== undefined && !UNDEFINED_OBJECT.includes(error.state)) throw error;
-  } else if (catalog !== 0) {
-    for (const statement of await cluster.list(database, DROP, catalog, oid))
-      await cluster.rows(database, restoring(statement));
-  }
+  } else if (catalog !== 0) await dropObject(cluster, database, { catalog, oid });
+}
+
+async function dropObject(
+  cluster: ImportServer,
+  database: string,
+  { catalog, oid }: CatalogRow,
+): Promise<void> {
+  for (const statement of await cluster.list(database, DROP, catalog, oid))
+    await cluster.rows(database, restoring(statement));
 }
 
 const ENUMS = `SELECT enumtypid::regtype::text AS name, array_agg(enumlabel::text ORDER BY enumsortorder) AS labels FROM pg_enum

@@ -121,7 +121,7 @@ const stillIn = (keys: readonly string[], found: readonly string[]): readonly st
  * Looks at rows again. One that differs twice, with no write in between, is wrong.
  * @returns the keys that have changed each time
  */
-async function narrow(
+export async function narrow(
   flow: Flow,
   { table, keys }: Unproven,
   signal: AbortSignal,

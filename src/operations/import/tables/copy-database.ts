@@ -27,7 +27,7 @@ import { roundedSize } from '../../../util/text/sizes.js';
 import { cleanUpAfterWorkers, prepareWorkers, withdraw, subscribedTables, addTables } from './subscribed.js';
 import { databaseIn, dropDatabase, createDatabase } from '../databases.js';
 import { publish, type SourceTable, dropPublications } from './publications.js';
-import { createRecords, differingTables, doubtfulTables, foreignTables } from '../records.js';
+import { createRecords, differingTables, doubtfulTables, foreignTables, hasRecords } from '../records.js';
 import { proveTables } from './proofs.js';
 import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js';
 import { describeProblem } from '../problems.js';
@@ -100,7 +100,11 @@ export class DatabaseCopy {
     await unsubscribe(flow);
     await unpublish(flow, signal);
     await cleanUpAfterWorkers(flow, signal);
-    const permit = mayDropDatabase(database, await databaseIn(cluster, database), await this.#evidence());
+    const found = await databaseIn(cluster, database);
+    // Only the records of the old copy tell which rights the source has taken away since.
+    if (found === 'copy' && (await hasRecords(cluster, database)))
+      await carryRights(task, database, this.#databases);
+    const permit = mayDropDatabase(database, found, await this.#evidence());
     if (permit !== undefined) await dropDatabase(cluster, permit);
     this.dropped ??= permit;
     await createDatabase(task, database);
@@ -232,6 +236,7 @@ export class DatabaseCopy {
       ...tables.map(({ publication }) => publication),
     ]);
     await publish(flow, tables);
+    if (tables.length > 0) await this.#workers.untilWritersEnd();
     const applied = await this.#workers.untilApplied();
     await createEntries(task, database, attachments);
     if (tables.length === 0) return;

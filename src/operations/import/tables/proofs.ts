@@ -8,6 +8,7 @@ import {
   type Unproven,
   wholeOf,
   requireEqual,
+  narrow,
 } from './contents.js';
 import { type Flow, onBoth, serversOf, OWN, restoring, literal } from '../servers.js';
 import type { ImportTask } from '../task.js';
@@ -15,12 +16,15 @@ import { PgcmError } from '../../../domain/errors.js';
 
 /**
  * Remembers which tables were found equal, so that a switch need not compare them again. Replication keeps such a table
- * equal. Whatever else can change its rows voids the proof: a rewrite, an altered column, a promotion and another
- * subscription change the stamp, and a write in the cluster fires a trigger.
+ * equal. Whatever else can change its rows voids the proof: a write in the cluster fires a trigger. A rewrite, a rename,
+ * an altered column or enum, a function that a generated column may call, a promotion and a new subscription change the stamp.
  */
 
 const STAMPS = `
   SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, ${COLUMNS_VERSION}, (SELECT ${WRITTEN_TIMELINE}),
+    (SELECT xmin FROM pg_type WHERE oid = reltype),
+    CASE WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
+      THEN (SELECT sum(xmin::text::int8) FROM pg_proc WHERE oid >= 16384 AND provolatile = 'i') END,
     ARRAY(SELECT e.xmin::text FROM pg_attribute JOIN pg_enum e ON enumtypid = atttypid WHERE attrelid = c.oid ORDER BY attnum, e.oid),
     ARRAY(SELECT indkey::text FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY 1),
     CASE WHEN $1 THEN ARRAY(SELECT oid::text FROM pg_publication_rel WHERE prrelid = c.oid ORDER BY 1)
@@ -75,7 +79,7 @@ export async function unwatchWrites({ database, to }: Flow): Promise<void> {
 }
 
 /**
- * Compares the tables that have no proof, while the clients work.
+ * Compares the tables and rows that have no proof, while the clients work.
  * @param names the tables to consider. The default is all.
  * @returns what differs. The next copy renews those tables.
  */
@@ -92,22 +96,26 @@ export async function proveTables(
     );
   await watchWrites(flow);
   const due = (await proofsOf(flow)).filter(
-    ({ table, restless }) => restless === undefined && (names?.includes(table.name) ?? true),
+    ({ table, restless }) => restless?.length !== 0 && (names?.includes(table.name) ?? true),
   );
   const total = due.reduce((sum, { table }) => sum + table.pages, 0);
   const differences: RowsDiffer[] = [];
   let done = 0;
-  for (const { table, stamp } of due) {
+  for (const { table, stamp, restless } of due) {
     const before = done;
     const onProgress = (share: number): Promise<void> =>
       task.progress(`${database} is compared`, (before + share * table.pages) / total);
-    await record(flow, table.name, `proof = 'comparing'`);
+    const keysLeft = table.key.length > 0 ? restless : undefined;
+    if (keysLeft === undefined) await record(flow, table.name, `proof = 'comparing'`);
     try {
-      const keys = await compareTable(task, flow, table, onProgress);
+      const keys =
+        keysLeft === undefined
+          ? await compareTable(task, flow, table, onProgress)
+          : await narrow(flow, { table, keys: keysLeft }, task.signal);
       await record(
         flow,
         table.name,
-        `proof = CASE tables.proof WHEN 'comparing' THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
+        `proof = CASE WHEN proof IS NOT NULL THEN ${literal(stamp)} END, restless = ARRAY[${keys.map(literal).join()}]::text[],
          differs = false, timeline = DEFAULT`,
       );
     } catch (error) {

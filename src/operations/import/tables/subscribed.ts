@@ -3,6 +3,7 @@ import { subscribedPublications, subscriptionOid, stopSubscription, dropSlot } f
 import { sourceTables, sharedTables, type SourceTable } from './publications.js';
 import { createRecords } from '../records.js';
 import { until } from '../../../util/time/until.js';
+import { databaseIn } from '../databases.js';
 
 /** Adds tables to the cluster's subscription, and takes them out. PostgreSQL copies each added table by itself. */
 
@@ -53,7 +54,7 @@ const OBJECT_IN_USE = '55006';
 /**
  * Before PostgreSQL 18, decoding fails for good at a change that is older than one of the publications. So no other
  * table may be in its copy now, and the subscription must never again begin before `applied`.
- * @param applied a position after the creation of the publications, up to which all changes have arrived
+ * @param applied a position after all transactions that are older than the publications, up to which all has arrived
  */
 export async function addTables(
   flow: Flow,
@@ -84,8 +85,8 @@ export async function addTables(
 }
 
 /**
- * PostgreSQL's workers ignore the `options` of a subscription, so these become settings of the import's role while tables
- * are copied. With row_security off, a policy causes an error instead of hiding rows. The spelling marks pgcm's values.
+ * PostgreSQL's workers ignore the `options` of a subscription, so these become settings of pgcm's role on each side while
+ * tables are copied. With row_security off, a policy causes an error instead of hiding rows. The spelling marks pgcm's values.
  */
 const WORKER_SETTINGS = {
   row_security: 'oFF',
@@ -98,13 +99,15 @@ const WORKER_SETTINGS = {
 const ROLE_SETTINGS = `(SELECT unnest(setconfig) AS setting FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
   WHERE datname = current_database() AND pg_get_userbyid(setrole) = current_user)`;
 
-async function alterOwnRole({ database, from }: Flow, change: string, condition: string): Promise<void> {
-  const statements = await from.list(
-    database,
-    `SELECT format('ALTER ROLE CURRENT_USER IN DATABASE %I ${change}', current_database(), key, value) FROM json_each_text($1) WHERE ${condition}`,
-    JSON.stringify(WORKER_SETTINGS),
-  );
-  if (statements.length > 0) await from.rows(database, statements.join(';'));
+async function alterOwnRole({ database, from, to }: Flow, change: string, condition: string): Promise<void> {
+  for (const server of (await databaseIn(to, database)) === 'copy' ? [from, to] : [from]) {
+    const statements = await server.list(
+      database,
+      `SELECT format('ALTER ROLE CURRENT_USER IN DATABASE %I ${change}', current_database(), key, value) FROM json_each_text($1) WHERE ${condition}`,
+      JSON.stringify(WORKER_SETTINGS),
+    );
+    if (statements.length > 0) await server.rows(database, statements.join(';'));
+  }
 }
 
 export const prepareWorkers = (flow: Flow): Promise<void> =>

@@ -34,11 +34,15 @@ export function isAbout(
   return isOwn && `${message} ${context}`.includes(`relation "${table.schema}.${table.table}"`);
 }
 
-/** Moves while a worker copies a table, and with each change that is applied. A worker that keeps failing stays young. */
+/**
+ * Moves while the awaited worker runs. One that keeps failing stays young. If $2, that is a worker that copies a table. But
+ * a table in the state `s` waits for the worker that applies the changes.
+ */
 const ACTIVITY = `
   SELECT (SELECT count(*) FROM pg_subscription_rel WHERE srsubstate = 'r') AS ready,
     (SELECT max(now())::text FROM pg_stat_get_subscription($1) w JOIN pg_stat_activity USING (pid)
-     WHERE backend_start < now() - interval '30 s' AND (w.relid IS NOT NULL OR NOT $2)) AS at`;
+     WHERE backend_start < now() - interval '30 s' AND (w.relid IS NOT NULL OR NOT $2
+       OR 's' IN (SELECT srsubstate FROM pg_subscription_rel))) AS at`;
 
 const LOOK_INTERVAL: Milliseconds = 2_000;
 
@@ -61,6 +65,17 @@ export class ReplicationWorkers {
     const position = await markPosition(flow);
     await this.#until(() => hasApplied(flow, position), false);
     return position;
+  }
+
+  /** Waits for the end of the source's transactions that have written so far. */
+  async untilWritersEnd(): Promise<void> {
+    const { database, from } = this.#flow;
+    const what = 'the transactions that are open on the source have ended';
+    await this.#task.progress(what);
+    const newest = await from.value(database, 'SELECT pg_current_xact_id()');
+    const haveEnded = (): Promise<boolean> =>
+      from.has(database, 'pg_current_snapshot() s WHERE pg_snapshot_xmin(s) > $1', newest);
+    await until(haveEnded, { what, every: 100 }, this.#task.signal);
   }
 
   async untilCopied(): Promise<void> {

@@ -15,15 +15,15 @@ const SCHEMA = `
   INSERT INTO big (m) SELECT 'fine' FROM generate_series(1, 100);
   CREATE TABLE a (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, big int REFERENCES big, x int); INSERT INTO a (big, x) VALUES (1, 1);
   CREATE TABLE "B b" (id serial PRIMARY KEY, a int REFERENCES a, old text); INSERT INTO "B b" (a) VALUES (1);
-  CREATE TABLE gone (id int PRIMARY KEY);
+  CREATE TABLE gone (id int PRIMARY KEY); CREATE SEQUENCE days AS int CYCLE;
   CREATE VIEW seen AS SELECT a.id, a.big FROM a GROUP BY a.id; CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM seen;
   CREATE UNIQUE INDEX ON total (count); COMMENT ON COLUMN big.note IS 'it IS ''odd'''; COMMENT ON TABLE a IS 'stays';
-  CREATE TABLE events (day int PRIMARY KEY DEFAULT nextval('big_id_seq'), big int REFERENCES big) PARTITION BY LIST (day); CREATE INDEX ON events (big);
+  CREATE TABLE events (day int PRIMARY KEY DEFAULT nextval('days'), big int REFERENCES big) PARTITION BY LIST (day); CREATE INDEX ON events (big);
   CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE later PARTITION OF events DEFAULT; INSERT INTO events VALUES (1), (2);
   CREATE TRIGGER same BEFORE UPDATE ON events FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
   CREATE POLICY few ON big USING (id < 10); ALTER TABLE big ENABLE ROW LEVEL SECURITY; CREATE STATISTICS both_columns ON id, n FROM big;
   UPDATE big SET p = 7; ALTER DOMAIN positive ADD CONSTRAINT small CHECK (VALUE < 5) NOT VALID; UPDATE big SET p = 1 WHERE id < 100;
-  GRANT SELECT, UPDATE (x) ON a TO PUBLIC`;
+  GRANT SELECT, UPDATE (big) ON a TO PUBLIC`;
 
 /** Each with the tables that must be copied again. Its writes stop the replication, until the copy is repeated. */
 const MIGRATIONS = [
@@ -42,12 +42,12 @@ const MIGRATIONS = [
      CREATE OR REPLACE FUNCTION label() RETURNS text LANGUAGE sql AS $$ SELECT 'b' $$; COMMENT ON COLUMN big.note IS NULL;
      DROP POLICY few ON big; ALTER TABLE big DISABLE ROW LEVEL SECURITY; ALTER SEQUENCE big_id_seq INCREMENT 2; DROP STATISTICS both_columns;
      CREATE OR REPLACE VIEW seen AS SELECT id, big, 1 AS more FROM a; REVOKE SELECT ON a FROM PUBLIC; VACUUM FULL big;
-     ALTER INDEX day1_big_idx RENAME TO day1_big; CREATE EXTENSION pg_trgm`,
+     ALTER INDEX day1_big_idx RENAME TO day1_big; CREATE EXTENSION pg_trgm; ALTER SEQUENCE days AS bigint NO CYCLE`,
     '',
   ],
   [
     'a new partition that takes rows from the default one, and a detached one',
-    `CREATE TABLE day2 (day int DEFAULT nextval('big_id_seq') CONSTRAINT own_name PRIMARY KEY, big int); INSERT INTO day2 TABLE later; DELETE FROM later;
+    `CREATE TABLE day2 (day int DEFAULT nextval('days') CONSTRAINT own_name PRIMARY KEY, big int); INSERT INTO day2 TABLE later; DELETE FROM later;
      ALTER TABLE events ATTACH PARTITION day2 FOR VALUES IN (2); ALTER TABLE events DETACH PARTITION day1`,
     'public.day1, public.day2',
   ],

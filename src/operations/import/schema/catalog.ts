@@ -21,8 +21,12 @@ export const TABLES = `(SELECT * FROM ${RELATIONS} c WHERE relkind = 'r')`;
 /** A condition on TABLES. Publishing such a table breaks its updates and deletes. */
 export const NO_IDENTITY = `relreplident <> 'f' AND pg_get_replica_identity_index(oid) IS NULL`;
 
-/** Changes whenever a column of the table `c` is added, dropped or altered, even if that is taken back later. */
-export const COLUMNS_VERSION = `ARRAY(SELECT xmin::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum)`;
+/**
+ * Changes whenever a column of the table `c` is added, dropped or altered, even if that is taken back later. A column with
+ * privileges of its own counts only by its name and type, because a deploy may grant them again each time.
+ */
+export const COLUMNS_VERSION = `ARRAY(SELECT CASE WHEN attacl IS NULL THEN xmin::text ELSE ROW(attname, atttypid, atttypmod)::text END
+  FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum)`;
 
 /** The roles that count as the server's own. On a managed service, postgres is no superuser, but in the cluster it is. */
 export const SUPERUSERS = `(SELECT oid FROM pg_roles WHERE rolsuper OR rolname = 'postgres')`;

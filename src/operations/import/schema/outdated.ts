@@ -2,7 +2,7 @@ import type { ImportTask } from '../task.js';
 import type { RenewCopyPermit } from '../../../domain/permits/import-copy.js';
 import type { Rehearsed } from './rehearsal.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
-import { TABLES, OBJECT_KEYWORD, ofUsers, RELATIONS, FUNCTIONS } from './catalog.js';
+import { TABLES, OBJECT_KEYWORD, ofUsers, FUNCTIONS } from './catalog.js';
 import type { ImportServer } from '../servers.js';
 import { restoring, rejectionOf, type ImportServers, literal } from '../servers.js';
 
@@ -20,8 +20,7 @@ export async function dropOutdated(
   const { cluster } = task;
   await addEnumValues(task, database);
   await updateExtensions(task, database);
-  for (const statement of await cluster.list(database, FREEING_SEQUENCES))
-    await cluster.rows(database, restoring(statement));
+  
   const unsubscribed = `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT srrelid FROM pg_subscription_rel)`;
   for (const name of await cluster.list(database, unsubscribed))
     await cluster.rows(database, restoring(`DROP TABLE IF EXISTS ${name} CASCADE`));
@@ -51,10 +50,6 @@ export async function dropOutdated(
     }
   }
 }
-
-/** A table would take its sequence with it, and so the defaults of other tables. The dump links them again. */
-const FREEING_SEQUENCES = `SELECT format('ALTER SEQUENCE %s OWNED BY NONE', c.oid::regclass) FROM ${RELATIONS} c JOIN pg_depend ON refobjid = c.oid
-  WHERE relkind = 'S' AND classid = 'pg_attrdef'::regclass GROUP BY c.oid HAVING count(*) > 1`;
 
 type CatalogRow = Pick<DumpEntry, 'catalog' | 'oid'>;
 

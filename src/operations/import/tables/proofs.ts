@@ -1,4 +1,4 @@
-import { COLUMNS_VERSION, TABLES } from '../schema/catalog.js';
+import { TABLES } from '../schema/catalog.js';
 import { WRITTEN_TIMELINE } from '../../../adapters/postgres/client/connection.js';
 import {
   type ComparedTable,
@@ -21,7 +21,8 @@ import { PgcmError } from '../../../domain/errors.js';
  */
 
 const STAMPS = `
-  SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, ${COLUMNS_VERSION}, (SELECT ${WRITTEN_TIMELINE}),
+  SELECT oid::regclass::text AS name, md5(ROW(oid, relfilenode, (SELECT ${WRITTEN_TIMELINE}),
+    ARRAY(SELECT xmin::text FROM pg_attribute WHERE attrelid = c.oid ORDER BY attnum),
     (SELECT xmin FROM pg_type WHERE oid = reltype),
     CASE WHEN EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '')
       THEN (SELECT sum(xmin::text::int8) FROM pg_proc WHERE oid >= 16384 AND provolatile = 'i') END,

@@ -13,12 +13,16 @@ import { benchPeers } from './peers/peers.js';
 import { benchPooler } from './pooler/pooler.js';
 import { benchRestart } from './peers/restart.js';
 import { benchRoutes } from './routes/routes.js';
-import { milliseconds, oneOf, runProgram, UsageError, wholeNumber } from './cli/program.js';
+import { oneOf, runProgram, UsageError, wholeNumber } from './cli/program.js';
 import { benchStart } from './start.js';
 import { benchUpgrade, upgradeCases, type UpgradeCase } from './upgrade.js';
 import { stopwatch } from './cluster/with-playground.js';
+import { describeSpeed, speedOf, tablesOf } from './cli/conditions.js';
+import { benchOverview } from './overview/overview.js';
+import type { ContenderOptions } from './peers/peer-run.js';
 
 const benchNames = [
+  'overview',
   'switchover',
   'loss',
   'idle',
@@ -85,21 +89,33 @@ const status = await runProgram('bench', async (signal) => {
     const kill = oneOf('kill', values.kill, etcdRoles);
     return benchRoutes({ proxies: Math.max(1, proxies), puts, kill, idleSeconds, print, signal });
   }
+  const speed = speedOf(bench, values);
+  const printReport = (report: object): void =>
+    console.log(JSON.stringify({ ...report, ...describeSpeed(speed) }));
+  const conditions: ContenderOptions = {
+    clients: wholeNumber('clients', values.clients ?? '9', 1),
+    tables: tablesOf(values),
+    speed,
+    name: values.name ?? 'bench',
+    release: values.release,
+    print,
+    signal,
+  };
+  if (bench === 'overview') {
+    const losses = wholeNumber('losses', values.losses ?? '3', 0);
+    printReport(await benchOverview({ ...conditions, runs, losses, against: values.against }));
+    return 0;
+  }
   if (bench === 'peers' || bench === 'restart') {
     const names = contenders.map((contender) => contender.name);
     const only = values.only?.split(',').map((name) => oneOf('only', name, names)) ?? [];
     if (values.fault !== undefined) oneOf('fault', values.fault, ['power']);
     const event = values.fault === undefined ? 'switchover' : 'loss';
-    const clients = wholeNumber('clients', values.clients ?? '9', 1);
-    const { name = 'bench', release } = values;
-    const flushMs = values.flush === undefined ? undefined : milliseconds('flush', values.flush);
-    const options = { runs, clients, flushMs, event, only, name, release, print, signal } as const;
-    console.log(JSON.stringify(await (bench === 'peers' ? benchPeers : benchRestart)(options)));
+    const options = { ...conditions, runs, event, only } as const;
+    printReport(await (bench === 'peers' ? benchPeers : benchRestart)(options));
     return 0;
   }
-  const report = await benchOnPlayground(bench, values, { print, signal });
-  const flush = values.flush === undefined ? {} : { flush_ms: milliseconds('flush', values.flush) };
-  console.log(JSON.stringify({ ...report, ...flush }));
+  printReport(await benchOnPlayground(bench, values, { print, signal }));
   return 0;
 });
 // Do not call process.exit() here. It could end the program before the whole report is written to a pipe.

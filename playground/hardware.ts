@@ -6,7 +6,9 @@ export type DiskName = (typeof diskNames)[number];
 
 export type DiskHealth =
   | { readonly kind: 'ok' }
-  /** The only state that survives a power loss. */
+  /** Like a cloud's block storage: about 1 ms for a sync, and 125 MB/s. This state survives a power loss. */
+  | { readonly kind: 'cloud' }
+  /** This state survives a power loss, too. */
   | { readonly kind: 'slow'; readonly flushMs: number }
   /** A hang always has an end, because `sync` waits for it on the whole machine. */
   | { readonly kind: 'hang'; readonly forMs: number }

@@ -22,6 +22,9 @@ const options = {
   'report-seconds': { type: 'string', default: '10' },
   delay: { type: 'string' },
   flush: { type: 'string' },
+  disks: { type: 'string' },
+  tables: { type: 'string' },
+  losses: { type: 'string' },
   against: { type: 'string' },
   backups: { type: 'boolean', default: false },
   block: { type: 'string' },
@@ -52,8 +55,12 @@ const onlyFor: readonly (readonly [Option, readonly string[]])[] = [
   ['before', ['switchover']],
   ['after', ['switchover']],
   ['gigabytes', ['size']],
-  ['flush', ['switchover', 'loss', 'idle', 'peers']],
-  ['against', ['switchover', 'loss', 'idle']],
+  ['flush', ['switchover', 'loss', 'idle', 'peers', 'overview']],
+  ['disks', ['switchover', 'loss', 'idle', 'peers', 'restart', 'overview']],
+  ['tables', ['switchover', 'loss', 'peers', 'restart', 'overview']],
+  ['losses', ['overview']],
+  ['block', ['switchover', 'loss', 'idle']],
+  ['against', ['switchover', 'loss', 'idle', 'overview']],
   ['backups', ['switchover', 'loss', 'idle']],
 ];
 
@@ -62,8 +69,9 @@ const exclusive: readonly (readonly Option[])[] = [
   ['pgbench', 'proxies', 'busy', 'report', 'recycled', 'cold'],
   ['pgbench', 'proxies', 'busy', 'delay', 'cold'],
   ['delay', 'backups'],
-  ['flush', 'delay', 'proxies', 'cold'],
+  ['flush', 'disks', 'delay', 'proxies', 'cold'],
   ['cold', 'name'],
+  ['cold', 'tables'],
   ['recycled', 'cold', 'against', 'backups'],
   ['pgbench', 'proxies', 'against', 'backups'],
   ['against', 'backups', 'name'],
@@ -90,7 +98,7 @@ export function readOptions(args: readonly string[]): Arguments {
   }
   if (isGiven('block') && !isGiven('against') && !values.backups)
     throw new UsageError('--block needs --against or --backups (see --help)');
-  const needsNative = (['busy', 'backups', 'recycled', 'cold', 'flush'] as const).find(isGiven);
+  const needsNative = (['busy', 'backups', 'recycled', 'cold', 'flush', 'disks'] as const).find(isGiven);
   if (needsNative !== undefined && (values.cluster ?? 'native') !== 'native')
     throw new UsageError(`--${needsNative} needs a native cluster (see --help)`);
   return { values, positionals };

@@ -1,11 +1,14 @@
 import { contenders } from '../peers/contenders.js';
 import { minRate, targetRate } from '../load/under-load.js';
+import { ordinaryWriteMs } from '../common/waits.js';
 
 export const help = `Usage: npm run bench -- BENCHMARK [OPTIONS]
 
 Measures a cluster on this machine. Progress goes to stderr. The last line on stdout is the report, a JSON object.
 
 Benchmarks
+  overview    The main table of docs/reference/benchmarks.md: switchovers and power losses with pgcm, PostgreSQL alone
+              and Patroni, on the same disks and with the same writes.
   switchover  How long must clients wait while \`pgcm failover\` moves the primary?
   loss        How long must clients wait when the primary or its synchronous standby fails?
   peers       How long must clients wait with pgcm, with Patroni, and with pg_auto_failover? Also prints a table in
@@ -42,18 +45,31 @@ What \`switchover\` and \`loss\` report
   errors        failed statements and connections
   lost          writes that were acknowledged, but are missing on the new primary
   doubt         writes that were reported as failed, but exist on the new primary
+  client_wait_ms         longest time that one client waited for an acknowledgement, including its failed attempts
+  total_wait_ms          sum of all such waits above ${ordinaryWriteMs} ms, for the client that waited most. The clients write at least
+                         until the cluster has a synchronous standby again.
+  second_stall_ms        like stall_ms, but after all clients were back
+  last_client_ms         how long after the first client the last one was back
   errors_per_client_max  only with \`loss\`: errors that the most affected client saw in one run
   command_ms             only with \`switchover\`: how long the whole \`pgcm failover\` took
   postgres_handover_ms   only with \`switchover\` in a native cluster: how long PostgreSQL needs for a clean handover
-                         without pgcm, with the same TLS and archive_mode
+                         without pgcm, with the same disks, writes, TLS and archive_mode
 
 Default values are in parentheses.
 
-Options of \`switchover\`, \`loss\` and \`peers\`
+Options of \`switchover\`, \`loss\`, \`peers\` and \`overview\`
   --runs N            number of runs (5)
-  --clients N         number of clients, spread over all PgBouncers (switchover and peers: 9, loss: 8)
+  --clients N         number of clients, spread over all PgBouncers (9; loss: 8)
+  --tables N          number of tables that they write to, each with an index (50)
+  --disks KIND        cloud: about 1 ms for a sync, and 125 MB/s; needs FUSE and loop devices. Or memory. (cloud; but
+                      memory with --busy, --delay, --proxies, a running playground, or a --cluster that is not native)
   --breakdown         show the events of each run; with \`switchover\`, the report also contains the duration of each
-                      phase; no effect with \`peers\`
+                      phase; no effect with \`peers\` and \`overview\`
+
+Options of \`overview\`
+  --against COMMIT    also measure this commit, between the two halves of this checkout's runs
+  --losses N          number of power losses with Patroni, with COMMIT, and with the silence-timeout for clouds (3)
+  --flush TIME        as with \`peers\`
 
 Options of \`switchover\`
   --before SECONDS    how long the clients write before each switchover (3; with --pgbench: 10, --busy: 6, --against: 1)

@@ -19,6 +19,7 @@ import { withPlayground, type PlaygroundChoice } from '../cluster/with-playgroun
 import { benchCold } from '../switchover/cold.js';
 import { benchRecycled } from '../switchover/recycled.js';
 import { benchSize } from '../size/size.js';
+import { isInstalled, speedOf, tablesOf } from './conditions.js';
 
 type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive' | 'size';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
@@ -26,7 +27,7 @@ type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
 /** @returns the report */
 export function benchOnPlayground(bench: Name, values: Values, output: Output): Promise<object> {
   const needsNative = bench === 'backup' || bench === 'archive' || bench === 'size';
-  const choice = choosePlayground(needsNative ? { ...values, cluster: 'native' } : values, output);
+  const choice = choosePlayground(bench, needsNative ? { ...values, cluster: 'native' } : values, output);
   const isIdle = bench === 'idle';
   const runs = wholeNumber('runs', values.runs ?? (isIdle ? '2' : '5'), 1);
   if (bench === 'backup')
@@ -80,14 +81,12 @@ export function benchOnPlayground(bench: Name, values: Values, output: Output): 
   );
 }
 
-function choosePlayground(values: Values, { print, signal }: Output): PlaygroundChoice {
+function choosePlayground(bench: Name, values: Values, { print, signal }: Output): PlaygroundChoice {
   const cluster = oneOf('cluster', values.cluster ?? 'native', clusterNames);
-  // The delay line and the simulated proxies need the small hosts of the playground.
-  const isInstalled = cluster === 'native' && values.delay === undefined && (values.proxies ?? '0') === '0';
   return {
     name: values.name ?? 'bench',
-    installed: isInstalled ? {} : undefined,
-    flushMs: values.flush === undefined ? undefined : milliseconds('flush', values.flush),
+    installed: isInstalled(values) ? {} : undefined,
+    speed: speedOf(bench, values),
     up: {
       cluster,
       agent: oneOf('agent', values.agent, agentNames),
@@ -112,6 +111,7 @@ function chooseBenchmark(bench: Name, values: Values, output: Output): Benchmark
     return lossBenchmark({
       fault: oneOf('fault', values.fault ?? 'power', faultNames),
       clients: wholeNumber('clients', values.clients ?? '8', 1),
+      tables: tablesOf(values),
       leadsEtcd: values['leads-etcd'],
       breakdown: values.breakdown,
       ...output,
@@ -128,6 +128,7 @@ function switchoverOptions(values: Values, output: Output): SwitchoverOptions {
   const { before, after } = defaultSeconds(values);
   return {
     clients: wholeNumber('clients', values.clients ?? '9', 1),
+    tables: tablesOf(values),
     // With --busy, the first second is a warm-up, and the rest gives the throughput before the switchover.
     leadMs: wholeNumber('before', values.before ?? before, values.busy ? 2 : 1) * 1_000,
     afterMs: wholeNumber('after', values.after ?? after, 1) * 1_000,

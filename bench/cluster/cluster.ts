@@ -7,6 +7,7 @@ import { rejoin } from '../../playground/rejoin.js';
 import { messageOf } from '../../playground/errors.js';
 import { InstalledCluster } from '../installed/cluster.js';
 import { patient } from './patience.js';
+import { sharedBuffers } from '../common/hardware.js';
 
 /** The roles of the nodes, according to their PostgreSQL servers. */
 export interface Roles {
@@ -102,6 +103,15 @@ export async function configure(
     timeoutMs: patient(playground, 300_000),
   });
   if (status !== 0) throw new Error(`pg01: cannot set ${pairs.join(' ')}: ${stdout}${stderr}`);
+}
+
+/** @throws if a node runs with other buffers than the clusters that it is compared with */
+export async function requireSizedBuffers(playground: Playground): Promise<void> {
+  for (const { name } of await playground.hosts('postgres')) {
+    const found = (await sql(playground, name, 'show shared_buffers')).trim();
+    if (found !== sharedBuffers)
+      throw new Error(`${name} has shared_buffers = ${found}, and not ${sharedBuffers}`);
+  }
 }
 
 /** Brings the old primary back as a standby, and waits until the cluster is healthy. */

@@ -5,6 +5,7 @@ import { requireDiskDevices } from '../../playground/world/losing-disk.js';
 import { bootInstalled, type InstalledOptions } from '../installed/boot.js';
 import { InstalledCluster } from '../installed/cluster.js';
 import { withSlowDisks } from '../installed/slow-disks.js';
+import type { DiskSpeed } from '../common/hardware.js';
 
 export interface PlaygroundChoice {
   readonly name: string;
@@ -15,8 +16,8 @@ export interface PlaygroundChoice {
   >;
   /** If set, the hosts are installed as the README says, with the package of this checkout or of `commit`. */
   readonly installed?: Pick<InstalledOptions, 'commit' | 'isOnDisk'> | undefined;
-  /** How long each flush takes while the benchmark runs. Only on installed hosts. */
-  readonly flushMs?: number | undefined;
+  /** How fast the disks are while the benchmark runs. Only on installed hosts. */
+  readonly speed?: DiskSpeed | undefined;
   /** If true, use a playground that is already running, and do not remove it afterwards. */
   readonly running: boolean;
   /** Keep the new playground if the `work` callback succeeds. */
@@ -30,14 +31,12 @@ export interface PlaygroundChoice {
  * the playground is removed only if `work` throws. With `running`, an existing playground is used and never removed.
  */
 export async function withPlayground<T>(
-  { name, up, installed, flushMs, running, keep, log, signal }: PlaygroundChoice,
+  { name, up, installed, speed, running, keep, log, signal }: PlaygroundChoice,
   work: (playground: Playground) => Promise<T>,
 ): Promise<T> {
-  if (flushMs !== undefined) requireDiskDevices();
+  if (speed !== undefined) requireDiskDevices();
   const workOn = (playground: Playground): Promise<T> =>
-    flushMs === undefined
-      ? work(playground)
-      : withSlowDisks(playground, flushMs, signal, () => work(playground));
+    speed === undefined ? work(playground) : withSlowDisks(playground, speed, signal, () => work(playground));
   if (running) {
     const hosts = Hosts.find(name);
     return workOn(hosts === undefined ? Playground.attach(name) : await InstalledCluster.on(hosts));

@@ -1,19 +1,22 @@
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
 import { ssl } from './tls.js';
+import type { HandoverConfig } from '../load/records.js';
 
 /** A PostgreSQL server that no cluster manager knows. It listens on the loopback interface. */
 export class PlainServer {
+  readonly #folder: string;
   readonly #data: string;
 
   constructor(
-    private readonly programs: string,
-    folder: string,
+    private readonly config: Pick<HandoverConfig, 'programs' | 'sharedBuffers'>,
+    parent: string,
     readonly port: number,
   ) {
-    this.#data = join(folder, String(port));
+    this.#folder = mkdtempSync(join(parent, 'server-'));
+    this.#data = join(this.#folder, 'data');
   }
 
   create(): void {
@@ -41,13 +44,12 @@ export class PlainServer {
 
   /** With `upstream`, the server starts as a standby. */
   start(upstream?: PlainServer): void {
-    // The sizes are those of the playground's nodes.
     const settings = [
       `port = ${this.port}`,
       "listen_addresses = '127.0.0.1'",
       "unix_socket_directories = ''",
       'max_connections = 200',
-      'shared_buffers = 64MB',
+      `shared_buffers = ${this.config.sharedBuffers}`,
       'recovery_init_sync_method = syncfs',
       'wal_keep_size = 256MB',
       // With TLS, the comparison is with an installed cluster. That has archive_mode on, too.
@@ -61,11 +63,12 @@ export class PlainServer {
     this.#run('pg_ctl', 'start', '--wait', '--log', `${this.#data}.log`);
   }
 
-  async connect(): Promise<Client> {
+  async connect(database = 'app'): Promise<Client> {
     const client = new Client({
       host: '127.0.0.1',
       port: this.port,
       user: 'postgres',
+      database,
       query_timeout: 30_000,
       ssl,
     });
@@ -89,11 +92,17 @@ export class PlainServer {
     }
   }
 
-  kill(): void {
+  /** Writes out what `create` or `copy` has left in the page cache, so that no handover waits for it. */
+  sync(): void {
+    execFileSync('sync', ['--file-system', this.#folder]);
+  }
+
+  remove(): void {
     if (this.isRunning) this.#run('pg_ctl', 'stop', '--mode=immediate');
+    rmSync(this.#folder, { recursive: true, force: true });
   }
 
   #run(program: string, ...args: string[]): void {
-    execFileSync(join(this.programs, program), ['--pgdata', this.#data, ...args], { stdio: 'pipe' });
+    execFileSync(join(this.config.programs, program), ['--pgdata', this.#data, ...args], { stdio: 'pipe' });
   }
 }

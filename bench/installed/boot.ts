@@ -13,14 +13,15 @@ import {
 import { releasedPackage } from '../../playground/hosts/released-package.js';
 import { cacheRoot, makePrivate } from '../../playground/paths.js';
 import { chooseRelease } from '../../playground/release.js';
-import { waitUntilHealthy } from '../cluster/cluster.js';
+import { requireSizedBuffers, waitUntilHealthy } from '../cluster/cluster.js';
 import { InstalledCluster } from './cluster.js';
+import { sharedBuffers } from '../common/hardware.js';
 
 export interface InstalledOptions {
   readonly name: string;
   readonly release: string | undefined;
   /** The commit whose package is installed. The default is this checkout. */
-  readonly commit?: string;
+  readonly commit?: string | undefined;
   /** See `HostsOptions`. */
   readonly isOnDisk?: boolean;
   readonly log: (line: string) => void;
@@ -39,7 +40,9 @@ export async function bootInstalled(options: InstalledOptions): Promise<Installe
     await Promise.all(
       Object.entries(readmeHosts).map(([host, address]) => hosts.load(host, address, join(disks, host))),
     );
-    return await untilHealthy(hosts, options.signal);
+    const cluster = await untilHealthy(hosts, options.signal);
+    await requireSizedBuffers(cluster);
+    return cluster;
   } catch (error) {
     await hosts.end();
     throw error;
@@ -57,7 +60,7 @@ async function disksOf(options: InstalledOptions): Promise<string> {
   const file = commit === undefined ? await debianPackage() : await releasedPackage(commit);
   const cache = join(cacheRoot(process.env), 'bench-disks');
   const hash = createHash('sha256').update(readFileSync(file)).digest('hex').slice(0, 16);
-  const folder = join(cache, `${chooseRelease(release, process.env).name}-${hash}`);
+  const folder = join(cache, `${chooseRelease(release, process.env).name}-${hash}-${sharedBuffers}`);
   if (existsSync(folder)) return folder;
   makePrivate(cache);
   removeOld(cache);
@@ -72,6 +75,8 @@ async function disksOf(options: InstalledOptions): Promise<string> {
   try {
     await createCluster(hosts, (line) => log(line.replace(/ --token \S+/, '')));
     await untilHealthy(hosts, signal);
+    // This takes effect when the saved hosts boot.
+    await hosts.check('pg01', `pgcm config set shared_buffers=${sharedBuffers}`);
     await saveCluster(hosts, unfinished);
   } finally {
     await hosts.end();

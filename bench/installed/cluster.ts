@@ -11,12 +11,13 @@ import { readmeHosts } from '../../playground/hosts/installed.js';
 import { spawnInside, type InsideOptions } from '../../playground/inside.js';
 import { chooseRelease, postgresPlaces, type PostgresPlaces } from '../../playground/release.js';
 import { clientHost, equip, ETCD_LOGIN } from './equip.js';
+import { flushMsOf, fullSpeed, type DiskSpeed } from '../common/hardware.js';
 
 export class InstalledCluster extends Playground {
   readonly #hosts: Hosts;
   readonly #release: string;
   readonly #off = new Set<string>();
-  #flushMs = 0;
+  #speed: DiskSpeed = fullSpeed;
 
   private constructor(hosts: Hosts, release: string) {
     super(hosts.paths, hosts.world);
@@ -94,14 +95,18 @@ export class InstalledCluster extends Playground {
   }
 
   get flushMs(): number {
-    return this.#flushMs;
+    return flushMsOf(this.#speed);
   }
 
-  /** Sets the time of a flush on all hosts. Hosts that have no losing disks yet reboot. */
-  async setFlush(flushMs: number): Promise<void> {
+  get speed(): DiskSpeed {
+    return this.#speed;
+  }
+
+  /** Sets the speed of the disks on all hosts. Hosts that have no losing disks yet reboot. */
+  async setSpeed(speed: DiskSpeed): Promise<void> {
     await this.#hosts.useLosingDisks();
-    await Promise.all(Object.keys(readmeHosts).map((host) => this.setDisks(host, { kind: 'slow', flushMs })));
-    this.#flushMs = flushMs;
+    await Promise.all(Object.keys(readmeHosts).map((host) => this.setDisks(host, speed)));
+    this.#speed = speed;
   }
 
   /** The clients run on the application host, as in the README. */

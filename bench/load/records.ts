@@ -88,8 +88,13 @@ export interface HandoverConfig {
   /** The folder with the programs of PostgreSQL. */
   readonly programs: string;
   readonly runs: number;
-  /** Where the servers keep their data. The default is /tmp. */
-  readonly parent?: string;
+  /** Where each of the two servers keeps its data. */
+  readonly parents: readonly [string, string];
+  readonly sharedBuffers: string;
+  readonly tables: number;
+  readonly clients: number;
+  /** Statements per second, per client. */
+  readonly rate: number;
 }
 
 /** `ms`: the time from the request for a fast shutdown until the former standby has acknowledged a write. */

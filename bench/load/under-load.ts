@@ -6,6 +6,8 @@ import { InsideProgram } from './inside-program.js';
 import type { Window } from '../common/measure.js';
 import { patient } from '../cluster/patience.js';
 import type { Ack, Failure, LoadConfig, LoadRecord, ProbeConfig, ProbeRecord, Target } from './records.js';
+import { schemaOf, tables } from './schema.js';
+import { cloudSyncMs } from '../common/hardware.js';
 
 /** What the clients observed. */
 export interface ClientsView {
@@ -33,14 +35,13 @@ export const targetRate = 55;
  * machine is overloaded.
  */
 export const minRate = 50;
-export const tables = { load: 'bench_load', prober: 'bench_prober' } as const;
 
 /**
  * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
  * On slow disks, a low rate is expected.
  */
 export function rateWarnings(rate: number, flushMs = 0): string[] {
-  if (rate >= minRate || flushMs > 0) return [];
+  if (rate >= minRate || flushMs > cloudSyncMs) return [];
   return [
     'the results of this run may be wrong, because this machine is too busy: ' +
       `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${minRate})`,
@@ -48,15 +49,8 @@ export function rateWarnings(rate: number, flushMs = 0): string[] {
 }
 
 /** Creates empty tables for the clients and the probers (see startProber). */
-export async function makeTables(playground: Playground, primary: string): Promise<void> {
-  const statements = [
-    `drop table if exists ${tables.load}, ${tables.prober}`,
-    `create table ${tables.load} (id bigint primary key, client int not null)`,
-    `create table ${tables.prober} (at timestamptz not null default clock_timestamp())`,
-    `alter table ${tables.load} owner to app`,
-    `alter table ${tables.prober} owner to app`,
-  ];
-  await sql(playground, primary, statements.join('; '), 'app');
+export async function makeTables(playground: Playground, primary: string, count = 1): Promise<void> {
+  await sql(playground, primary, schemaOf(count), 'app');
 }
 
 /** Spreads the clients evenly over the PgBouncers of these hosts. */

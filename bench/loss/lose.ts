@@ -32,6 +32,10 @@ export interface LossOptions {
   readonly leadsEtcd: boolean;
   /** How long the clients write before the failure, and again after the recovery. */
   readonly leadMs: number;
+  /** How many tables the clients write to. The default is one. */
+  readonly tables?: number;
+  /** The clients keep writing until this has ended. */
+  readonly beforeStop?: () => Promise<void>;
   readonly signal: AbortSignal;
 }
 
@@ -73,7 +77,7 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
   const before = await rolesOf(playground);
   const fault = faults[options.fault];
   const lost = before[fault.victim];
-  await makeTables(playground, before.primary.name);
+  await makeTables(playground, before.primary.name, options.tables);
   const bouncers = await playground.hostsWith('proxy');
   const survivors = bouncers.filter(({ name }) => name !== lost.name);
   const targets = spreadClients(survivors, options.clients);
@@ -106,6 +110,7 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
       options,
     );
     await delay(options.leadMs, undefined, { signal });
+    await options.beforeStop?.();
     const clients = await stopLoad(load);
     await Promise.all([...probers.values()].map((prober) => prober.stop(patient(playground, 5_000))));
     return {

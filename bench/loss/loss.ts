@@ -11,10 +11,13 @@ import { loseUnderLoad, type LossResult } from './lose.js';
 import { describeRun, lossFigures, lossEvents, summariseLosses, type LossFigures } from './loss-figures.js';
 import { flushOf } from '../cluster/patience.js';
 import { rateWarnings } from '../load/under-load.js';
+import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
+import { waitUntilProtected } from '../cluster/replication.js';
 
 export interface LossBenchOptions {
   readonly fault: FaultName;
   readonly clients: number;
+  readonly tables: number;
   /** Whether to move the etcd leader to the host that will fail. */
   readonly leadsEtcd: boolean;
   readonly breakdown: boolean;
@@ -34,6 +37,8 @@ export interface LossReport extends Figures {
   readonly fencing_ms?: Spread;
 }
 
+type LossRun = LossFigures & { readonly waits: Waits };
+
 const leadMs = 3_000;
 /**
  * The delay before each run. After a host has booted, its etcd member needs time to catch up, and Pacemaker
@@ -41,7 +46,7 @@ const leadMs = 3_000;
  */
 const calmMs = 5_000;
 
-export function lossBenchmark(options: LossBenchOptions): Benchmark<LossFigures, LossReport> {
+export function lossBenchmark(options: LossBenchOptions): Benchmark<LossRun, LossReport & Waits<Spread>> {
   const { fault, clients, print, signal } = options;
   return {
     async measure(playground, { numbers }) {
@@ -52,25 +57,36 @@ export function lossBenchmark(options: LossBenchOptions): Benchmark<LossFigures,
         return measure(playground, options, number);
       });
     },
-    report: (runs) => ({ bench: 'loss', fault, clients, ...summariseLosses(runs) }),
+    report: (runs) => ({ bench: 'loss', fault, clients, ...summariseLosses(runs), ...summariseWaits(runs) }),
   };
 }
 
 async function measure(
   playground: Playground,
-  { fault, clients, leadsEtcd, breakdown, print, signal }: LossBenchOptions,
+  { fault, clients, tables, leadsEtcd, breakdown, print, signal }: LossBenchOptions,
   number: number,
-): Promise<LossFigures> {
-  const result = await loseUnderLoad(playground, { fault, clients, leadsEtcd, leadMs, signal });
+): Promise<LossRun> {
+  const beforeStop = (): Promise<void> => waitUntilProtected(playground, { print, signal });
+  const result = await loseUnderLoad(playground, {
+    fault,
+    clients,
+    tables,
+    leadsEtcd,
+    leadMs,
+    beforeStop,
+    signal,
+  });
   const { before, primary } = result;
   const figures = lossFigures(result);
   const lost = before[faults[fault].victim];
   print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
+  const waits = waitsOf(result, result.faultTime.from);
+  print(`  ${describeWaits(waits)}`);
   for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
     print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
   await atFullSpeed(playground, () => restore(playground, fault, lost, primary, signal));
-  return figures;
+  return { ...figures, waits };
 }
 
 /** Reasons why the results of this run may be inaccurate. */

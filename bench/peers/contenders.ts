@@ -1,4 +1,4 @@
-import type { Contender } from './contender.js';
+import type { ConnectionMethod, Contender } from './contender.js';
 import { patroni } from './patroni.js';
 import { pgAutoFailover } from './pg-auto-failover.js';
 import { pgcm } from './pgcm.js';
@@ -36,3 +36,12 @@ export const contenders: readonly Contender[] = [
   patroni,
   pgAutoFailover,
 ];
+
+/** Finds a connection method by its key, and the contender that has it. */
+export function setupOf(key: string): { readonly contender: Contender; readonly method: ConnectionMethod } {
+  for (const contender of contenders) {
+    const method = contender.methods.find((one) => one.key === key);
+    if (method !== undefined) return { contender, method };
+  }
+  throw new Error(`no contender has the connection method ${key}`);
+}

@@ -8,7 +8,7 @@ import { answeredSince } from '../loss/lose.js';
 import type { LoadRecord, Target } from '../load/records.js';
 import { idsOnNode, makeTables, startLoad, stopLoad, type ClientsView } from '../load/under-load.js';
 import type { Contender, PeerEvent, ConnectionMethod } from './contender.js';
-import { primaryOf } from './replication.js';
+import { primaryOf, waitUntilProtected } from '../cluster/replication.js';
 
 export interface Observation extends ClientsView {
   readonly from: HostStatus;
@@ -23,6 +23,8 @@ export interface Observation extends ClientsView {
 export interface ObserveOptions {
   readonly event: PeerEvent;
   readonly clients: number;
+  readonly tables: number;
+  readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
 
@@ -44,7 +46,7 @@ export async function observe(
 ): Promise<Observation> {
   const { event, clients, signal } = options;
   const from = await primaryOf(playground);
-  await makeTables(playground, from.name);
+  await makeTables(playground, from.name, options.tables);
   const hosts = await playground.hosts();
   const staying = event === 'loss' ? hosts.filter(({ name }) => name !== from.name) : hosts;
   // Some clients choose the host themselves, as libpq can. Their host list includes the host that will lose power.
@@ -62,6 +64,7 @@ export async function observe(
     else await contender.restart(playground, from);
     await waitForClients(load, clients, signal);
     await delay(leadMs, undefined, { signal });
+    await waitUntilProtected(playground, options);
     const view = await stopLoad(load);
     const to = await primaryOf(playground);
     if (to.name === from.name && event !== 'restart')

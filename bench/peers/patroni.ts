@@ -12,7 +12,7 @@ import {
   type ConnectionMethod,
 } from './contender.js';
 import { behindPausedBouncer } from './paused-bouncer.js';
-import { missingReplication, primaryOf } from './replication.js';
+import { missingReplication, primaryOf } from '../cluster/replication.js';
 import { CLIENT_RULE, requireSecured, secure } from './secure.js';
 
 const config = '/etc/patroni/config.yml';

@@ -4,7 +4,7 @@ import { shellWord } from '../../src/util/text/shell-word.js';
 import { shell } from '../backup/backups.js';
 import { sql } from '../cluster/cluster.js';
 import { ofKind, type ConnectionMethod } from './contender.js';
-import { primaryOf } from './replication.js';
+import { primaryOf } from '../cluster/replication.js';
 
 const SYNCHRONOUS = `select application_name || ' ' || host(client_addr) from pg_stat_replication where sync_state = 'sync'`;
 

@@ -2,7 +2,7 @@ import type { Playground } from '../../playground/client.js';
 import { asPostgres, type Missing } from '../../playground/cluster.js';
 import { sql, waitUntilNothingMissing } from '../cluster/cluster.js';
 import { giveUpOnSilence, multiHost, ofKind, type Contender } from './contender.js';
-import { missingReplication } from './replication.js';
+import { missingReplication } from '../cluster/replication.js';
 import { CLIENT_RULE, requireSecured, secure } from './secure.js';
 
 /** Timeouts of pg_auto_failover's monitor, in milliseconds. They are about a quarter of the default values. */

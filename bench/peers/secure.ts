@@ -1,15 +1,17 @@
-/** Gives the cluster of a peer what `pgcm init` sets up: TLS, SCRAM for the clients, and archive_mode. */
+/** Gives the cluster of a peer what `pgcm init` sets up: TLS, SCRAM for the clients, archive_mode, and sized buffers. */
 import { randomUUID } from 'node:crypto';
 import type { Playground } from '../../playground/client.js';
 import { shell } from '../backup/backups.js';
-import { sql } from '../cluster/cluster.js';
-import { primaryOf } from './replication.js';
+import { requireSizedBuffers, sql } from '../cluster/cluster.js';
+import { primaryOf } from '../cluster/replication.js';
+import { sharedBuffers } from '../common/hardware.js';
 
 export const CLIENT_RULE = 'host all app all scram-sha-256';
 
 const TLS = '/var/lib/postgresql/server';
 
 const settings = {
+  shared_buffers: sharedBuffers,
   ssl: 'on',
   ssl_cert_file: `${TLS}.crt`,
   ssl_key_file: `${TLS}.key`,
@@ -44,4 +46,5 @@ export async function requireSecured(playground: Playground): Promise<void> {
   const { name } = await primaryOf(playground);
   if ((await sql(playground, name, query)).trim() !== 't')
     throw new Error(`${name} lacks TLS for its standbys, SCRAM or archive_mode`);
+  await requireSizedBuffers(playground);
 }

@@ -47,10 +47,10 @@ function withRange({ min, median, max }: Spread, show: (value: number) => string
   return least === most ? `${middle}${unit}` : `${middle}${unit} (${least}–${most})`;
 }
 
-function seconds(ms: number): string {
+export function seconds(ms: number): string {
   return (ms / 1_000).toFixed(2);
 }
 
-function line(cellsOfLine: readonly string[]): string {
+export function line(cellsOfLine: readonly string[]): string {
   return `| ${cellsOfLine.join(' | ')} |`;
 }

@@ -15,7 +15,8 @@ import {
 import { lostAndDoubt } from '../common/measure.js';
 import { fill, requireSameBooks, booksOn } from './size-data.js';
 import { LONGEST_MS, Steps, type StepFigures } from './size-steps.js';
-import { idsOnNode, makeTables, tables } from '../load/under-load.js';
+import { idsOnNode, makeTables } from '../load/under-load.js';
+import { tables } from '../load/schema.js';
 
 export interface SizeOptions {
   /** The number of switchovers at each size. */

@@ -4,6 +4,8 @@ import { InsideProgram } from '../load/inside-program.js';
 import { flushOf } from '../cluster/patience.js';
 import type { HandoverConfig, HandoverRecord } from '../load/records.js';
 import type { SwitchoverOptions } from './switchover-run.js';
+import { sharedBuffers } from '../common/hardware.js';
+import { targetRate } from '../load/under-load.js';
 
 /** Unlike runuser, setpriv does not fork, so signals reach the program. */
 const through = [
@@ -17,15 +19,28 @@ const through = [
   '--init-groups',
 ];
 
+const inMemory = ['/tmp/handover', '/tmp/handover'] as const;
+/** An installed host has two disks, so each server gets its own, as in a cluster. */
+const onSeparateDisks = ['/var/lib/postgresql/handover', '/var/lib/handover'] as const;
+
 /** @returns the duration of each handover, in ms */
 export async function plainHandovers(
   playground: Playground,
   runs: number,
-  { print, signal }: Pick<SwitchoverOptions, 'print' | 'signal'>,
+  { clients, tables, print, signal }: Pick<SwitchoverOptions, 'clients' | 'tables' | 'print' | 'signal'>,
 ): Promise<number[]> {
-  // Both servers share the slow disk, but they take turns with their flushes.
-  const parent = flushOf(playground) === 0 ? '/tmp' : '/var/lib/postgresql';
-  const config: HandoverConfig = { programs: playground.postgres.programs, runs, parent };
+  const parents = flushOf(playground) === 0 ? inMemory : onSeparateDisks;
+  await playground.exec('client01', ['install', '--directory', '--owner=postgres', ...parents]);
+  const { programs } = playground.postgres;
+  const config: HandoverConfig = {
+    programs,
+    runs,
+    parents,
+    sharedBuffers,
+    tables,
+    clients,
+    rate: targetRate,
+  };
   const program = await InsideProgram.start<HandoverRecord>(playground, 'handover-main', config, { through });
   try {
     await program.reached('ended', signal);

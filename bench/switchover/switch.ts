@@ -42,6 +42,10 @@ export interface SwitchOptions {
   /** Runs immediately before `pgcm failover` starts. */
   readonly beforeCommand?: () => Promise<void>;
   readonly onLog?: (line: string) => void;
+  /** How many tables the clients write to. The default is one. */
+  readonly tables?: number;
+  /** The clients keep writing until this has ended. */
+  readonly beforeStop?: () => Promise<void>;
   readonly signal: AbortSignal;
 }
 
@@ -69,7 +73,7 @@ const probeIntervalMs = 20;
 export async function switchUnderLoad(playground: Playground, options: SwitchOptions): Promise<SwitchResult> {
   const { signal } = options;
   const before = await rolesOf(playground);
-  await makeTables(playground, before.primary.name);
+  await makeTables(playground, before.primary.name, options.tables);
   const targets = await targetsOf(playground, options.spread);
   const extraLoad = await options.extraLoad?.(before);
   const prober = await startProber(playground, before.sync, probeIntervalMs);
@@ -83,6 +87,7 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
     const flags = ['--to', before.sync.name, ...(options.flags ?? [])];
     const command = await runFailover(playground, host, { ...options, flags });
     await delay(options.afterMs ?? options.leadMs, undefined, { signal });
+    await options.beforeStop?.();
     const clients = await stopLoad(load);
     await prober.stop(patient(playground, 5_000));
     await extraLoad?.stop();

@@ -17,10 +17,13 @@ import { spread, type Spread } from '../common/measure.js';
 import { flushOf } from '../cluster/patience.js';
 import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
 import { rateWarnings } from '../load/under-load.js';
+import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
+import { waitUntilProtected } from '../cluster/replication.js';
 
 export interface SwitchoverOptions {
   /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
   readonly clients: number;
+  readonly tables: number;
   /** How long the clients write before `pgcm failover` starts, and after it exits. */
   readonly leadMs: number;
   readonly afterMs: number;
@@ -30,7 +33,7 @@ export interface SwitchoverOptions {
 }
 
 /** The results of several runs of the same kind. */
-export interface Series extends Figures {
+export interface Series extends Figures, Waits<Spread> {
   readonly command_ms: Spread;
   /** With `--breakdown`: how long each phase of a switchover took. */
   readonly breakdown?: Readonly<Record<string, Spread>>;
@@ -39,6 +42,7 @@ export interface Series extends Figures {
 export interface Run {
   readonly result: SwitchResult;
   readonly figures: RunFigures;
+  readonly waits: Waits;
   readonly milestones: Milestones;
 }
 
@@ -57,6 +61,7 @@ const rejoinMs = 20_000;
 export function seriesOf(runs: readonly Run[], { breakdown }: SwitchoverOptions): Series {
   const figures = {
     ...summarise(runs.map((run) => run.figures)),
+    ...summariseWaits(runs),
     command_ms: spread(runs.map(({ result: { command } }) => command.ended - command.started)),
   };
   if (!breakdown) return figures;
@@ -74,6 +79,8 @@ export async function measureSwitchover(
   const result = await switchWithRetries(playground, options, how);
   const figures = figuresOf(result, everyTarget);
   print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
+  const waits = waitsOf(result, result.command.started);
+  print(`  ${describeWaits(waits)}`);
   for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
     print(`  ${line}`);
   if (breakdown) for (const line of events(result)) print(line);
@@ -82,18 +89,20 @@ export async function measureSwitchover(
     print(`  the cluster did not recover by itself, so the benchmark repairs it: ${messageOf(error)}`);
     await repairCluster(playground, signal);
   });
-  return { result, figures, milestones: milestonesOf(result) };
+  return { result, figures, waits, milestones: milestonesOf(result) };
 }
 
 /** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
 async function switchWithRetries(
   playground: Playground,
-  { clients, leadMs, afterMs, print, signal }: SwitchoverOptions,
+  { clients, tables, leadMs, afterMs, print, signal }: SwitchoverOptions,
   how: Variation,
 ): Promise<SwitchResult> {
   for (let tries = 1; ; tries++) {
     const result = await switchUnderLoad(playground, {
       spread: [{ clients }],
+      tables,
+      beforeStop: () => waitUntilProtected(playground, { print, signal }),
       format: 'json',
       leadMs,
       afterMs,

@@ -17,10 +17,10 @@ export function disturb({ command, positionals, only }: Arguments, attach: () =>
 }
 
 function healthOf(kind: string, time: string | undefined): DiskHealth {
-  if ((kind === 'ok' || kind === 'fail') && time === undefined) return { kind };
+  if ((kind === 'ok' || kind === 'cloud' || kind === 'fail') && time === undefined) return { kind };
   if (kind === 'slow' && time !== undefined) return { kind, flushMs: milliseconds(time, 5) };
   if (kind === 'hang') return { kind, forMs: milliseconds(time ?? defaultHang, 600) };
-  throw wrong('disk: the state must be ok, slow TIME, hang [TIME] or fail');
+  throw wrong('disk: the state must be ok, cloud, slow TIME, hang [TIME] or fail');
 }
 
 function milliseconds(text: string, mostSeconds: number): number {

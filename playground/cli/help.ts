@@ -20,10 +20,11 @@ Commands (NODE is the name of a host, for example pg01 or app01)
   pause NODE           pause a host, as a hypervisor does: nothing runs, and no packet is answered
   resume NODE          let a paused host run again
   disk NODE STATE      only after \`up --disks losing\`: change the disks of a host. STATE is one of:
+                         cloud        a sync takes about 1 ms, and the disk moves 125 MB/s
                          slow TIME    each flush takes this long, for example 50ms
                          hang [TIME]  every request waits, until this time is over (60s)
                          fail         every request fails, until \`kill\` and \`start\`
-                         ok           ends slow and hang
+                         ok           ends cloud, slow and hang
   fencing ok|fail      'fail' breaks the fencing device, so that Pacemaker cannot power off a node;
                        'ok' repairs the device
   layer ensure         fill the package cache with the Debian packages for the hosts, unless they are already cached

@@ -54,7 +54,7 @@ make_disk() {
 mount_disk() {
     [ ! -e "$1/mounted" ] || return 0
     drop_disk "$1"
-    grep -qs '^slow' "$1/state" || set_state "$1" ok
+    grep -Eqs '^(slow|cloud)' "$1/state" || set_state "$1" ok
     exec 3<>/dev/fuse
     mount -cin -t fuse -o fd=3,rootmode=100000,user_id=0,group_id=0,allow_other disk "$1/device"
     # The server gives up the playground's mounts. If it were their last user, its exit would unmount ext4, which

@@ -1,11 +1,12 @@
 /**
  * Serves the image of one disk as a FUSE file, one request at a time. sh/disks.sh starts it with three open files.
- * The state is `ok`, `slow MILLISECONDS`, `hang UNTIL` (in ms since 1970) or `fail`.
+ * The state is `ok`, `cloud`, `slow MILLISECONDS`, `hang UNTIL` (in ms since 1970) or `fail`.
  *
  * A loop device needs so little of the protocol in <linux/fuse.h> that this machine needs no FUSE library.
  */
 import { fstatSync, readSync, writeSync, writevSync } from 'node:fs';
 import { constants } from 'node:os';
+import { CloudDisk } from './cloud-disk.js';
 
 const [kernel, image, stateFile] = [3, 4, 5];
 const opcodes = { getattr: 3, open: 14, read: 15, write: 16, release: 18, fsync: 20, init: 26 } as const;
@@ -22,6 +23,7 @@ const request = Buffer.alloc(at.data + largest);
 const stateText = Buffer.alloc(32);
 const nothing = Buffer.alloc(0);
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
+const cloud = new CloudDisk();
 /** A failure is final. If later writes arrived, but not the earlier ones, the file system would be corrupt. */
 let hasFailed = false;
 
@@ -78,9 +80,18 @@ function obeyState(opcode: number): void {
     const [state, value] = stateText.toString().split(' ', 2);
     hasFailed ||= state === 'fail';
     if (state === 'slow' && opcode === opcodes.fsync) Atomics.wait(sleeper, 0, 0, Number(value));
+    if (state === 'cloud') Atomics.wait(sleeper, 0, 0, cloudDelay(opcode));
     if (state !== 'hang' || Date.now() >= Number(value)) return;
     Atomics.wait(sleeper, 0, 0, hangPollMs);
   }
+}
+
+function cloudDelay(opcode: number): number {
+  if (opcode === opcodes.fsync) return cloud.flush();
+  const size = request.readUInt32LE(at.size);
+  return opcode === opcodes.read
+    ? cloud.read(size, performance.now())
+    : cloud.write(request.subarray(at.data, at.data + size), performance.now());
 }
 
 function transfer(opcode: number): Buffer {

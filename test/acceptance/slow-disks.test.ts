@@ -35,7 +35,7 @@ after(() => hosts.end());
 
 for (const flushMs of [5, 50, 500]) {
   it(`with ${flushMs} ms for a flush, a switchover succeeds or refuses, and no client sees an error`, (t) =>
-    withSlowDisks(cluster, flushMs, signal, async () => {
+    withSlowDisks(cluster, { kind: 'slow', flushMs }, signal, async () => {
       const result = await switchUnderLoad(cluster, {
         spread: [{ clients }],
         format: 'json',
@@ -57,7 +57,7 @@ for (const flushMs of [5, 50, 500]) {
     }));
 
   it(`with ${flushMs} ms for a flush, a power loss ends with a primary, a standby, and every row`, (t) =>
-    withSlowDisks(cluster, flushMs, signal, async () => {
+    withSlowDisks(cluster, { kind: 'slow', flushMs }, signal, async () => {
       const result = await loseUnderLoad(cluster, {
         fault: 'power',
         clients,

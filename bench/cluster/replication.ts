@@ -1,7 +1,12 @@
 import type { Playground } from '../../playground/client.js';
 import type { Missing } from '../../playground/cluster.js';
 import type { HostStatus } from '../../playground/protocol.js';
-import { isPrimary, sql } from '../cluster/cluster.js';
+import { isPrimary, sql, waitUntilNothingMissing } from './cluster.js';
+import { patient } from './patience.js';
+import { messageOf } from '../../playground/errors.js';
+import { isBarrier } from '../../src/domain/replication/synchronous-names.js';
+
+const protectedWithinMs = 30_000;
 
 /** Returns the running node that accepts writes. Throws if there is no such node, or more than one. */
 export async function primaryOf(playground: Playground): Promise<HostStatus> {
@@ -30,4 +35,26 @@ export async function missingReplication(playground: Playground): Promise<Missin
     return `the standbys to stream from ${primary.name} (${streaming} of ${standbys} stream now)`;
   }
   return sync < 1 ? 'a synchronous standby' : undefined;
+}
+
+/**
+ * Waits until the primary has a synchronous standby again. Making one can stall commits, so the clients must keep
+ * writing until then. Some clusters need a repair first, which is why a timeout is only a warning.
+ */
+export async function waitUntilProtected(
+  playground: Playground,
+  { print, signal }: { readonly print: (line: string) => void; readonly signal: AbortSignal },
+): Promise<void> {
+  const query = `select current_setting('synchronous_standby_names') from pg_stat_replication
+    where state = 'streaming' and sync_state in ('sync', 'quorum')`;
+  const check = async (): Promise<Missing> => {
+    const names = await sql(playground, (await primaryOf(playground)).name, query);
+    return names === '' || isBarrier(names) ? 'a synchronous standby' : undefined;
+  };
+  try {
+    await waitUntilNothingMissing(check, patient(playground, protectedWithinMs), signal);
+  } catch (error) {
+    signal.throwIfAborted();
+    print(`  the total wait and the second stall of this run may be too low: ${messageOf(error)}`);
+  }
 }

@@ -1,0 +1,101 @@
+/** Boots the cluster of one contender, and measures single switchovers or power losses on it. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Playground } from '../../playground/client.js';
+import { withPlayground, type PlaygroundChoice } from '../cluster/with-playground.js';
+import { distinctFailures } from '../common/figures.js';
+import { flushMsOf, fullSpeed, type DiskSpeed } from '../common/hardware.js';
+import type { Spread } from '../common/measure.js';
+import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
+import { setSpeed } from '../installed/slow-disks.js';
+import { rateWarnings } from '../load/under-load.js';
+import { Refused, type ConnectionMethod, type Contender } from './contender.js';
+import { observe, type Observation, type ObserveOptions } from './observe.js';
+import { describeRun, peerRun, summarisePeer, type PeerFigures, type PeerRun } from './peer-figures.js';
+
+export interface ContenderOptions extends Omit<ObserveOptions, 'event'> {
+  /** How fast the disks are during a run. Without it, they are in memory. */
+  readonly speed: DiskSpeed | undefined;
+  /** The name of the playground (test cluster). Each cluster manager gets a new playground with this name. */
+  readonly name: string;
+  /** The Debian release of the hosts. Defaults to PGCM_RELEASE if set, or else to this machine's release. */
+  readonly release: string | undefined;
+}
+
+export type MeasuredRun = PeerRun & { readonly waits: Waits };
+export type MeasuredFigures = PeerFigures & Waits<Spread>;
+
+const maxAttempts = 3;
+const retryMs = 5_000;
+
+/** With `commit`, a native cluster runs that commit instead of this checkout. */
+export function withContender<T>(
+  contender: Contender,
+  {
+    name,
+    release,
+    speed,
+    commit,
+    print,
+    signal,
+  }: ContenderOptions & { readonly commit?: string | undefined },
+  work: (playground: Playground) => Promise<T>,
+): Promise<T> {
+  const isInstalled = contender.up.cluster === 'native';
+  const choice: PlaygroundChoice = {
+    name,
+    up: { ...contender.up, release, ...(speed !== undefined && { disks: 'losing' }) },
+    installed: isInstalled ? { commit } : undefined,
+    speed: isInstalled ? speed : undefined,
+    running: false,
+    keep: false,
+    log: print,
+    signal,
+  };
+  return withPlayground(choice, async (playground) => {
+    await contender.begin(playground, signal);
+    return work(playground);
+  });
+}
+
+/** Measures one event, prints the result, and repairs the cluster on fast disks. */
+export async function measureRun(
+  playground: Playground,
+  contender: Contender,
+  method: ConnectionMethod,
+  options: ContenderOptions & ObserveOptions,
+  title: string,
+): Promise<MeasuredRun> {
+  const { event, speed, print, signal } = options;
+  if (speed !== undefined) await setSpeed(playground, speed);
+  const seen = await observeWithRetries(playground, contender, method, options);
+  if (speed !== undefined) await setSpeed(playground, fullSpeed);
+  const run = { ...peerRun(seen), waits: waitsOf(seen, seen.eventTime) };
+  print(`${title}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
+  const warnings = rateWarnings(run.rate, flushMsOf(speed));
+  for (const line of [describeWaits(run.waits), ...distinctFailures(seen), ...warnings]) print(`  ${line}`);
+  if (event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
+  else await contender.settle(playground, signal);
+  return run;
+}
+
+export function summariseRuns(runs: readonly MeasuredRun[]): MeasuredFigures {
+  return { ...summarisePeer(runs), ...summariseWaits(runs) };
+}
+
+/** Retries if the cluster manager refuses the switchover. This is safe: a refusal leaves the cluster unchanged. */
+async function observeWithRetries(
+  playground: Playground,
+  contender: Contender,
+  method: ConnectionMethod,
+  options: ObserveOptions,
+): Promise<Observation> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await observe(playground, contender, method, options);
+    } catch (error) {
+      if (!(error instanceof Refused) || tries === maxAttempts) throw error;
+      options.print(`  the cluster manager refused the switchover and changed nothing: ${error.message}`);
+      await delay(retryMs, undefined, { signal: options.signal });
+    }
+  }
+}

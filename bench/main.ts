@@ -17,7 +17,7 @@ import { oneOf, runProgram, UsageError, wholeNumber } from './cli/program.js';
 import { benchStart } from './start.js';
 import { benchUpgrade, upgradeCases, type UpgradeCase } from './upgrade.js';
 import { stopwatch } from './cluster/with-playground.js';
-import { describeSpeed, speedOf, tablesOf } from './cli/conditions.js';
+import { describeSpeed, speedOf, workloadOf } from './cli/conditions.js';
 import { benchOverview } from './overview/overview.js';
 import type { ContenderOptions } from './peers/peer-run.js';
 
@@ -94,7 +94,7 @@ const status = await runProgram('bench', async (signal) => {
     console.log(JSON.stringify({ ...report, ...describeSpeed(speed) }));
   const conditions: ContenderOptions = {
     clients: wholeNumber('clients', values.clients ?? '9', 1),
-    tables: tablesOf(values),
+    workload: workloadOf(values),
     speed,
     name: values.name ?? 'bench',
     release: values.release,
@@ -102,8 +102,9 @@ const status = await runProgram('bench', async (signal) => {
     signal,
   };
   if (bench === 'overview') {
-    const losses = wholeNumber('losses', values.losses ?? '3', 0);
-    printReport(await benchOverview({ ...conditions, runs, losses, against: values.against }));
+    const losses = wholeNumber('losses', values.losses ?? String(runs), 0);
+    const otherLosses = wholeNumber('other-losses', values['other-losses'] ?? '3', 0);
+    printReport(await benchOverview({ ...conditions, runs, losses, otherLosses, against: values.against }));
     return 0;
   }
   if (bench === 'peers' || bench === 'restart') {

@@ -1,12 +1,16 @@
-/** The disks and the tables that the command line asks for. */
+/** The disks and the workload that the command line asks for. */
 import type { DiskSpeed } from '../common/hardware.js';
+import type { Workload } from '../load/under-load.js';
 import type { Values } from './arguments.js';
 import { milliseconds, oneOf, wholeNumber } from './program.js';
 
 const comparisons: readonly string[] = ['overview', 'peers', 'restart'];
 
-export function tablesOf(values: Values): number {
-  return wholeNumber('tables', values.tables ?? '50', 1);
+export function workloadOf(values: Values): Workload {
+  return {
+    tables: wholeNumber('tables', values.tables ?? '50', 1),
+    rate: wholeNumber('rate', values.rate ?? '20', 1),
+  };
 }
 
 /** The delay line and the simulated proxies need the small hosts of the playground. */

@@ -1,5 +1,4 @@
 import { contenders } from '../peers/contenders.js';
-import { minRate, targetRate } from '../load/under-load.js';
 import { ordinaryWriteMs } from '../common/waits.js';
 
 export const help = `Usage: npm run bench -- BENCHMARK [OPTIONS]
@@ -34,8 +33,8 @@ Benchmarks
   pooler      How much throughput does pgbench lose through the pooled and the session endpoint?
 
 What \`switchover\` and \`loss\` report
-  Each client tries to make ${targetRate} inserts per second through PgBouncer. A client never retries a failed insert.
-  Before the primary is moved or lost, each client must reach ${minRate} inserts per second. Otherwise the benchmark warns
+  Each client tries to make --rate inserts per second through PgBouncer. A client never retries a failed insert.
+  Before the primary is moved or lost, each client must reach 90 % of that rate. Otherwise the benchmark warns
   that the machine is too busy for useful results.
   stall_ms      longest time in which no client got an acknowledgement for a write
   max_wait_ms   longest time that one successful statement took
@@ -61,6 +60,7 @@ Options of \`switchover\`, \`loss\`, \`peers\` and \`overview\`
   --runs N            number of runs (5)
   --clients N         number of clients, spread over all PgBouncers (9; loss: 8)
   --tables N          number of tables that they write to, each with an index (50)
+  --rate N            inserts per second of each client (20)
   --disks KIND        cloud: about 1 ms for a sync, and 125 MB/s; needs FUSE and loop devices. Or memory. (cloud; but
                       memory with --busy, --delay, --proxies, a running playground, or a --cluster that is not native)
   --breakdown         show the events of each run; with \`switchover\`, the report also contains the duration of each
@@ -68,7 +68,8 @@ Options of \`switchover\`, \`loss\`, \`peers\` and \`overview\`
 
 Options of \`overview\`
   --against COMMIT    also measure this commit, between the two halves of this checkout's runs
-  --losses N          number of power losses with Patroni, with COMMIT, and with the silence-timeout for clouds (3)
+  --losses N          number of power losses with this checkout (as --runs)
+  --other-losses N    number of power losses with Patroni, with COMMIT, and with the silence-timeout for clouds (3)
   --flush TIME        as with \`peers\`
 
 Options of \`switchover\`

@@ -19,7 +19,7 @@ import { withPlayground, type PlaygroundChoice } from '../cluster/with-playgroun
 import { benchCold } from '../switchover/cold.js';
 import { benchRecycled } from '../switchover/recycled.js';
 import { benchSize } from '../size/size.js';
-import { isInstalled, speedOf, tablesOf } from './conditions.js';
+import { isInstalled, speedOf, workloadOf } from './conditions.js';
 
 type Name = 'switchover' | 'loss' | 'idle' | 'backup' | 'archive' | 'size';
 type Output = Pick<SwitchoverOptions, 'print' | 'signal'>;
@@ -111,7 +111,7 @@ function chooseBenchmark(bench: Name, values: Values, output: Output): Benchmark
     return lossBenchmark({
       fault: oneOf('fault', values.fault ?? 'power', faultNames),
       clients: wholeNumber('clients', values.clients ?? '8', 1),
-      tables: tablesOf(values),
+      workload: workloadOf(values),
       leadsEtcd: values['leads-etcd'],
       breakdown: values.breakdown,
       ...output,
@@ -128,7 +128,7 @@ function switchoverOptions(values: Values, output: Output): SwitchoverOptions {
   const { before, after } = defaultSeconds(values);
   return {
     clients: wholeNumber('clients', values.clients ?? '9', 1),
-    tables: tablesOf(values),
+    workload: workloadOf(values),
     // With --busy, the first second is a warm-up, and the rest gives the throughput before the switchover.
     leadMs: wholeNumber('before', values.before ?? before, values.busy ? 2 : 1) * 1_000,
     afterMs: wholeNumber('after', values.after ?? after, 1) * 1_000,

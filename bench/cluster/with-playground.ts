@@ -44,7 +44,14 @@ export async function withPlayground<T>(
   const playground =
     installed === undefined
       ? await Playground.up({ ...up, name, log, signal })
-      : await bootInstalled({ name, release: up?.release, ...installed, log, signal });
+      : await bootInstalled({
+          name,
+          release: up?.release,
+          ...installed,
+          hasLosingDisks: speed !== undefined,
+          log,
+          signal,
+        });
   let result: T;
   try {
     result = await workOn(playground);

@@ -11,7 +11,7 @@ export interface Waits<Value = number> {
 }
 
 /** A quicker write is ordinary work, and does not count towards the total wait. */
-export const ordinaryWriteMs = 50;
+export const ordinaryWriteMs = 100;
 
 /** @param eventTime when the command began, or the fault was injected */
 export function waitsOf(view: ClientsView, eventTime: number): Waits {

@@ -7,7 +7,7 @@ import { runFailover, stepOf, type FailoverRun } from '../cluster/failover-comma
 import { distinctFailures, figuresOf, isApp, isNode, type Match } from '../common/figures.js';
 import { longestWait } from '../common/measure.js';
 import { clientsOf, switchUnderLoad, type SwitchResult } from '../switchover/switch.js';
-import { targetRate } from '../load/under-load.js';
+import { oneTable } from '../load/under-load.js';
 
 export interface DemoOptions {
   readonly clients: number;
@@ -29,7 +29,7 @@ export async function demonstrate(playground: Playground, options: DemoOptions):
   await showDryRun(playground, options);
   tell(
     `now ${options.clients} clients write through PgBouncer on the Postgres nodes, and ${options.appClients} clients ` +
-      `write through PgBouncer on the application host. Each client tries to make ${targetRate} inserts per second. ` +
+      `write through PgBouncer on the application host. Each client tries to make ${oneTable.rate} inserts per second. ` +
       'A client never retries a failed insert.',
   );
   const result = await switchUnderLoad(playground, {

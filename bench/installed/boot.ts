@@ -1,6 +1,15 @@
 /** Boots the README's cluster. Each package is installed only once, because a comparison boots it many times. */
 import { createHash } from 'node:crypto';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs';
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import {
@@ -24,6 +33,8 @@ export interface InstalledOptions {
   readonly commit?: string | undefined;
   /** See `HostsOptions`. */
   readonly isOnDisk?: boolean;
+  /** Whether the hosts boot with disks that can be slow. Adding them later costs a reboot. */
+  readonly hasLosingDisks?: boolean;
   readonly log: (line: string) => void;
   readonly signal: AbortSignal;
 }
@@ -36,10 +47,13 @@ export async function bootInstalled(options: InstalledOptions): Promise<Installe
   options.log('booting the installed hosts');
   const hosts = await Hosts.create(options);
   try {
-    // Together, because etcd starts only with a majority.
     await Promise.all(
-      Object.entries(readmeHosts).map(([host, address]) => hosts.load(host, address, join(disks, host))),
+      Object.entries(readmeHosts).map(([host, address]) => hosts.loadOnly(host, address, join(disks, host))),
     );
+    const names = Object.keys(readmeHosts);
+    if (options.hasLosingDisks === true) for (const host of names) await hosts.makeLosingDisks(host);
+    // Together, because etcd starts only with a majority.
+    await Promise.all(names.map((host) => hosts.start(host)));
     const cluster = await untilHealthy(hosts, options.signal);
     await requireSizedBuffers(cluster);
     return cluster;
@@ -61,7 +75,11 @@ async function disksOf(options: InstalledOptions): Promise<string> {
   const cache = join(cacheRoot(process.env), 'bench-disks');
   const hash = createHash('sha256').update(readFileSync(file)).digest('hex').slice(0, 16);
   const folder = join(cache, `${chooseRelease(release, process.env).name}-${hash}-${sharedBuffers}`);
-  if (existsSync(folder)) return folder;
+  if (existsSync(folder)) {
+    // The cache keeps the disks that were used last.
+    utimesSync(folder, new Date(), new Date());
+    return folder;
+  }
   makePrivate(cache);
   removeOld(cache);
   const unfinished = mkdtempSync(join(cache, 'building-'));

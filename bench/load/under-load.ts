@@ -25,32 +25,41 @@ const longestSeconds = 300;
  */
 const statementTimeoutMs = 60_000;
 const probeTimeoutMs = 1_000;
-/**
- * How many inserts per second each client tries to make. This value is higher than minRate, because timers fire late
- * and the clients therefore stay slightly below their target.
- */
-export const targetRate = 55;
-/**
- * Before the switchover or failure, every client must reach this many inserts per second. A lower rate means that the
- * machine is overloaded.
- */
-export const minRate = 50;
+
+/** What the clients write. */
+export interface Workload {
+  readonly tables: number;
+  /** How many inserts per second each client tries to make. */
+  readonly rate: number;
+}
+
+/** The workload of the tests and the demo. */
+export const oneTable: Workload = { tables: 1, rate: 55 };
+
+/** Timers fire late, so the clients stay slightly below their rate. Below this one, the machine is overloaded. */
+export function leastRateOf({ rate }: Workload): number {
+  return Math.round(rate * 0.9);
+}
 
 /**
  * Returns a warning if the machine was too busy. `rate` is the number of inserts per second of the slowest client.
  * On slow disks, a low rate is expected.
  */
-export function rateWarnings(rate: number, flushMs = 0): string[] {
-  if (rate >= minRate || flushMs > cloudSyncMs) return [];
+export function rateWarnings(rate: number, flushMs = 0, workload: Workload = oneTable): string[] {
+  if (rate >= leastRateOf(workload) || flushMs > cloudSyncMs) return [];
   return [
     'the results of this run may be wrong, because this machine is too busy: ' +
-      `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${minRate})`,
+      `the slowest client made only ${rate.toFixed(0)} inserts per second (minimum: ${leastRateOf(workload)})`,
   ];
 }
 
 /** Creates empty tables for the clients and the probers (see startProber). */
-export async function makeTables(playground: Playground, primary: string, count = 1): Promise<void> {
-  await sql(playground, primary, schemaOf(count), 'app');
+export async function makeTables(
+  playground: Playground,
+  primary: string,
+  workload: Workload = oneTable,
+): Promise<void> {
+  await sql(playground, primary, schemaOf(workload.tables), 'app');
 }
 
 /** Spreads the clients evenly over the PgBouncers of these hosts. */
@@ -68,13 +77,14 @@ export function spreadClients(hosts: readonly HostStatus[], clients: number): Ta
 export function startLoad(
   playground: Playground,
   targets: readonly Target[],
+  { rate }: Workload = oneTable,
   seconds: number = longestSeconds,
 ): Promise<InsideProgram<LoadRecord>> {
   return InsideProgram.start<LoadRecord>(playground, 'load-main', {
     targets,
     table: tables.load,
     seconds: patient(playground, seconds),
-    rate: targetRate,
+    rate,
     statementTimeoutMs: patient(playground, statementTimeoutMs),
   } satisfies LoadConfig);
 }

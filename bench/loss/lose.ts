@@ -22,6 +22,7 @@ import {
   startProber,
   stopLoad,
   type ClientsView,
+  type Workload,
 } from '../load/under-load.js';
 
 export interface LossOptions {
@@ -32,8 +33,8 @@ export interface LossOptions {
   readonly leadsEtcd: boolean;
   /** How long the clients write before the failure, and again after the recovery. */
   readonly leadMs: number;
-  /** How many tables the clients write to. The default is one. */
-  readonly tables?: number;
+  /** The default is `oneTable`. */
+  readonly workload?: Workload;
   /** The clients keep writing until this has ended. */
   readonly beforeStop?: () => Promise<void>;
   readonly signal: AbortSignal;
@@ -77,7 +78,7 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
   const before = await rolesOf(playground);
   const fault = faults[options.fault];
   const lost = before[fault.victim];
-  await makeTables(playground, before.primary.name, options.tables);
+  await makeTables(playground, before.primary.name, options.workload);
   const bouncers = await playground.hostsWith('proxy');
   const survivors = bouncers.filter(({ name }) => name !== lost.name);
   const targets = spreadClients(survivors, options.clients);
@@ -87,7 +88,7 @@ export async function loseUnderLoad(playground: Playground, options: LossOptions
       nodes.map(async (node) => [node, await startProber(playground, node, probeIntervalMs)] as const),
     ),
   );
-  const load = await startLoad(playground, targets);
+  const load = await startLoad(playground, targets, options.workload);
   try {
     const states = [...probers].map(([{ name }, prober]) =>
       prober.reached(name === before.primary.name ? 'writable' : 'recovery', signal),

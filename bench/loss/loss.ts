@@ -10,14 +10,14 @@ import type { Spread } from '../common/measure.js';
 import { loseUnderLoad, type LossResult } from './lose.js';
 import { describeRun, lossFigures, lossEvents, summariseLosses, type LossFigures } from './loss-figures.js';
 import { flushOf } from '../cluster/patience.js';
-import { rateWarnings } from '../load/under-load.js';
+import { rateWarnings, type Workload } from '../load/under-load.js';
 import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
 import { waitUntilProtected } from '../cluster/replication.js';
 
 export interface LossBenchOptions {
   readonly fault: FaultName;
   readonly clients: number;
-  readonly tables: number;
+  readonly workload: Workload;
   /** Whether to move the etcd leader to the host that will fail. */
   readonly leadsEtcd: boolean;
   readonly breakdown: boolean;
@@ -63,14 +63,14 @@ export function lossBenchmark(options: LossBenchOptions): Benchmark<LossRun, Los
 
 async function measure(
   playground: Playground,
-  { fault, clients, tables, leadsEtcd, breakdown, print, signal }: LossBenchOptions,
+  { fault, clients, workload, leadsEtcd, breakdown, print, signal }: LossBenchOptions,
   number: number,
 ): Promise<LossRun> {
   const beforeStop = (): Promise<void> => waitUntilProtected(playground, { print, signal });
   const result = await loseUnderLoad(playground, {
     fault,
     clients,
-    tables,
+    workload,
     leadsEtcd,
     leadMs,
     beforeStop,
@@ -82,7 +82,10 @@ async function measure(
   print(`run ${number}: ${lost.name} was lost, ${primary.name} is the primary: ${describeRun(figures)}`);
   const waits = waitsOf(result, result.faultTime.from);
   print(`  ${describeWaits(waits)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+  for (const line of [
+    ...distinctFailures(result),
+    ...accuracyWarnings(result, figures, flushOf(playground), workload),
+  ])
     print(`  ${line}`);
   if (breakdown) for (const line of lossEvents(result)) print(line);
   await atFullSpeed(playground, () => restore(playground, fault, lost, primary, signal));
@@ -90,10 +93,15 @@ async function measure(
 }
 
 /** Reasons why the results of this run may be inaccurate. */
-function accuracyWarnings({ faultTime }: LossResult, { rate }: LossFigures, flushMs: number): string[] {
+function accuracyWarnings(
+  { faultTime }: LossResult,
+  { rate }: LossFigures,
+  flushMs: number,
+  workload: Workload,
+): string[] {
   const took = faultTime.to - faultTime.from;
   return [
-    ...rateWarnings(rate, flushMs),
+    ...rateWarnings(rate, flushMs, workload),
     ...(took > 100
       ? [
           `manager_ms may be up to ${took.toFixed(0)} ms too high, because injecting the failure took that long`,

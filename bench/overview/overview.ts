@@ -18,10 +18,12 @@ import { checkDisk, type DiskFigures } from './disk-check.js';
 import { overviewTable, type OverviewRow } from './overview-table.js';
 
 export interface OverviewOptions extends ContenderOptions {
-  /** The number of switchovers in each row, and of this checkout's power losses. */
+  /** The number of switchovers in each row. */
   readonly runs: number;
-  /** The number of power losses in the other rows, where most of the time is a timeout. */
+  /** The number of this checkout's power losses. */
   readonly losses: number;
+  /** The number of power losses in the other rows, where most of the time is a timeout. */
+  readonly otherLosses: number;
   /** Any name that git has for another commit to measure. */
   readonly against: string | undefined;
 }
@@ -52,9 +54,9 @@ export async function benchOverview(options: OverviewOptions): Promise<OverviewR
   // The other commit runs between two halves of this checkout, so a machine that changes its speed favours neither.
   const early = commit === undefined ? 0 : Math.floor(runs / 2);
   try {
-    if (early > 0) await overview.measureCheckout(early, 0);
+    if (early > 0) await overview.measureCheckout({ runs: early, losses: 0, otherLosses: 0 });
     if (commit !== undefined) await overview.measureCommit(commit);
-    await overview.measureCheckout(runs - early, options.losses);
+    await overview.measureCheckout({ ...options, runs: runs - early });
     await overview.measurePatroni();
     return overview.report();
   } finally {
@@ -75,16 +77,20 @@ class Overview {
 
   constructor(private readonly options: OverviewOptions) {}
 
-  measureCheckout(runs: number, cloudLosses: number): Promise<void> {
+  measureCheckout({
+    runs,
+    losses,
+    otherLosses,
+  }: Pick<OverviewOptions, 'runs' | 'losses' | 'otherLosses'>): Promise<void> {
     return withContender(pgcm.contender, this.options, async (playground) => {
       this.#disk = await checkDisk(playground);
       this.options.print(`the disk: ${JSON.stringify(this.#disk)}`);
       this.#handovers.push(...(await plainHandovers(playground, runs, this.options)));
       await this.#measure(playground, pgcm, 'switchover', runs);
-      await this.#measure(playground, pgcm, 'loss', runs);
-      if (cloudLosses === 0) return;
+      await this.#measure(playground, pgcm, 'loss', losses);
+      if (otherLosses === 0) return;
       await configure(playground, { 'silence-timeout': cloudSilence });
-      await this.#measure(playground, pgcm, 'loss', cloudLosses, `pgcm, \`silence-timeout=${cloudSilence}\``);
+      await this.#measure(playground, pgcm, 'loss', otherLosses, `pgcm, \`silence-timeout=${cloudSilence}\``);
     });
   }
 
@@ -92,14 +98,14 @@ class Overview {
     const title = `pgcm at commit ${commit.slice(0, 8)}`;
     return withContender(pgcm.contender, { ...this.options, commit }, async (playground) => {
       await this.#measure(playground, pgcm, 'switchover', this.options.runs, title);
-      await this.#measure(playground, pgcm, 'loss', this.options.losses, title);
+      await this.#measure(playground, pgcm, 'loss', this.options.otherLosses, title);
     });
   }
 
   measurePatroni(): Promise<void> {
     return withContender(pausedPatroni.contender, this.options, async (playground) => {
       await this.#measure(playground, pausedPatroni, 'switchover', this.options.runs);
-      await this.#measure(playground, multiHostPatroni, 'loss', this.options.losses);
+      await this.#measure(playground, multiHostPatroni, 'loss', this.options.otherLosses);
     });
   }
 

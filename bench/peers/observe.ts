@@ -6,7 +6,14 @@ import { machineClock } from '../common/clock.js';
 import type { InsideProgram } from '../load/inside-program.js';
 import { answeredSince } from '../loss/lose.js';
 import type { LoadRecord, Target } from '../load/records.js';
-import { idsOnNode, makeTables, startLoad, stopLoad, type ClientsView } from '../load/under-load.js';
+import {
+  idsOnNode,
+  makeTables,
+  startLoad,
+  stopLoad,
+  type ClientsView,
+  type Workload,
+} from '../load/under-load.js';
 import type { Contender, PeerEvent, ConnectionMethod } from './contender.js';
 import { primaryOf, waitUntilProtected } from '../cluster/replication.js';
 
@@ -23,13 +30,13 @@ export interface Observation extends ClientsView {
 export interface ObserveOptions {
   readonly event: PeerEvent;
   readonly clients: number;
-  readonly tables: number;
+  readonly workload: Workload;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 }
 
 /** The clients write for this long before the switchover or the power loss, and again after the recovery. */
-const leadMs = 3_000;
+const leadMs = 2_000;
 const pollMs = 50;
 /**
  * If the clients have not resumed writing within this time, the benchmark gives up. All cluster managers in the
@@ -46,12 +53,12 @@ export async function observe(
 ): Promise<Observation> {
   const { event, clients, signal } = options;
   const from = await primaryOf(playground);
-  await makeTables(playground, from.name, options.tables);
+  await makeTables(playground, from.name, options.workload);
   const hosts = await playground.hosts();
   const staying = event === 'loss' ? hosts.filter(({ name }) => name !== from.name) : hosts;
   // Some clients choose the host themselves, as libpq can. Their host list includes the host that will lose power.
   const targets = method.targets(method.choosesHost === true ? hosts : staying, clients);
-  const load = await startLoad(playground, targets);
+  const load = await startLoad(playground, targets, options.workload);
   try {
     await load.reached('started', signal);
     await delay(leadMs, undefined, { signal });

@@ -71,7 +71,7 @@ export async function measureRun(
   if (speed !== undefined) await setSpeed(playground, fullSpeed);
   const run = { ...peerRun(seen), waits: waitsOf(seen, seen.eventTime) };
   print(`${title}: ${seen.from.name} -> ${seen.to.name}: ${describeRun(run)}`);
-  const warnings = rateWarnings(run.rate, flushMsOf(speed));
+  const warnings = rateWarnings(run.rate, flushMsOf(speed), options.workload);
   for (const line of [describeWaits(run.waits), ...distinctFailures(seen), ...warnings]) print(`  ${line}`);
   if (event === 'loss') await contender.restore(playground, seen.from, seen.to, signal);
   else await contender.settle(playground, signal);

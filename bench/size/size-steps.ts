@@ -9,7 +9,7 @@ import type { InsideProgram } from '../load/inside-program.js';
 import { longestGap } from '../common/measure.js';
 import { Pgbench } from '../load/pgbench.js';
 import type { Ack, LoadRecord } from '../load/records.js';
-import { spreadClients, startLoad, stopLoad } from '../load/under-load.js';
+import { spreadClients, startLoad, stopLoad, oneTable } from '../load/under-load.js';
 
 export const LONGEST_MS = 3_600_000;
 
@@ -47,7 +47,7 @@ export class Steps {
   static async start(playground: Playground, options: StepOptions): Promise<Steps> {
     const [bouncer] = await playground.hosts('app');
     if (bouncer === undefined) throw new Error('this benchmark needs an application host');
-    const load = await startLoad(playground, spreadClients([bouncer], 1), LONGEST_MS / 1_000);
+    const load = await startLoad(playground, spreadClients([bouncer], 1), oneTable, LONGEST_MS / 1_000);
     await load.reached('started', options.signal);
     return new Steps(playground, bouncer, load, options);
   }

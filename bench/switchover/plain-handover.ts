@@ -5,7 +5,6 @@ import { flushOf } from '../cluster/patience.js';
 import type { HandoverConfig, HandoverRecord } from '../load/records.js';
 import type { SwitchoverOptions } from './switchover-run.js';
 import { sharedBuffers } from '../common/hardware.js';
-import { targetRate } from '../load/under-load.js';
 
 /** Unlike runuser, setpriv does not fork, so signals reach the program. */
 const through = [
@@ -27,7 +26,7 @@ const onSeparateDisks = ['/var/lib/postgresql/handover', '/var/lib/handover'] as
 export async function plainHandovers(
   playground: Playground,
   runs: number,
-  { clients, tables, print, signal }: Pick<SwitchoverOptions, 'clients' | 'tables' | 'print' | 'signal'>,
+  { clients, workload, print, signal }: Pick<SwitchoverOptions, 'clients' | 'workload' | 'print' | 'signal'>,
 ): Promise<number[]> {
   const parents = flushOf(playground) === 0 ? inMemory : onSeparateDisks;
   await playground.exec('client01', ['install', '--directory', '--owner=postgres', ...parents]);
@@ -37,9 +36,8 @@ export async function plainHandovers(
     runs,
     parents,
     sharedBuffers,
-    tables,
     clients,
-    rate: targetRate,
+    ...workload,
   };
   const program = await InsideProgram.start<HandoverRecord>(playground, 'handover-main', config, { through });
   try {

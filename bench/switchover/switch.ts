@@ -18,6 +18,7 @@ import {
   startProber,
   stopLoad,
   type ClientsView,
+  type Workload,
 } from '../load/under-load.js';
 
 /** A group of clients. They are spread evenly over the PgBouncers of the selected hosts. */
@@ -42,8 +43,8 @@ export interface SwitchOptions {
   /** Runs immediately before `pgcm failover` starts. */
   readonly beforeCommand?: () => Promise<void>;
   readonly onLog?: (line: string) => void;
-  /** How many tables the clients write to. The default is one. */
-  readonly tables?: number;
+  /** The default is `oneTable`. */
+  readonly workload?: Workload;
   /** The clients keep writing until this has ended. */
   readonly beforeStop?: () => Promise<void>;
   readonly signal: AbortSignal;
@@ -73,11 +74,11 @@ const probeIntervalMs = 20;
 export async function switchUnderLoad(playground: Playground, options: SwitchOptions): Promise<SwitchResult> {
   const { signal } = options;
   const before = await rolesOf(playground);
-  await makeTables(playground, before.primary.name, options.tables);
+  await makeTables(playground, before.primary.name, options.workload);
   const targets = await targetsOf(playground, options.spread);
   const extraLoad = await options.extraLoad?.(before);
   const prober = await startProber(playground, before.sync, probeIntervalMs);
-  const load = await startLoad(playground, targets);
+  const load = await startLoad(playground, targets, options.workload);
   try {
     await Promise.all([prober.reached('recovery', signal), load.reached('started', signal)]);
     await delay(options.leadMs, undefined, { signal });

@@ -16,14 +16,14 @@ import {
 import { spread, type Spread } from '../common/measure.js';
 import { flushOf } from '../cluster/patience.js';
 import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
-import { rateWarnings } from '../load/under-load.js';
+import { rateWarnings, type Workload } from '../load/under-load.js';
 import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
 import { waitUntilProtected } from '../cluster/replication.js';
 
 export interface SwitchoverOptions {
   /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
   readonly clients: number;
-  readonly tables: number;
+  readonly workload: Workload;
   /** How long the clients write before `pgcm failover` starts, and after it exits. */
   readonly leadMs: number;
   readonly afterMs: number;
@@ -75,13 +75,16 @@ export async function measureSwitchover(
   title: string,
   how: Variation = {},
 ): Promise<Run> {
-  const { breakdown, print, signal } = options;
+  const { workload, breakdown, print, signal } = options;
   const result = await switchWithRetries(playground, options, how);
   const figures = figuresOf(result, everyTarget);
   print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
   const waits = waitsOf(result, result.command.started);
   print(`  ${describeWaits(waits)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+  for (const line of [
+    ...distinctFailures(result),
+    ...accuracyWarnings(result, figures, flushOf(playground), workload),
+  ])
     print(`  ${line}`);
   if (breakdown) for (const line of events(result)) print(line);
   await waitUntilHealthy(playground, signal, rejoinMs).catch(async (error: unknown) => {
@@ -95,13 +98,13 @@ export async function measureSwitchover(
 /** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
 async function switchWithRetries(
   playground: Playground,
-  { clients, tables, leadMs, afterMs, print, signal }: SwitchoverOptions,
+  { clients, workload, leadMs, afterMs, print, signal }: SwitchoverOptions,
   how: Variation,
 ): Promise<SwitchResult> {
   for (let tries = 1; ; tries++) {
     const result = await switchUnderLoad(playground, {
       spread: [{ clients }],
-      tables,
+      workload,
       beforeStop: () => waitUntilProtected(playground, { print, signal }),
       format: 'json',
       leadMs,
@@ -127,9 +130,10 @@ function accuracyWarnings(
   { longestProbeGap, moveIssued, writable }: SwitchResult,
   { rate }: RunFigures,
   flushMs: number,
+  workload: Workload,
 ): string[] {
   return [
-    ...rateWarnings(rate, flushMs),
+    ...rateWarnings(rate, flushMs, workload),
     ...(longestProbeGap > 50
       ? [
           `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,

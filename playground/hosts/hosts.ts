@@ -131,6 +131,12 @@ export class Hosts implements Hardware {
 
   /** Like up(), but with a copy of a disk that save() has made, from hosts with the same release and packages. */
   async load(host: string, address: string, disk: string): Promise<void> {
+    await this.loadOnly(host, address, disk);
+    await this.start(host);
+  }
+
+  /** Like `load`, but the host stays off. */
+  async loadOnly(host: string, address: string, disk: string): Promise<void> {
     // The disk has about a gigabyte, and may have left the page cache.
     await runChecked('nsenter', this.entrance(host, 'load', address, disk), { timeoutMs: 5 * 60_000 });
   }
@@ -217,9 +223,14 @@ export class Hosts implements Hardware {
     requireDiskDevices();
     const names = [...(await this.addresses()).keys()].filter((host) => !this.hasLosingDisks(host));
     await Promise.all(names.map((host) => this.kill(host)));
-    for (const host of names) await this.disksOf(host).make(diskPlans);
+    for (const host of names) await this.makeLosingDisks(host);
     // Together, because etcd starts only with a majority.
     await Promise.all(names.map((host) => this.start(host)));
+  }
+
+  /** The host must be off. */
+  async makeLosingDisks(host: string): Promise<void> {
+    await this.disksOf(host).make(diskPlans);
   }
 
   hasLosingDisks(host: string): boolean {

@@ -5,7 +5,7 @@
 #   FOLDER           see hosts-init.sh
 # Commands:
 #   create IP [FROM] create HOST, and boot it. With FROM, the new host starts with a copy of the disk of host FROM
-#   load IP DISK     create HOST with a copy of the folder DISK that `save` has made, and boot it
+#   load IP DISK     create HOST with a copy of the folder DISK that `save` has made; it stays off
 #   save DISK        copy the disk of the host, which must be off, to the new folder DISK of this machine
 #   snapshot         copy /etc and /var/lib of the running host, which stands still meanwhile
 #   revert           put that copy back. The host must be off
@@ -147,7 +147,7 @@ esac
 
 case $command in
 create) create "$@" && start ;;
-load) mkdir -p "$own" && cp -a "$2" "$own/upper" && create "$1" && start ;;
+load) mkdir -p "$own" && cp -a "$2" "$own/upper" && create "$1" ;;
 save) copy_disk "$host" "$1" ;;
 snapshot) snapshot ;;
 revert) revert ;;

@@ -94,6 +94,23 @@ describe('the preparations for a switchover', () => {
       assert.equal(statSync(join(data, 'pg_wal', next)).size, 16 * MB);
   });
 
+  it("save the standby's slots, unless its restartpoint could take long", async (t) => {
+    await standby.ask(`SELECT pg_create_physical_replication_slot('moved', true)::text`);
+    t.after(() => standby.ask(`SELECT pg_drop_replication_slot('moved')`));
+    const state = () => readFileSync(join(standby.data, 'pg_replslot/moved/state'));
+    async function isSavedAfter(segments: number): Promise<boolean> {
+      for (let count = 0; count < segments; count += 1) await beginSegment();
+      await primary.ask('CHECKPOINT');
+      await untilReplayed();
+      await standby.ask(`SELECT pg_replication_slot_advance('moved', pg_last_wal_replay_lsn())::text`);
+      const earlier = state();
+      await prepare(standby, 'ready-wal');
+      return !state().equals(earlier);
+    }
+    assert.equal(await isSavedAfter(1), true);
+    assert.equal(await isSavedAfter(5), false);
+  });
+
   it('write nothing that the consumer of a logical slot would receive', async (t) => {
     await beginSegment();
     await primary.ask(`SELECT pg_create_logical_replication_slot('consumer', 'pgoutput')::text`);

@@ -4,7 +4,7 @@
  *     list-cache  the primary lists the parts of its files that are in shared_buffers
  *     load-cache  the target reads these parts, so that its operating system has them in memory
  *     fill-most   the primary fills most of its WAL segment, so that checkpoints create the next one
- *     ready-wal   the target creates its next WAL segment, and removes those that a promotion would remove
+ *     ready-wal   the target saves its slots, creates its next WAL segment, and removes those that a promotion would remove
  *     fill-rest   the primary fills its WAL segment, except for what its clients will write until the pause
  *     flush       the member makes TEST_FLUSHES synced writes beside its WAL, so that the caller can time them
  */

@@ -9,7 +9,7 @@ import { explore, type Exploration, type Step } from './explorer.js';
  * at any time. After the confirmation, the new primary is in an initial state again: it has no entitled standby.
  */
 export const consumerRules = {
-  barrier: 'the gate is closed while a standby is being entitled',
+  barrier: 'the gate is closed while the barrier is set',
   record: 'a standby leaves the record before it leaves the gate',
   standby: 'a standby closes its own gate before it copies a slot',
   flush: 'copying begins after the entitled standbys have all WAL from before the gate',
@@ -27,7 +27,7 @@ const LISTS: readonly List[] = [[], ['b'], ['c'], ['b', 'c']];
 
 type Manager =
   | { readonly at: 'idle' }
-  | { readonly at: 'close' | 'note' | 'write' | 'open'; readonly list: List }
+  | { readonly at: 'list' | 'close' | 'note' | 'write' | 'open'; readonly list: List }
   | { readonly at: 'prove'; readonly list: List; readonly position: number }
   | { readonly at: 'announce'; readonly position: number };
 
@@ -105,6 +105,7 @@ function begin(state: Consumers, has: Has): readonly Change[] {
   });
   return [
     ...changes,
+    ...STANDBYS.map((name): Change => [names === '' && isSettled, `the manager chooses ${name}, without the barrier`, { manager: { at: 'list', list: [name] } }, 'may']),
     [isSettled && gate !== wanted && (gate === undefined || has('repair')), `the gate is set to '${wanted}'`, { gate: wanted }],
     [isSettled && gate === wanted && !isAnnounced, 'the manager notes the position', { manager: { at: 'announce', position: written } }],
   ]; // oxfmt-ignore
@@ -122,6 +123,10 @@ function proceed(state: Consumers, has: Has): readonly Change[] {
     case 'announce': {
       const isSafe = have(state, entitled, manager.position) || !has('flush');
       return [[isSafe, 'the standbys are told to copy the slot', { isAnnounced: true, manager: IDLE }]];
+    }
+    case 'list': {
+      const names = listOf(manager.list);
+      return [setNames(state, names, gateFor(names), { ...manager, at: 'note' })];
     }
     case 'close': {
       const barrier = barrierAround(manager.list);

@@ -1,6 +1,15 @@
 import type { Agent, EntitlementRecord, Manager, Member, Postgres, Sender, State } from './state.js';
 
-const managerStages = { idle: 0, altered: 1, proven: 2, recorded: 3, rollback: 4, unrecorded: 5, closing: 6 };
+const managerStages = {
+  idle: 0,
+  altered: 1,
+  proven: 2,
+  recorded: 3,
+  rollback: 4,
+  unrecorded: 5,
+  closing: 6,
+  listed: 7,
+};
 const agentStages = { ready: 0, claimed: 1, promoted: 2, confirmed: 3, withdrawn: 4, rewinding: 5 };
 const runs = { down: 0, standby: 1, primary: 2, stopping: 3, orphaned: 4 };
 

@@ -71,7 +71,7 @@ function plans(world: World, state: State, id: MemberId): readonly ModelStep[] {
       steps.push(...actor.shrink(there & ~bit(standby), `finds that ${nameOf(standby)} is disconnected`));
     }
     if (has(there, standby) || seen[standby] === undefined) return;
-    steps.push(...actor.grow(there | bit(standby)));
+    steps.push(...actor.grow(there | bit(standby)), ...actor.listFirst(standby));
     state.members.forEach((_unused, gone) => {
       if (gone === id || !has(there, gone) || seen[gone] !== undefined) return;
       steps.push(...actor.grow((there | bit(standby)) & ~bit(gone)));
@@ -115,6 +115,8 @@ function goOn(actor: Supervise): readonly ModelStep[] {
   switch (actor.manager.stage) {
     case 'idle':
       return [];
+    case 'listed':
+      return [...actor.proveListed(), actor.giveUp('gives up adding a standby')];
     case 'closing':
       return [...actor.close(), actor.giveUp('gives up adding a standby')];
     case 'altered':

@@ -43,6 +43,14 @@ const absences: Record<Rule, Absence> = {
   '3-slots': { arena: 'two', leads: entitledWithout },
   // Walsenders with the old and the new list together acknowledge a commit that an entitled standby lacks.
   '3-copies': { arena: 'quartet', leads: entitledWithout },
+  // The new standby confirms a commit that the entitled one lacks.
+  '3-first': { arena: 'swap', leads: entitledWithout },
+  // The backends have not noticed the list yet, and acknowledge a commit without the standby.
+  '3-waits': { arena: 'pair', leads: entitledWithout },
+  // A walsender has outlived its standby, which is entitled just before its rewind.
+  '3-reply': { arena: 'numbers', leads: entitledWithout },
+  // The walsender of a removed standby still uses an old list, and releases a commit that the new standby lacks.
+  '3-only': { arena: 'swap', leads: entitledWithout },
   // The standby is entitled while it lacks older commits.
   '3-flush': { arena: 'pair', leads: entitledWithout },
   // A diverged standby seems to have caught up, and is entitled.

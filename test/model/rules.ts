@@ -25,6 +25,13 @@ export const rules = {
   '3-slots': 'each standby has its own replication slot, so no standby has two walsenders',
   '3-copies':
     'before supervise changes the list of synchronous standbys, it sets the barrier and waits until every walsender has reloaded the setting',
+  '3-first':
+    'supervise may leave out the barrier only if no standby is entitled, and synchronous_standby_names is empty',
+  '3-waits': 'without the barrier, supervise lists the standby, and must then see that a test commit waits',
+  '3-reply':
+    'without the barrier, the standby must confirm that test commit; an earlier report is not enough',
+  '3-only':
+    'without the barrier, supervise must also see that no other walsender still counts as synchronous',
   '3-flush':
     'a standby is entitled only after it has flushed all WAL that was written before the test commit of rule 3',
   '3-sent':

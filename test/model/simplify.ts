@@ -35,6 +35,7 @@ function simplifiedManager({ rules }: World, manager: Manager): Manager {
       // With rule 5 (rules.ts), `pgcm supervise` opens a new PostgreSQL session each time it checks for disconnected
       // standbys. It never reuses the old session, so the model can forget that session.
       return session && rules['5'] ? idle : manager;
+    case 'listed':
     case 'closing':
     case 'altered':
     case 'proven': {

@@ -75,7 +75,8 @@ export interface Postgres {
  * - idle: No change is in progress.
  * - closing: The manager has set the barrier: synchronous_standby_names is FIRST 1000 (old names).
  * - altered: The setting is now FIRST 1000 (new names). The manager checks that a test commit has to wait.
- * - proven: The barrier works. The manager waits until the new standby has flushed the WAL up to `position`.
+ * - listed: Instead of these two stages, the first standby is simply put into the setting, without the barrier.
+ * - proven: Commits wait. The manager waits until the new standby has flushed the WAL up to `position`.
  * - recorded: The record is written. The manager must still make synchronous_standby_names match the record.
  *
  * Two more stages occur only if a safety rule (rules.ts) is switched off:
@@ -83,7 +84,15 @@ export interface Postgres {
  * - unrecorded (without rule 4): synchronous_standby_names is changed, but the record is not written yet
  */
 export interface Manager {
-  readonly stage: 'idle' | 'closing' | 'altered' | 'proven' | 'recorded' | 'rollback' | 'unrecorded';
+  readonly stage:
+    | 'idle'
+    | 'listed'
+    | 'closing'
+    | 'altered'
+    | 'proven'
+    | 'recorded'
+    | 'rollback'
+    | 'unrecorded';
   /** True if no other process has written the record since this manager read it. */
   readonly fresh: boolean;
   /** True if the manager has a connection to PostgreSQL that holds the advisory lock for synchronous_standby_names. */
@@ -91,7 +100,7 @@ export interface Manager {
   /** The members that may be promoted once the current change is complete. This includes the primary. */
   readonly wanted: Names;
   /**
-   * The primary's WAL position at the start of the stage `proven`. The barrier blocks all later commits, so a standby
+   * The primary's WAL position at the start of the stage `proven`. All later commits wait, so a standby
    * that has flushed up to here has every acknowledged commit.
    */
   readonly position: number;

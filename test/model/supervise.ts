@@ -65,6 +65,39 @@ export class Supervise {
     ];
   }
 
+  /** Starts to add the first standby without the barrier. `grow` stays possible, because the real code falls back to it. */
+  listFirst(standby: MemberId): readonly ModelStep[] {
+    const { postgres } = this.member;
+    const isAlone = this.state.record.entitled === bit(this.id) && postgres.names === 0;
+    if (!isAlone && this.world.rules['3-first']) return [];
+    const names = bit(standby);
+    const next = withPostgres(
+      this.become(this.state, { stage: 'listed', wanted: names | bit(this.id) }),
+      this.id,
+      { names },
+    );
+    return [
+      possible(this.says(`reads the record and sets synchronous_standby_names = ${namesText(names)}`), next),
+    ];
+  }
+
+  /** Proves that every later commit waits for the listed standby, and for no other. */
+  proveListed(): readonly ModelStep[] {
+    const { rules } = this.world;
+    const { postgres } = this.member;
+    if (!this.maySet() || postgres.run !== 'primary') return [];
+    if (rules['3-waits'] && !postgres.waits) return [];
+    const replies = this.state.members.some(
+      (member, id) => has(this.manager.wanted, id) && member.postgres.upstream === this.id,
+    );
+    if (rules['3-reply'] && !replies) return [];
+    const isOutdated = ({ names, standby }: Walsender) =>
+      !has(this.manager.wanted, standby) && has(names, standby);
+    if (rules['3-only'] && walsendersOf(postgres).some(isOutdated)) return [];
+    const next = this.become(this.state, { stage: 'proven', position: postgres.wal.length });
+    return [reliable(this.says('finds that commits wait for the new standby'), next)];
+  }
+
   close(): readonly ModelStep[] {
     if (!this.maySet() || !this.isClosed()) return [];
     const names = (this.manager.wanted & ~bit(this.id)) | barrier;
@@ -204,6 +237,13 @@ export class Supervise {
    */
   follow(): readonly ModelStep[] {
     const { wanted } = this.manager;
+    if (this.member.postgres.names === namesFor(this.world, this.id, wanted))
+      return [
+        reliable(
+          this.says('has written the record, and the setting matches it'),
+          this.become(this.state, { stage: 'idle' }),
+        ),
+      ];
     const names = namesFor(this.world, this.id, wanted) | barrier;
     if (!this.world.rules['3-copies'] || (names & ~barrier) === 0)
       return [this.setNames(wanted, 'has written the record')];

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { readOptions } from '../../bench/cli/arguments.js';
 import { alternate } from '../../bench/common/compare.js';
 import { milliseconds } from '../../bench/cli/program.js';
+import { speedOf } from '../../bench/cli/conditions.js';
 
 describe('a comparison with another commit', () => {
   it('gives both builds the same blocks, and lets them take turns at going first', () => {
@@ -39,6 +40,22 @@ describe('the options of the benchmarks', () => {
     };
     for (const [line, message] of Object.entries(refusals))
       assert.throws(() => readOptions(line.split(' ')), message);
+  });
+
+  it("choose a cloud's disks wherever the hosts can have them, unless others are asked for", () => {
+    const kinds = {
+      switchover: 'cloud',
+      overview: 'cloud',
+      'loss --flush 5ms': 'slow',
+      'peers --disks memory': undefined,
+      'switchover --cold': undefined,
+      'loss --cluster pacemaker': undefined,
+      'loss --name x': undefined,
+    };
+    for (const [line, kind] of Object.entries(kinds)) {
+      const { values, positionals } = readOptions(line.split(' '));
+      assert.equal(speedOf(positionals[0] ?? '', values)?.kind, kind, line);
+    }
   });
 
   it('take a delay in milliseconds, with its unit', () => {

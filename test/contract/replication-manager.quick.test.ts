@@ -186,6 +186,29 @@ describe('the replication manager with real servers', () => {
     assert.deepEqual(watch.broken, []);
   });
 
+  it('under load, entitles the first standby without the barrier, and only with every acknowledged commit', async (t) => {
+    await confirm();
+    manage();
+    const load = await writes(primary);
+    const watch = await invariant(primary, store);
+    cleanups.push(
+      () => load.end(),
+      () => watch.end(),
+    );
+    for (let turn = 0; turn < 5; turn += 1) {
+      const receiver = await standby('pg02');
+      await entitles('pg02');
+      const { looks } = watch;
+      await eventually(() => watch.looks > looks + 10);
+      await receiver.end();
+      await entitles();
+    }
+    const blocked = log.of(events.entitlementChange).flatMap((line) => line['commits_waited_ms'] ?? []);
+    t.diagnostic(`the barrier blocked commits for ${JSON.stringify(blocked)} ms`);
+    assert.ok(blocked.includes(0));
+    assert.deepEqual(watch.broken, []);
+  });
+
   it('with sync-standbys = 2, entitles up to two of the connected standbys', async () => {
     await confirm();
     manage({ wanted: 2 });

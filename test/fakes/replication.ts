@@ -40,6 +40,9 @@ export class FakePrimary implements ReplicationControl {
    */
   waits = false;
   checkpointerIsBusy = false;
+  /** How long a test commit waits for a listed standby that has flushed it. With 0, nobody can see it wait. */
+  replyTime = 1;
+  readonly rows: FakeRow[] = [];
   readonly slow = new Set<string>();
   readonly standbys = new Map<string, FakeStandby>();
   /**
@@ -149,7 +152,9 @@ export class FakePrimary implements ReplicationControl {
   testRow(): Promise<TestRow> {
     if (this.orphaned)
       return Promise.reject(new PgcmError('unavailable', 'PostgreSQL accepts no connections'));
-    return Promise.resolve(new FakeRow(this));
+    const row = new FakeRow(this);
+    this.rows.push(row);
+    return Promise.resolve(row);
   }
 }
 
@@ -190,7 +195,9 @@ export class FakeSession implements ReplicationSession {
   }
 
   waiting(pids: readonly number[]): Promise<ReadonlySet<number>> {
-    return this.#alive(() => new Set(this.#primary.acknowledges ? [] : pids));
+    const waits = (pid: number): boolean =>
+      this.#primary.rows.some((row) => row.pid === pid && !row.acknowledged);
+    return this.#alive(() => new Set(pids.filter(waits)));
   }
 
   writeRecord(): Promise<void> {
@@ -223,7 +230,7 @@ export class FakeSession implements ReplicationSession {
 class FakeRow implements TestRow {
   readonly pid: number;
   readonly #primary: FakePrimary;
-  #written = false;
+  #written: { readonly position: bigint; readonly at: number } | undefined;
 
   constructor(primary: FakePrimary) {
     this.#primary = primary;
@@ -231,16 +238,20 @@ class FakeRow implements TestRow {
   }
 
   get acknowledged(): boolean {
-    return !this.#written || this.#primary.acknowledges;
+    const { waits, names, acknowledges, standbys, replyTime } = this.#primary;
+    if (this.#written === undefined || !waits || names === '') return true;
+    const { position, at } = this.#written;
+    const isConfirmed = [...standbys.values()].some(({ place, flushed }) => place > 0 && flushed >= position);
+    return acknowledges && isConfirmed && performance.now() >= at + replyTime;
   }
 
   commit(): Promise<void> {
-    this.#written = true;
     this.#primary.write();
+    this.#written = { position: this.#primary.flushed, at: performance.now() };
     return Promise.resolve();
   }
 
   close(): void {
-    this.#written = false;
+    this.#written = undefined;
   }
 }

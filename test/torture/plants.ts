@@ -60,7 +60,12 @@ export const plants: readonly Plant[] = [
         file: 'dist/src/member/replication/entitlement-updater.js',
         find: 'const { position, since } = await prove(this.#session, rows, standbys, isMember, signal, flushing);',
         replace:
-          'const since = monotonic(); const seen = await this.#session.look(signal); const position = seen.walsenders.find(({ name }) => added.includes(name))?.flushed ?? seen.flushed;',
+          'const since = monotonic(); const seen = await this.#session.look(signal); const position = seen.walsenders.find(({ name }) => plan.added.includes(name))?.flushed ?? seen.flushed;',
+      },
+      {
+        file: 'dist/src/member/replication/entitlement-updater.js',
+        find: "const commitsAlone = names === ''",
+        replace: 'const commitsAlone = false',
       },
     ],
   },

@@ -287,6 +287,62 @@ describe('adding a standby', () => {
     assert.equal(open.size, 0);
   });
 
+  describe('to a primary that commits alone', () => {
+    beforeEach(() => given([]));
+
+    it('needs no barrier, and records a position behind both test commits', async () => {
+      await iterate();
+      assert.deepEqual(primary.did, [list('pg03'), 'record pg01,pg03']);
+      assert.deepEqual([store.record.entitled.get('pg03'), open.size], [0x1020n, 0]);
+    });
+
+    it('lets it catch up before commits wait for it, but not for ever', async () => {
+      primary.flushed += 0x100n;
+      const turn = iterate();
+      await delay(900);
+      assert.equal(primary.names, '');
+      await turn;
+      assert.deepEqual(entitled(), ['pg03']);
+    });
+
+    it('makes no commit wait for it if it disconnects while it catches up', async () => {
+      primary.flushed += 0x100n;
+      setTimeout(() => primary.goes('pg03'), 100);
+      await iterate();
+      assert.deepEqual(primary.did, []);
+    });
+
+    it('uses the barrier if no test commit is seen to wait', async () => {
+      primary.replyTime = 0;
+      await iterate();
+      assert.deepEqual(primary.did, [
+        list('pg03'),
+        barrier(),
+        barrier('pg03'),
+        'record pg01,pg03',
+        list('pg03'),
+      ]);
+    });
+
+    it('does not entitle it while another walsender still uses an old list', async () => {
+      primary.comes('pg04', { place: 1 });
+      primary.slow.add('pg04');
+      await iterate();
+      assert.deepEqual(primary.did, [list('pg03')]);
+    });
+  });
+
+  it('uses the barrier in place of an entitled standby, even if somebody keeps emptying the list', async () => {
+    given(['pg02'], { preferred: () => 'pg03' });
+    const cached = current();
+    store.read = () => {
+      primary.set('');
+      return Promise.resolve(store.reading);
+    };
+    await iterate(cached);
+    assert.deepEqual(primary.did, [list(), 'look anew', barrier('pg03'), 'record pg01,pg03', list('pg03')]);
+  });
+
   it('does not name it in the setting while a walsender uses the old list', async () => {
     given(['pg02'], { wanted: 2 });
     primary.slow.add('pg02');
@@ -298,7 +354,7 @@ describe('adding a standby', () => {
     given([]);
     stallFlushes();
     assert.deepEqual([await iterate(), await iterate(), await iterate()], [true, true, false]);
-    assert.deepEqual(primary.did, [barrier('pg03'), 'record pg01', list()]);
+    assert.deepEqual(primary.did, [list('pg03'), 'record pg01', list()]);
     assert.deepEqual([primary.cancelled, open.size], [[102], 0]);
   });
 

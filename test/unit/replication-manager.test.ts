@@ -100,7 +100,9 @@ describe('the replication manager', () => {
 
   // To verify the barrier, the manager commits small test transactions and checks that these commits block. The
   // transactions change no table.
-  it('adds a standby in this order: set the barrier, verify it, write the record, change the list', async () => {
+  it('while commits are blocked, adds a standby in this order: name it in the barrier, verify that, write the record, change the list', async () => {
+    primary.set(barrierAround([]));
+    did.length = 0;
     store.put(confirmed);
     primary.comes('pg02');
     manage();
@@ -314,7 +316,7 @@ describe('the replication manager', () => {
     await stop();
 
     store.put({ ...confirmed, counter: 10 });
-    primary.set('');
+    primary.set(barrierAround([]));
     primary.onNames = () => undefined;
     primary.slow.add('pg02');
     did.length = 0;
@@ -329,24 +331,28 @@ describe('the replication manager', () => {
     assert.ok(!store.record.entitled.has('pg02'));
   });
 
-  it('never entitles a standby that reports more WAL than the primary has sent to it', async () => {
-    store.put(confirmed);
-    const diverged = { sent: primary.flushed, flushed: primary.flushed + 0x1000n };
-    primary.comes('pg03', diverged);
-    manage();
-    await stays(() => primary.names === '', 300);
-    primary.comes('pg02');
-    // As soon as the manager sets the barrier in order to entitle pg02, pg02 reconnects and also reports too much WAL.
-    primary.onNames = (names) => {
-      if (names.includes('pg02')) primary.comes('pg02', diverged);
-    };
-    await eventually(() => did.some((line) => line.startsWith('names FIRST 1000')));
-    await eventually(() => primary.names === '');
-    assert.deepEqual(
-      did.filter((line) => /^record .*pg0[23]/.test(line)),
-      [],
-    );
-  });
+  for (const isBlocked of [true, false]) {
+    it(`never entitles a standby that reports more WAL than the primary has sent to it, ${isBlocked ? 'with' : 'without'} the barrier`, async () => {
+      if (isBlocked) primary.replyTime = 0;
+      store.put(confirmed);
+      const diverged = { sent: primary.flushed, flushed: primary.flushed + 0x1000n };
+      primary.comes('pg03', diverged);
+      manage();
+      await stays(() => primary.names === '', 300);
+      primary.comes('pg02');
+      // As soon as the manager changes the setting in order to entitle pg02, pg02 reconnects and also reports too much WAL.
+      const setting = isBlocked ? barrierAround(['pg02']) : listOf(['pg02']);
+      primary.onNames = (names) => {
+        if (names === setting) primary.comes('pg02', diverged);
+      };
+      await eventually(() => did.includes(`names ${setting}`));
+      await eventually(() => primary.names === '');
+      assert.deepEqual(
+        did.filter((line) => /^record .*pg0[23]/.test(line)),
+        [],
+      );
+    });
+  }
 
   // An unanswered write could still reach etcd later. But every write is a compare-and-swap: once a second write has
   // changed the record, etcd rejects the late one.
@@ -361,14 +367,17 @@ describe('the replication manager', () => {
     assert.equal(store.late?.(), false, 'the late write must not change the record');
   });
 
-  it('continues after a write that etcd applied but never answered', async () => {
-    store.put(confirmed);
-    store.fates.push('doubt-made');
-    primary.comes('pg02');
-    manage();
-    await entitles('pg02');
-    assert.equal(store.record.counter, 3);
-  });
+  for (const isBlocked of [true, false]) {
+    it(`continues after a write that etcd applied but never answered, ${isBlocked ? 'with' : 'without'} the barrier`, async () => {
+      if (isBlocked) primary.replyTime = 0;
+      store.put(confirmed);
+      store.fates.push('doubt-made');
+      primary.comes('pg02');
+      manage();
+      await entitles('pg02');
+      assert.equal(store.record.counter, isBlocked ? 3 : 2);
+    });
+  }
 
   it('after a write conflict in etcd, changes the list only when a new write has succeeded', async () => {
     store.put(confirmed);
@@ -405,7 +414,7 @@ describe('the replication manager', () => {
     await entitles('pg02');
   });
 
-  it('removes the barrier again if a full etcd prevents adding the first standby', async () => {
+  it('empties the list again if a full etcd prevents adding the first standby', async () => {
     store.put(confirmed);
     store.isFull = true;
     primary.comes('pg02');
@@ -416,15 +425,18 @@ describe('the replication manager', () => {
     await entitles('pg02');
   });
 
-  it('keeps the barrier while etcd is full, if an earlier write may still entitle a standby', async () => {
-    store.put(confirmed);
-    store.fates.push('doubt-late');
-    store.onWrite = () => void (store.isFull = store.late !== undefined);
-    primary.comes('pg02');
-    manage();
-    await eventually(() => store.isFull);
-    await stays(() => primary.names.includes('pgcm_barrier'), 400);
-  });
+  for (const isBlocked of [true, false]) {
+    it(`keeps commits waiting while etcd is full, if an earlier write may still entitle a standby, ${isBlocked ? 'with' : 'without'} the barrier`, async () => {
+      if (isBlocked) primary.replyTime = 0;
+      store.put(confirmed);
+      store.fates.push('doubt-late');
+      store.onWrite = () => void (store.isFull = store.late !== undefined);
+      primary.comes('pg02');
+      manage();
+      await eventually(() => store.isFull);
+      await stays(() => primary.names === (isBlocked ? barrierAround(['pg02']) : listOf(['pg02'])), 400);
+    });
+  }
 
   it('with sync-mode strict, sets the barrier when the last standby is gone, and leaves it set', async () => {
     store.put(confirmed);

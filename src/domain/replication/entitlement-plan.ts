@@ -39,6 +39,7 @@ export interface EntitlementSituation {
  *             1. Make all commits wait.
  *             2. Prove that the new standbys have every commit.
  *             3. Add the new standbys to the record, and then to synchronous_standby_names.
+ *             If the primary commits alone, its first standby is listed in step 1, so commits wait only for that standby.
  *     settle  Corrects synchronous_standby_names if it does not match the record:
  *             1. Write the record again, with the same members. If an earlier write is still on its way to etcd, that
  *                write will now fail its compare-and-swap.

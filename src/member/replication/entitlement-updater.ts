@@ -44,6 +44,7 @@ import { StandbyHosts } from './standby-hosts.js';
 import type { Standbys } from './standbys.js';
 import { UnfitStandbys } from './unfit-standbys.js';
 import { WalsenderSilence } from './walsender-silence.js';
+import { letCatchUp, proveListed } from './first-standby.js';
 
 export interface EntitlementUpdaterOptions {
   readonly self: string;
@@ -97,8 +98,8 @@ const RELEASE_TIMEOUT: Milliseconds = 1_000;
 /**
  * A record in etcd lists the members that may be promoted (the entitled members). This class updates that record and
  * synchronous_standby_names. The order of the changes guarantees that each entitled member always has every
- * acknowledged commit. pgcm always writes the record before it sets the new list of standbys in
- * synchronous_standby_names. A retry repeats both steps.
+ * acknowledged commit. A standby enters the record only after commits wait for it, and leaves the record before they
+ * stop waiting for it. A retry repeats both steps.
  *
  * During a change, pgcm may set a "barrier": a temporary value of synchronous_standby_names that makes all commits wait
  * (see synchronous-names.ts). To test the barrier, pgcm runs a small transaction and checks that its COMMIT blocks.
@@ -203,7 +204,7 @@ export class EntitlementUpdater {
       return;
     }
     try {
-      await this.#grow(read, plan, signal);
+      await this.#grow(read, plan, look, signal);
     } catch (error) {
       // The barrier may still be blocking commits. `iterate()` returns true, so it is called again at once. That call
       // resets synchronous_standby_names to match the record. pgcm backs off before it retries adding these standbys.
@@ -331,30 +332,79 @@ export class EntitlementUpdater {
     await this.#setList(standbys, signal);
   }
 
-  /**
-   * Adds standbys in four steps: sets the barrier, proves that the standbys have every acknowledged commit, writes the
-   * record, and sets the new list of names.
-   */
-  async #grow(read: ReadRecord, { standbys, added }: EntitlementPlan, signal: AbortSignal): Promise<void> {
-    const isMember = (walsender: Walsender): boolean => this.#options.standbys.isMember(walsender);
+  async #grow(
+    read: ReadRecord,
+    plan: EntitlementPlan,
+    { names }: ReplicationSnapshot,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const commitsAlone = names === '' && standbysOf(read.record, this.#options.self).length === 0;
     const rows = await this.#testRows(signal);
     try {
-      await this.#makeCommitsWait(signal);
-      const began = monotonic();
-      await this.#setNames(barrierAround(standbys), signal);
-      const flushing = monotonic() - began;
-      const { position, since } = await prove(this.#session, rows, standbys, isMember, signal, flushing);
-      const entitled = new Map(this.#kept(read, standbys));
-      for (const name of added) entitled.set(name, position);
-      await this.#write(read, entitled, signal);
-      await this.#setList(standbys, signal);
-      this.#options.log.heldFor(monotonic() - since);
+      const isDone =
+        commitsAlone && plan.standbys.size === 1 && (await this.#addFirst(read, plan, rows, signal));
+      if (!isDone) await this.#addBehindBarrier(read, plan, rows, signal);
     } catch (error) {
       await this.#cancelTestRows(rows);
       throw error;
     } finally {
       for (const row of rows) row.close();
     }
+  }
+
+  /**
+   * Adds the only standby without blocking commits: sets the list, proves that it is in effect, and writes the record.
+   * @returns false if the proof needs the barrier after all
+   */
+  async #addFirst(
+    read: ReadRecord,
+    plan: EntitlementPlan,
+    rows: readonly [TestRow, TestRow],
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const isStandby = (walsender: Walsender): boolean =>
+      plan.standbys.has(walsender.name) && this.#options.standbys.isMember(walsender);
+    await letCatchUp(this.#session, isStandby, signal);
+    const began = monotonic();
+    await this.#setNames(listOf(plan.standbys), signal);
+    const position = await proveListed(this.#session, rows, isStandby, signal, monotonic() - began);
+    if (position === undefined) return false;
+    await this.#entitle(read, plan, position, signal);
+    this.#options.log.heldFor(0);
+    return true;
+  }
+
+  /**
+   * Adds standbys in four steps: sets the barrier, proves that the standbys have every acknowledged commit, writes the
+   * record, and sets the new list of names.
+   */
+  async #addBehindBarrier(
+    read: ReadRecord,
+    plan: EntitlementPlan,
+    rows: readonly [TestRow, TestRow],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { standbys } = plan;
+    const isMember = (walsender: Walsender): boolean => this.#options.standbys.isMember(walsender);
+    await this.#makeCommitsWait(signal);
+    const began = monotonic();
+    await this.#setNames(barrierAround(standbys), signal);
+    const flushing = monotonic() - began;
+    const { position, since } = await prove(this.#session, rows, standbys, isMember, signal, flushing);
+    await this.#entitle(read, plan, position, signal);
+    await this.#setList(standbys, signal);
+    this.#options.log.heldFor(monotonic() - since);
+  }
+
+  async #entitle(
+    read: ReadRecord,
+    { standbys, added }: EntitlementPlan,
+    position: bigint,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const entitled = new Map(this.#kept(read, standbys));
+    for (const name of added) entitled.set(name, position);
+    await this.#write(read, entitled, signal);
   }
 
   async #setList(standbys: ReadonlySet<string>, signal: AbortSignal): Promise<void> {

@@ -21,10 +21,10 @@ import { until } from '../../util/time/until.js';
  * blocked yet.
  */
 const BARRIER_LIMIT: Milliseconds = 60_000;
-const TEST_COMMIT_INTERVAL: Milliseconds = 25;
+export const TEST_COMMIT_INTERVAL: Milliseconds = 25;
 
 /** The timeout for steps that run while commits are blocked. It is short, because clients notice the wait. */
-const BLOCKED_LIMIT: Milliseconds = 1_500;
+export const BLOCKED_LIMIT: Milliseconds = 1_500;
 const POLL_INTERVAL: Milliseconds = 2;
 
 /**
@@ -189,11 +189,7 @@ async function untilFlushed(
   const { flushed: position } = await session.look(signal);
   const has = (look: ReplicationSnapshot, name: string): boolean =>
     look.walsenders.some(
-      (one) =>
-        one.name === name &&
-        isMember(one) &&
-        followsBarrier(one.place) &&
-        least(one.sent, one.flushed) >= position,
+      (one) => one.name === name && isMember(one) && followsBarrier(one.place) && hasFlushed(one, position),
     );
   await insist(
     `these standbys have flushed all WAL: ${[...standbys].join(', ')}`,
@@ -207,11 +203,16 @@ async function untilFlushed(
   return position;
 }
 
+/** A diverged standby reports WAL that this primary never sent, so the sent position counts too. */
+export function hasFlushed(one: Walsender, position: bigint): boolean {
+  return least(one.sent, one.flushed) >= position;
+}
+
 function least(sent = 0n, flushed = 0n): bigint {
   return sent < flushed ? sent : flushed;
 }
 
-async function insist(
+export async function insist(
   what: string,
   within: Milliseconds,
   signal: AbortSignal,
@@ -222,7 +223,7 @@ async function insist(
   throw new PgcmError('timed-out', `timed out waiting until ${what}`);
 }
 
-async function pause(ms: Milliseconds, signal: AbortSignal): Promise<void> {
+export async function pause(ms: Milliseconds, signal: AbortSignal): Promise<void> {
   if ((await sleep(ms, signal)) === 'aborted')
     throw abortError(signal, 'checking that commits wait for standbys');
 }

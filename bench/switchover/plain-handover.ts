@@ -1,4 +1,4 @@
-/** How long PostgreSQL alone needs for a clean handover. No switchover that hands over cleanly can be much faster. */
+/** How long PostgreSQL alone needs for a clean handover. */
 import type { Playground } from '../../playground/client.js';
 import { InsideProgram } from '../load/inside-program.js';
 import { flushOf } from '../cluster/patience.js';

@@ -1,4 +1,4 @@
-import { copyFile, open, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { moveTree } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
@@ -6,6 +6,7 @@ import { ArchiveStatus } from '../archive/archive-status.js';
 import { readControlFile } from '../data/control-file.js';
 import type { ServerOptions } from '../options.js';
 import { readLocalHistory, walFileName } from './timeline-history.js';
+import { copySegment } from './copy-segment.js';
 
 /** A fork is the last, unfinished WAL segment of an earlier timeline. The next timeline begins with a copy of it. */
 
@@ -53,9 +54,7 @@ async function forksBefore(
 async function copyPartial(status: ArchiveStatus, name: string): Promise<void> {
   const [path, temporary] = [join(status.wal, name), join(status.wal, 'pgcm_fork')];
   if ((await ifExists(stat(path))) !== undefined) return;
-  await copyFile(`${path}.partial`, temporary);
-  const file = await open(temporary, 'r+');
-  await file.sync().finally(() => file.close());
+  await copySegment(`${path}.partial`, temporary);
   await status.mark([name], 'done');
   await moveTree(temporary, path);
 }

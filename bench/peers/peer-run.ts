@@ -66,6 +66,7 @@ export async function measureRun(
   title: string,
 ): Promise<MeasuredRun> {
   const { event, speed, print, signal } = options;
+  if (speed !== undefined && event === 'loss') await syncDataDisks(playground);
   if (speed !== undefined) await setSpeed(playground, speed);
   const seen = await observeWithRetries(playground, contender, method, options);
   if (speed !== undefined) await setSpeed(playground, fullSpeed);
@@ -80,6 +81,12 @@ export async function measureRun(
 
 export function summariseRuns(runs: readonly MeasuredRun[]): MeasuredFigures {
   return { ...summarisePeer(runs), ...summariseWaits(runs) };
+}
+
+/** The setup and the run before may have left unsynced files, without which the lost host could not start again. */
+async function syncDataDisks(playground: Playground): Promise<void> {
+  for (const { name } of await playground.hosts('postgres'))
+    await playground.exec(name, ['sync', '--file-system', playground.postgres.data]);
 }
 
 /** Retries if the cluster manager refuses the switchover. This is safe: a refusal leaves the cluster unchanged. */

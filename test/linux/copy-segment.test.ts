@@ -16,7 +16,7 @@ it('the copy of a WAL segment is synced in pieces, replaces a leftover, and keep
   chmodSync(source, 0o640);
   writeFileSync(copy, Buffer.alloc(3 * 2 ** 20));
   const synced = await recordSyncs(t);
-  await copySegment(source, copy);
+  await copySegment(source, copy, new AbortController().signal);
   assert.deepEqual(synced, ['copy', 'copy']);
   assert.ok(readFileSync(copy).equals(readFileSync(source)));
   assert.equal(statSync(copy).mode & 0o777, 0o640);

@@ -9,8 +9,9 @@ const PIECES_LIMIT: Milliseconds = 2_000;
 /**
  * Copies a WAL segment on a primary's disk, and syncs the copy. A commit's sync queues behind whatever the disk is
  * writing. So each piece is synced by itself, and a commit waits for one piece instead of the whole segment.
+ * @param hurry makes the copy finish as fast as it can, for example because the server is about to stop
  */
-export async function copySegment(source: string, target: string): Promise<void> {
+export async function copySegment(source: string, target: string, hurry: AbortSignal): Promise<void> {
   const { mode } = await stat(source);
   // PostgreSQL may recycle the source soon, so all of it is read first.
   const content = await readFile(source);
@@ -19,7 +20,7 @@ export async function copySegment(source: string, target: string): Promise<void>
     await file.chmod(mode & 0o777);
     const end = monotonic() + PIECES_LIMIT;
     for (let offset = 0; offset < content.length; offset += PIECE_BYTES) {
-      if (offset > 0 && monotonic() < end) await file.datasync();
+      if (offset > 0 && monotonic() < end && !hurry.aborted) await file.datasync();
       await file.writeFile(content.subarray(offset, offset + PIECE_BYTES));
     }
     await file.sync();

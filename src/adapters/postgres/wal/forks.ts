@@ -37,7 +37,8 @@ export async function keepForks(
   signal: AbortSignal,
 ): Promise<void> {
   const status = new ArchiveStatus(options.dataDirectory);
-  for (const name of await forksBefore(options, timeline, signal)) await ifExists(copyPartial(status, name));
+  for (const name of await forksBefore(options, timeline, signal))
+    await ifExists(copyPartial(status, name, signal));
 }
 
 async function forksBefore(
@@ -51,10 +52,10 @@ async function forksBefore(
 }
 
 /** This is a copy and not a link, because PostgreSQL recycles both files. */
-async function copyPartial(status: ArchiveStatus, name: string): Promise<void> {
+async function copyPartial(status: ArchiveStatus, name: string, signal: AbortSignal): Promise<void> {
   const [path, temporary] = [join(status.wal, name), join(status.wal, 'pgcm_fork')];
   if ((await ifExists(stat(path))) !== undefined) return;
-  await copySegment(`${path}.partial`, temporary);
+  await copySegment(`${path}.partial`, temporary, signal);
   await status.mark([name], 'done');
   await moveTree(temporary, path);
 }

@@ -1,9 +1,10 @@
-/** How long PostgreSQL alone needs for a clean handover. No switchover that hands over cleanly can be much faster. */
+/** How long PostgreSQL alone needs for a clean handover. */
 import type { Playground } from '../../playground/client.js';
 import { InsideProgram } from '../load/inside-program.js';
 import { flushOf } from '../cluster/patience.js';
 import type { HandoverConfig, HandoverRecord } from '../load/records.js';
 import type { SwitchoverOptions } from './switchover-run.js';
+import { sharedBuffers } from '../common/hardware.js';
 
 /** Unlike runuser, setpriv does not fork, so signals reach the program. */
 const through = [
@@ -17,15 +18,27 @@ const through = [
   '--init-groups',
 ];
 
+const inMemory = ['/tmp/handover', '/tmp/handover'] as const;
+/** An installed host has two disks, so each server gets its own, as in a cluster. */
+const onSeparateDisks = ['/var/lib/postgresql/handover', '/var/lib/handover'] as const;
+
 /** @returns the duration of each handover, in ms */
 export async function plainHandovers(
   playground: Playground,
   runs: number,
-  { print, signal }: Pick<SwitchoverOptions, 'print' | 'signal'>,
+  { clients, workload, print, signal }: Pick<SwitchoverOptions, 'clients' | 'workload' | 'print' | 'signal'>,
 ): Promise<number[]> {
-  // Both servers share the slow disk, but they take turns with their flushes.
-  const parent = flushOf(playground) === 0 ? '/tmp' : '/var/lib/postgresql';
-  const config: HandoverConfig = { programs: playground.postgres.programs, runs, parent };
+  const parents = flushOf(playground) === 0 ? inMemory : onSeparateDisks;
+  await playground.exec('client01', ['install', '--directory', '--owner=postgres', ...parents]);
+  const { programs } = playground.postgres;
+  const config: HandoverConfig = {
+    programs,
+    runs,
+    parents,
+    sharedBuffers,
+    clients,
+    ...workload,
+  };
   const program = await InsideProgram.start<HandoverRecord>(playground, 'handover-main', config, { through });
   try {
     await program.reached('ended', signal);

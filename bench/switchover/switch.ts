@@ -18,6 +18,7 @@ import {
   startProber,
   stopLoad,
   type ClientsView,
+  type Workload,
 } from '../load/under-load.js';
 
 /** A group of clients. They are spread evenly over the PgBouncers of the selected hosts. */
@@ -42,6 +43,10 @@ export interface SwitchOptions {
   /** Runs immediately before `pgcm failover` starts. */
   readonly beforeCommand?: () => Promise<void>;
   readonly onLog?: (line: string) => void;
+  /** The default is `oneTable`. */
+  readonly workload?: Workload;
+  /** The clients keep writing until this has ended. */
+  readonly beforeStop?: () => Promise<void>;
   readonly signal: AbortSignal;
 }
 
@@ -69,11 +74,11 @@ const probeIntervalMs = 20;
 export async function switchUnderLoad(playground: Playground, options: SwitchOptions): Promise<SwitchResult> {
   const { signal } = options;
   const before = await rolesOf(playground);
-  await makeTables(playground, before.primary.name);
+  await makeTables(playground, before.primary.name, options.workload);
   const targets = await targetsOf(playground, options.spread);
   const extraLoad = await options.extraLoad?.(before);
   const prober = await startProber(playground, before.sync, probeIntervalMs);
-  const load = await startLoad(playground, targets);
+  const load = await startLoad(playground, targets, options.workload);
   try {
     await Promise.all([prober.reached('recovery', signal), load.reached('started', signal)]);
     await delay(options.leadMs, undefined, { signal });
@@ -83,6 +88,7 @@ export async function switchUnderLoad(playground: Playground, options: SwitchOpt
     const flags = ['--to', before.sync.name, ...(options.flags ?? [])];
     const command = await runFailover(playground, host, { ...options, flags });
     await delay(options.afterMs ?? options.leadMs, undefined, { signal });
+    await options.beforeStop?.();
     const clients = await stopLoad(load);
     await prober.stop(patient(playground, 5_000));
     await extraLoad?.stop();

@@ -16,11 +16,14 @@ import {
 import { spread, type Spread } from '../common/measure.js';
 import { flushOf } from '../cluster/patience.js';
 import { switchUnderLoad, type SwitchOptions, type SwitchResult } from './switch.js';
-import { rateWarnings } from '../load/under-load.js';
+import { rateWarnings, type Workload } from '../load/under-load.js';
+import { describeWaits, summariseWaits, waitsOf, type Waits } from '../common/waits.js';
+import { waitUntilProtected } from '../cluster/replication.js';
 
 export interface SwitchoverOptions {
   /** The number of clients. They are spread over the PgBouncers of all Postgres nodes and application hosts. */
   readonly clients: number;
+  readonly workload: Workload;
   /** How long the clients write before `pgcm failover` starts, and after it exits. */
   readonly leadMs: number;
   readonly afterMs: number;
@@ -30,7 +33,7 @@ export interface SwitchoverOptions {
 }
 
 /** The results of several runs of the same kind. */
-export interface Series extends Figures {
+export interface Series extends Figures, Waits<Spread> {
   readonly command_ms: Spread;
   /** With `--breakdown`: how long each phase of a switchover took. */
   readonly breakdown?: Readonly<Record<string, Spread>>;
@@ -39,6 +42,7 @@ export interface Series extends Figures {
 export interface Run {
   readonly result: SwitchResult;
   readonly figures: RunFigures;
+  readonly waits: Waits;
   readonly milestones: Milestones;
 }
 
@@ -57,6 +61,7 @@ const rejoinMs = 20_000;
 export function seriesOf(runs: readonly Run[], { breakdown }: SwitchoverOptions): Series {
   const figures = {
     ...summarise(runs.map((run) => run.figures)),
+    ...summariseWaits(runs),
     command_ms: spread(runs.map(({ result: { command } }) => command.ended - command.started)),
   };
   if (!breakdown) return figures;
@@ -70,11 +75,16 @@ export async function measureSwitchover(
   title: string,
   how: Variation = {},
 ): Promise<Run> {
-  const { breakdown, print, signal } = options;
+  const { workload, breakdown, print, signal } = options;
   const result = await switchWithRetries(playground, options, how);
   const figures = figuresOf(result, everyTarget);
   print(`run ${title}: ${result.before.primary.name} -> ${result.before.sync.name}: ${describeRun(figures)}`);
-  for (const line of [...distinctFailures(result), ...accuracyWarnings(result, figures, flushOf(playground))])
+  const waits = waitsOf(result, result.command.started);
+  print(`  ${describeWaits(waits)}`);
+  for (const line of [
+    ...distinctFailures(result),
+    ...accuracyWarnings(result, figures, flushOf(playground), workload),
+  ])
     print(`  ${line}`);
   if (breakdown) for (const line of events(result)) print(line);
   await waitUntilHealthy(playground, signal, rejoinMs).catch(async (error: unknown) => {
@@ -82,18 +92,20 @@ export async function measureSwitchover(
     print(`  the cluster did not recover by itself, so the benchmark repairs it: ${messageOf(error)}`);
     await repairCluster(playground, signal);
   });
-  return { result, figures, milestones: milestonesOf(result) };
+  return { result, figures, waits, milestones: milestonesOf(result) };
 }
 
 /** Retries if `pgcm failover` refuses the switchover. This is safe, because a refusal leaves the cluster unchanged. */
 async function switchWithRetries(
   playground: Playground,
-  { clients, leadMs, afterMs, print, signal }: SwitchoverOptions,
+  { clients, workload, leadMs, afterMs, print, signal }: SwitchoverOptions,
   how: Variation,
 ): Promise<SwitchResult> {
   for (let tries = 1; ; tries++) {
     const result = await switchUnderLoad(playground, {
       spread: [{ clients }],
+      workload,
+      beforeStop: () => waitUntilProtected(playground, { print, signal }),
       format: 'json',
       leadMs,
       afterMs,
@@ -118,9 +130,10 @@ function accuracyWarnings(
   { longestProbeGap, moveIssued, writable }: SwitchResult,
   { rate }: RunFigures,
   flushMs: number,
+  workload: Workload,
 ): string[] {
   return [
-    ...rateWarnings(rate, flushMs),
+    ...rateWarnings(rate, flushMs, workload),
     ...(longestProbeGap > 50
       ? [
           `manager_ms may be up to ${longestProbeGap.toFixed(0)} ms too high, because the benchmark once went that long without probing the new primary`,

@@ -1,4 +1,4 @@
-import { copyFile, open, stat } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { moveTree } from '../../../util/files/folders.js';
 import { ifExists } from '../../../util/files/if-exists.js';
@@ -6,6 +6,7 @@ import { ArchiveStatus } from '../archive/archive-status.js';
 import { readControlFile } from '../data/control-file.js';
 import type { ServerOptions } from '../options.js';
 import { readLocalHistory, walFileName } from './timeline-history.js';
+import { copySegment } from './copy-segment.js';
 
 /** A fork is the last, unfinished WAL segment of an earlier timeline. The next timeline begins with a copy of it. */
 
@@ -36,7 +37,8 @@ export async function keepForks(
   signal: AbortSignal,
 ): Promise<void> {
   const status = new ArchiveStatus(options.dataDirectory);
-  for (const name of await forksBefore(options, timeline, signal)) await ifExists(copyPartial(status, name));
+  for (const name of await forksBefore(options, timeline, signal))
+    await ifExists(copyPartial(status, name, signal));
 }
 
 async function forksBefore(
@@ -50,12 +52,10 @@ async function forksBefore(
 }
 
 /** This is a copy and not a link, because PostgreSQL recycles both files. */
-async function copyPartial(status: ArchiveStatus, name: string): Promise<void> {
+async function copyPartial(status: ArchiveStatus, name: string, signal: AbortSignal): Promise<void> {
   const [path, temporary] = [join(status.wal, name), join(status.wal, 'pgcm_fork')];
   if ((await ifExists(stat(path))) !== undefined) return;
-  await copyFile(`${path}.partial`, temporary);
-  const file = await open(temporary, 'r+');
-  await file.sync().finally(() => file.close());
+  await copySegment(`${path}.partial`, temporary, signal);
   await status.mark([name], 'done');
   await moveTree(temporary, path);
 }

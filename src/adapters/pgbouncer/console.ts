@@ -39,7 +39,7 @@ const LOGIN_CHECK_INTERVAL = 2;
 const LOGIN_WAIT = 250;
 
 /** With this many rows, the answer to SHOW SERVERS safely fits into a socket's buffer: see `ConsoleCommands`. */
-const MOST_SERVERS_IN_BUFFER = 300;
+const MAX_SERVERS_IN_BUFFER = 300;
 
 const isLogin = (server: ConsoleRow): boolean => server['state'] === 'new';
 
@@ -140,7 +140,7 @@ export class PgBouncer implements Bouncer {
     const servers = await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
     // While only single databases are paused, PgBouncer still begins logins for them, and interrupts each at once. No
     // command shows those, so only a global PAUSE can be known to have interrupted none.
-    const canCheck = scope === 'all' && servers !== undefined && servers.length <= MOST_SERVERS_IN_BUFFER;
+    const canCheck = scope === 'all' && servers !== undefined && servers.length <= MAX_SERVERS_IN_BUFFER;
     this.#logins = canCheck ? 'awaited' : 'unknown';
   }
 

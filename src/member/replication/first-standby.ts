@@ -24,7 +24,7 @@ const CLOSE_BEHIND: Milliseconds = 50;
 const CATCH_UP_LIMIT: Milliseconds = 1_000;
 const CATCH_UP_INTERVAL: Milliseconds = 10;
 
-const MOST_TEST_COMMITS = 10;
+const MAX_TEST_COMMITS = 10;
 /** A fast standby confirms a commit sooner than a timer can fire, so the first queries follow each other at once. */
 const QUICK_QUERIES = 10;
 
@@ -96,7 +96,7 @@ async function isSeenWaiting(
   signal: AbortSignal,
 ): Promise<boolean> {
   const waits = async (): Promise<boolean> => (await session.waiting([row.pid], signal)).has(row.pid);
-  for (let commits = 0; commits < MOST_TEST_COMMITS; commits += 1) {
+  for (let commits = 0; commits < MAX_TEST_COMMITS; commits += 1) {
     await row.commit(signal);
     let isSeen = false;
     for (let queries = 0; queries < QUICK_QUERIES && !isSeen && !row.acknowledged; queries += 1)

@@ -162,7 +162,7 @@ class Follower {
     // When the etcd client switches to another etcd member, close the watch, because the old member may be frozen.
     // `run` then opens a watch on the new member.
     const leave = (url: string): void => {
-      if (url !== watch.url) watch.close(`this etcd member answers too slowly, so pgcm now uses ${url}`);
+      if (url !== watch.url) watch.close(`pgcm now uses the etcd member ${url}`);
     };
     const stay = this.#etcd.onMove(leave);
     leave(this.#etcd.url);

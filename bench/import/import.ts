@@ -46,7 +46,10 @@ export async function benchImport({
     });
     try {
       await createCluster(hosts, (line) => print(line.replace(/ --token \S+/, '')));
-      return await measure(new InstalledImport(hosts, print, signal), runs);
+      const figures = await measure(new InstalledImport(hosts, print, signal), runs);
+      // A later failure must not discard them.
+      print(JSON.stringify(figures));
+      return figures;
     } finally {
       await hosts.end();
     }

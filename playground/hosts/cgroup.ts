@@ -55,6 +55,7 @@ export async function removeCgroup(paths: PlaygroundPaths): Promise<void> {
   await runChecked(
     'unshare',
     ['--mount', '--propagation', 'private', 'sh', '-ec', commands, readFileSync(fileOf(paths), 'utf8')],
-    { timeoutMs: 10_000 },
+    // The last process unmounts the hosts' disk, which may first write gigabytes.
+    { timeoutMs: 180_000 },
   );
 }

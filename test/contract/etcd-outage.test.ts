@@ -135,10 +135,7 @@ describe('the etcd client when members fail', () => {
       await etcd.get('/another', forever);
       await eventually(() => follow.address === b);
       // The reason shows that the read has ended the watch, and not the watch's own timeout.
-      assert.match(
-        String(log.of(events.watchEnd)[0]?.['error']),
-        /this etcd member answers too slowly, so pgcm now uses/,
-      );
+      assert.match(String(log.of(events.watchEnd)[0]?.['error']), /pgcm now uses the etcd member/);
     } finally {
       preferred().thaw();
     }

@@ -20,7 +20,7 @@ export async function dropOutdated(
   const { cluster } = task;
   await addEnumValues(task, database);
   await updateExtensions(task, database);
-  
+
   const unsubscribed = `SELECT oid::regclass::text FROM ${TABLES} c WHERE oid NOT IN (SELECT srrelid FROM pg_subscription_rel)`;
   for (const name of await cluster.list(database, unsubscribed))
     await cluster.rows(database, restoring(`DROP TABLE IF EXISTS ${name} CASCADE`));

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '../support/eventually.js';
-import { ImportPair, PAIR_SETTINGS } from './import-pair.js';
+import { ImportPair, PAIR_SETTINGS, stirring } from './import-pair.js';
 import { startPostgres } from './postgres-server.js';
 import { becomeServerUser } from './server-process.js';
 
@@ -199,6 +199,26 @@ describe('another pgcm import copy', () => {
     assert.equal(brought(said), 'public.good');
   });
 
+  it('finds a missing row of a busy log without a key, and needs no pause for that', async () => {
+    pair.psql(
+      'CREATE TABLE log (n int); ALTER TABLE log REPLICA IDENTITY FULL; INSERT INTO log SELECT generate_series(1, 30000)',
+    );
+    await copy();
+    await pair.ask('cluster', 'DELETE FROM log WHERE n = 7');
+    const client = await pair.source.connect('shop');
+    await client.query('SET application_name = logger');
+    const logging = assert.rejects(client.query(stirring('INSERT INTO log VALUES (0)')), /terminating/);
+    await pair.ask('source', 'ALTER ROLE mover SUPERUSER');
+    const said = await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types');
+    await pair.ask(
+      'source',
+      `ALTER ROLE mover NOSUPERUSER; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'logger'`,
+    );
+    await logging;
+    assert.match(said, /^refused.*public\.log differs/);
+    assert.equal(brought(await copy()), 'public.log');
+  });
+
   it('ends with equal dumps, and leaves nothing on the source', async () => {
     assert.match(await pair.run('switch', 'one-way', 'accept-new-types'), /^done/);
     assert.match(await pair.run('finish'), /^done/);
@@ -207,4 +227,20 @@ describe('another pgcm import copy', () => {
       'SELECT FROM pg_publication UNION ALL SELECT FROM pg_replication_slots UNION ALL SELECT FROM pg_db_role_setting WHERE setrole <> 0';
     assert.equal(await pair.ask('source', `SELECT count(*) FROM (${left}) t`), '0');
   });
+});
+
+it('copies as many databases as the cluster has workers, and again only the one that has lost its slot', async (t) => {
+  const pair = await ImportPair.start({ max_logical_replication_workers: '2' });
+  t.after(() => pair.stop());
+  pair.databases = ['other', 'shop'];
+  await pair.ask('source', 'CREATE DATABASE other OWNER app');
+  for (const name of pair.databases) pair.psql('CREATE TABLE a (id int PRIMARY KEY)', 'app', name);
+  assert.match(await pair.run('copy'), /^done/);
+  await pair.ask('cluster', 'ALTER SUBSCRIPTION pgcm_import DISABLE');
+  const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = 'shop' AND NOT active`;
+  await eventually(async () => (await pair.ask('source', drop)) !== undefined, { limit: 30_000 });
+  pair.psql('INSERT INTO a VALUES (1)');
+  assert.deepEqual((await pair.run('copy')).match(/^(done|copying \w+)/gm), ['done', 'copying shop']);
+  pair.assertEqualDumps();
+  assert.match(await pair.run('switch', 'one-way'), /^done/);
 });

@@ -116,7 +116,17 @@ describe('pgcm import, when something dies', () => {
     await copyWith(0, crashSource);
     await site.becomesEqual('app');
     assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '1');
-    await site.pgcm(0, 'cancel', 'import');
+  });
+
+  it('keeps the finished tables if a repeated copy is cancelled, but not if the import is', async () => {
+    await site.sql('source', 'app', 'ALTER TABLE still ADD note text');
+    await copyWith(5, async () => {
+      const [id] = /\b[0-9a-f]{8}\b/.exec(await site.pgcm(0, 'operations')) ?? assert.fail();
+      await site.pgcm(0, 'cancel', id);
+    });
+    assert.equal(await site.sql('source', 'app', 'SELECT count(*) FROM pg_replication_slots'), '1');
+    assert.match(await copyWith(5, () => site.pgcm(0, 'cancel', 'import')), /Bringing 1 of the 4 tables/);
+    assert.deepEqual(await site.traces('source', 'app'), []);
   });
 
   it('does not begin a copy again because etcd was away', async () => {

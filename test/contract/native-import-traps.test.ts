@@ -74,7 +74,7 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     const connected = site.client('source', 'app');
     await connected.connect();
     const said = await site.pgcm(3, 'import', 'copy', ...site.from()).finally(() => connected.end());
-    assert.doesNotMatch(said, /lacks their passwords|get no password/);
+    assert.doesNotMatch(said, /lacks their passwords|sets no password/);
     for (const obstacle of [
       /the role app cannot log in/,
       /does not use SCRAM for the role legacy/,
@@ -121,10 +121,11 @@ describe('pgcm import, with what logical replication cannot carry', () => {
     await site.sql('source', 'postgres', `CREATE ROLE leaked LOGIN PASSWORD 'old'`);
     site.setPasswords('# The applications', 'app: app  ', 'leaked:"old" # for reports');
     await site.pgcm(0, 'import', 'copy', ...site.from());
-    site.setPasswords('app:app');
     await site.sql('source', 'postgres', 'ALTER ROLE leaked PASSWORD NULL');
     assert.match(await site.pgcm(3, ...SWITCH), /leaked has another password/);
     await site.sql('source', 'postgres', 'DROP ROLE leaked');
+    assert.match(await site.pgcm(0, 'import', 'copy', ...site.from()), /Note: the role leaked is closed/);
+    site.setPasswords('app:app');
   });
 
   it('waits longer for a silent source than for a silent member', async () => {

@@ -17,6 +17,7 @@ import { findOperation, otherJobs } from './operations.js';
 import { requester, requireWords, withCluster, type Opened } from './request.js';
 import { showOutcome, watchOperation } from './watch.js';
 import { coordinationStore } from '../../daemons/parts.js';
+import { isImporting } from '../../domain/operations/import.js';
 
 type Context = CommandContext<'cancel'>;
 
@@ -42,6 +43,11 @@ export const run: Command<'cancel'> = async (context) => {
     const operation = findOperation(known, partOf ?? id);
     await new EtcdOperationStore(etcd, config['etcd-postgres-master-key']).cancel(operation.id, signal);
     const ended = await watchOperation(operation, coordinationStore(etcd, config, log), context);
+    // The end of a repeated copy leaves the import in place.
+    if (ofImport?.kind === 'import' && ofImport.action === 'copy') {
+      const { imported } = await coordinationStore(etcd, config, log).read(signal);
+      if (isImporting(imported)) return cancelImport(context, opened);
+    }
     showOutcome(ended, config.json, stdout);
     return statusOf(ended.outcome);
   });

@@ -33,7 +33,7 @@ export interface ImportAccess {
   /** The SCRAM hashes of the applications' roles, and what has prevented others. */
   readonly hashes: readonly (readonly [role: string, hash: string])[];
   readonly obstacles: readonly string[];
-  /** The roles that `obstacles` are about. */
+  /** The roles that `obstacles` are about, in the same order. */
   readonly rejected: readonly string[];
 }
 

@@ -29,13 +29,14 @@ export interface ImportCheck {
 /** Changes nothing. @param state an earlier import that has not ended */
 export async function checkImport(task: ImportTask, state: ImportState | undefined): Promise<ImportCheck> {
   const { source, cluster, access } = task;
-  const obstacles: ImportProblem[] = access.obstacles.map((text) => ({ text }));
+  const obstacles: ImportProblem[] = [];
   const notes: ImportProblem[] = [];
   const chosen = chosenDatabases(access, state).map(({ name }) => name);
   const databases = chosen.length > 0 ? chosen : await allDatabases(source, obstacles, notes);
   const found: ImportCheck = { databases, obstacles, notes, rehearsed: new Map() };
   const theirs = await source.version(databases[0] ?? 'postgres');
   const ours = await cluster.version('postgres');
+  await checkRejected(task, found, isImporting(state));
   const fatal = [
     ...checkNames(source, databases),
     ...(theirs < 14 ? [{ text: `the source runs PostgreSQL ${theirs}. Upgrade it to 14 or later` }] : []),
@@ -116,6 +117,25 @@ function checkNames(source: ImportServer, databases: readonly string[]): readonl
   ];
 }
 
+/** An account that was closed during the import must not hold up the copy that closes it in the cluster too. */
+async function checkRejected(
+  { source, access }: ImportTask,
+  { databases, obstacles, notes }: ImportCheck,
+  hasBegun: boolean,
+): Promise<void> {
+  const open = await source.list(
+    databases[0] ?? 'postgres',
+    'SELECT rolname FROM pg_roles WHERE rolcanlogin AND coalesce(rolvaliduntil > now(), true)',
+  );
+  for (const [at, role] of access.rejected.entries()) {
+    if (open.includes(role)) obstacles.push({ text: access.obstacles[at] ?? role });
+    else
+      (hasBegun ? notes : obstacles).push({
+        text: `the role ${role} is closed on the source, or does not exist. Remove its line from --passwords-file`,
+      });
+  }
+}
+
 async function checkRoles(task: ImportTask, { databases, obstacles, notes }: ImportCheck): Promise<void> {
   const [{ source }, [first = '']] = [task, databases];
   const roles = await rolesOf(task, databases);
@@ -161,7 +181,7 @@ async function checkRoles(task: ImportTask, { databases, obstacles, notes }: Imp
     ...about(special(connected), 'these roles are connected, but pgcm cannot move their clients', another),
     ...about(
       unknown.filter((name) => !connected.includes(name)),
-      'these roles get no password',
+      'pgcm sets no password for these roles',
       `${give}, if they need one`,
     ),
     ...about(

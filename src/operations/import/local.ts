@@ -155,6 +155,14 @@ export class LocalImport {
     if (action === 'check' || action === 'copy') {
       if (!isCancelled) return run(target, (task) => copy(task, state));
       if (state?.access !== target || !isImporting(state)) return ['cancelled', 'nothing is being copied'];
+      // Ending a repeated copy must not cost the work of the earlier ones.
+      if (state.isRouted) {
+        await this.settle(signal);
+        return [
+          'cancelled',
+          'the finished tables are kept. Repeat pgcm import copy, or run: pgcm cancel import',
+        ];
+      }
     } else if (isCancelled)
       return ['stopped', `"${operation.summary}" may have done a part of its work. Repeat it`];
     if (state === undefined || state.stage === 'ended')

@@ -1,5 +1,5 @@
 import type { ImportTask } from './task.js';
-import { type Flow, some } from './servers.js';
+import { type Flow, some, ident } from './servers.js';
 import {
   compareRights,
   describeRight,
@@ -79,7 +79,7 @@ export async function changedPasswords(
     const salt = await saltOnSource(access.source, source.nameOf(first), name);
     if (salt !== undefined && !role.hash.includes(`:${salt}$`))
       changed.push(
-        `the role ${name} has another password on the source than in the cluster. Set the same hash on both sides, as pgcm import copy does with --passwords-file`,
+        `the role ${name} has another password on the source than in the cluster, or none, so the old one would work again. Repeat the copy with the new one, or run in the cluster: ALTER ROLE ${ident(name)} PASSWORD NULL`,
       );
   }
   return changed;

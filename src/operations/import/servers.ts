@@ -17,7 +17,7 @@ export const LOGIN_LIMIT: Milliseconds = 15_000;
 export const RECONNECT_LIMIT: Milliseconds = 240_000;
 
 /** The one remedy for a copy that differs from the source. */
-export const COPY_AGAIN = 'To bring the cluster up to date, repeat: pgcm import copy';
+export const COPY_AGAIN = 'To bring the cluster up to date, repeat pgcm import copy with the same arguments';
 
 /** For the many statements that build a copy. A later commit waits for the disks, and so for all of these. */
 export const restoring = (sql: string): string =>

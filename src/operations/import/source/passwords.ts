@@ -46,7 +46,10 @@ export async function hashOnSource(
     await session.connect();
   } catch (error) {
     if (!NO_ENTRY.includes(sqlState(error)))
-      throw new PgcmError('refused', `the role ${user} cannot log in to the source: ${describeLogin(error)}`);
+      throw new PgcmError(
+        'refused',
+        `the role ${user} cannot log in to the source: ${describeLogin(error)}. Correct or remove its line in --passwords-file`,
+      );
   } finally {
     session.close();
   }

@@ -98,16 +98,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm import switch',
       'pgcm import finish',
     ],
-    options: [
-      'passwords-file',
-      'sql',
-      'accept-new-types',
-      'accept-differences',
-      'one-way',
-      'max-pause',
-      'dry-run',
-      'json',
-    ],
+    options: ['passwords-file', 'sql', 'accept-new-types', 'one-way', 'max-pause', 'dry-run', 'json'],
   },
   rebuild: { examples: ['pgcm rebuild pg03'], options: ['use-backup', 'discard-data', 'dry-run', 'json'] },
   backup: {

@@ -231,7 +231,7 @@ describe('a full disk', () => {
 
 it('a standby loses its surplus of future segments only while the stream is far from them', async () => {
   const session = {
-    query: () => Promise.resolve([{ position: '1', size: Number(SIZE) }]),
+    query: () => Promise.resolve([{ position: '1', size: Number(SIZE), unsaved: 0 }]),
   } as unknown as Session;
   for (const [written, left] of [
     [0, '0123456789A'],

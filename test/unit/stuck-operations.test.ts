@@ -193,7 +193,8 @@ describe('an operation whose member runs', () => {
 
   it('an import that waits for its source gets stuck too', async (t) => {
     const cluster = await during(t, operationOf('import', { phase: 'work', flags: ['copy'] }), {});
-    assert.deepEqual([await cluster.after(5 * HOUR), await cluster.after(HOUR)], [WORKS, STUCK]);
+    const worksBesideBackups = [false, true];
+    assert.deepEqual([await cluster.after(5 * HOUR), await cluster.after(HOUR)], [worksBesideBackups, STUCK]);
     assert.equal((await cluster.set())?.result, 'done');
   });
 });

@@ -32,6 +32,10 @@ const AS_SUPERUSER = `SET log_statement = none; SET log_min_duration_statement =
   SET log_transaction_sample_rate = 0; SET log_min_messages = panic; SET track_activities = off;
   SET pg_stat_statements.track = 'none'; SET session_replication_role = replica;`;
 
+/** An SQL expression that prints these columns of a row as one item of a VALUES list. */
+export const valuesItem = (columns: readonly string[]): string =>
+  `'(' || array_to_string(ARRAY[${columns.map((column) => `quote_nullable(${column})`).join()}], ',') || ')'`;
+
 type ServerLogin = Omit<Login, 'database'>;
 
 export function sourceLogin(

@@ -33,7 +33,7 @@ const HEADER =
 const ACCESS_METHOD = /^SET default_table_access_method = .*;\s*(?![^])/m;
 
 /** @param script the output of pg_restore --verbose */
-export function parseDump(script: string, isPostData: boolean): readonly DumpEntry[] {
+function parseDump(script: string, isPostData: boolean): readonly DumpEntry[] {
   const headers = [...script.matchAll(HEADER)];
   const end = script.lastIndexOf('\n-- Completed on ');
   let before = script.slice(0, headers[0]?.index);

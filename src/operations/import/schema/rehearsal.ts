@@ -3,7 +3,7 @@ import { type SchemaObject, type SchemaDifference, objectsOf, differencesOf } fr
 import { type SourceTable, sourceTables } from '../tables/publications.js';
 import { type DumpEntry, dumpSchema, keyOf } from './dump.js';
 import type { ImportProblem } from '../problems.js';
-import type { ImportServer, StatementError } from '../servers.js';
+import { type ImportServer, type StatementError, valuesItem } from '../servers.js';
 import { TransientError, rejectionOf, type ImportServers } from '../servers.js';
 import type { ImportTask } from '../task.js';
 import { withRehearsalServer } from './rehearsal-server.js';
@@ -113,10 +113,9 @@ async function trials({ source, cluster }: ImportServers, database: string): Pro
     database,
     CALLING_TABLES,
   )) {
-    const values = `array_to_string(ARRAY[${columns.map((column) => `quote_nullable(${column})`).join()}], ',')`;
     const rows = await source.list(
       database,
-      `SELECT '(' || ${values} || ')' FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`,
+      `SELECT ${valuesItem(columns)} FROM ONLY ${name} LIMIT ${SAMPLE_ROWS}`,
     );
     if (rows.length > 0)
       found.push({

@@ -1,4 +1,4 @@
-import type { ImportServer } from '../servers.js';
+import { type ImportServer, valuesItem } from '../servers.js';
 import { type Flow, serversOf, OWN, onBoth, restoring, rejectionOf, some, literal } from '../servers.js';
 import { isOpen } from '../databases.js';
 
@@ -73,10 +73,9 @@ export async function copyExtensionRows(flow: Flow, databases: readonly string[]
       ? `DROP TABLE IF EXISTS ${target}, ${OWN}.${started(table)}; CREATE TABLE ${target} (LIKE ${table.name} INCLUDING DEFAULTS)`
       : `DELETE FROM ${target} ${table.condition}`;
     await cluster.rows(database, restoring(emptying));
-    const values = `array_to_string(ARRAY[${table.columns.map((column) => `quote_nullable(${column})`).join()}], ',')`;
     await source.rows(
       database,
-      `CLOSE ALL; DECLARE copied CURSOR WITH HOLD FOR SELECT '(' || ${values} || ')' FROM ${rowsOf(table)} t`,
+      `CLOSE ALL; DECLARE copied CURSOR WITH HOLD FOR SELECT ${valuesItem(table.columns)} FROM ${rowsOf(table)} t`,
     );
     const next = (): Promise<readonly string[]> => source.list(database, 'FETCH 1000 FROM copied');
     for (let rows = await next(); rows.length > 0; rows = await next())

@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os';
 import { causeOfState, type AccessCause, type AccessFailure } from '../../../domain/checks/server-access.js';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { Milliseconds } from '../../../domain/time.js';
-import { childrenOf } from '../../../util/effort.js';
+import { childrenOf, statOf } from '../../../util/effort.js';
 import { runUnlessHung } from '../../../util/time/cpu-wait.js';
 import { runWatched, type Watchdog } from '../../../util/time/deadline.js';
 import { sqlState, type PostgresOptions } from '../client/connection.js';
@@ -38,8 +38,20 @@ function hostLoad(): HostLoad {
   return { runnable, processors: availableParallelism() };
 }
 
-export function isOverloaded({ runnable, processors }: HostLoad = hostLoad()): boolean {
+function isOverloaded({ runnable, processors }: HostLoad = hostLoad()): boolean {
   return runnable >= OVERLOAD * processors;
+}
+
+/**
+ * Whether this process of PostgreSQL waits for a processor, or the server's own processes overload the host. Other programs
+ * do not count: they cannot keep a process asleep, and a short burst of them says nothing about the server.
+ */
+export function isStarved(pid: number, host: HostLoad = hostLoad()): boolean {
+  const [state, postmaster] = statOf(pid) ?? [];
+  if (state === 'R') return true;
+  if (postmaster === undefined || !isOverloaded(host)) return false;
+  const runnable = childrenOf(Number(postmaster)).filter((one) => statOf(one)?.[0] === 'R').length;
+  return isOverloaded({ ...host, runnable });
 }
 
 /**

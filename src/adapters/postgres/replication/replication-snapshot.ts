@@ -2,8 +2,7 @@ import { PgcmError } from '../../../domain/errors.js';
 import type { ReplicationSnapshot, Walsender } from '../../../domain/replication/replication.js';
 import { parsePosition } from '../../../domain/replication/wal-position.js';
 import { settingInMs, textOf, type Connection, type Row } from '../client/connection.js';
-import { statOf } from '../../../util/effort.js';
-import { isOverloaded } from '../process/waits.js';
+import { isStarved } from '../process/waits.js';
 
 /**
  * The views of these functions join pg_authid or pg_database. That is slower, and waits for locks on these catalogs.
@@ -51,7 +50,7 @@ function walsenderOf(row: Row): Walsender {
     sent: positionOf(row['sent']),
     flushed: positionOf(row['standby_flushed']),
     reply: textOf(row['reply']),
-    isStarved: () => statOf(Number(row['pid']))?.[0] === 'R' || isOverloaded(),
+    isStarved: () => isStarved(Number(row['pid'])),
   };
 }
 

@@ -199,7 +199,7 @@ export const allRecords: readonly RecordEntry[] = [
     title: 'Notifications',
     where: '/pgcm/cluster/notify/state',
     about:
-      '`pgcm notify setup` and the sending host write this key. Each host that can send has a key with a lease under `notify/senders/`. The URLs are the options of the repository record `notify`.',
+      '`pgcm notify setup` and the sending host write this key. Each host that can send has a key with a lease under `notify/senders/`. A cluster from backups has the empty key `notify/undecided` until `pgcm notify off`. The URLs are the options of the repository record `notify`.',
     record: notifyState,
     internal: 'operations/notify-store.ts',
   },

@@ -2,6 +2,7 @@ import { causesOf, describeAlike } from '../domain/checks/causes.js';
 import type { OpenProblem } from '../domain/checks/notifications.js';
 import type { JudgedFinding } from '../domain/checks/verdict.js';
 import { concealed } from '../web/conceal.js';
+import { bodyFor } from './chats.js';
 
 export type Notification =
   | { readonly event: 'test' | 'failover' | 'resumed'; readonly text: string }
@@ -17,22 +18,42 @@ export interface MessageOrigin {
 const MOST_CAUSES = 5;
 const LONGEST_LINE = 400;
 
-/** The JSON for the webhook. Slack shows `text`, and ignores the fields for programs. */
-export function messageOf(news: Notification, { host, cluster }: MessageOrigin): string {
-  const findings: readonly (OpenProblem & Partial<Omit<JudgedFinding, 'kind'>>)[] =
-    'findings' in news ? news.findings : [];
-  const isCritical = news.event === 'failover' || findings.some(({ severity }) => severity === 'critical');
-  const severity = isCritical ? 'critical' : news.event === 'problem' ? 'warning' : 'info';
-  const [title = '', ...rest] = linesOf(news, severity);
-  return JSON.stringify({
-    text: [`pgcm${cluster && ` ${cluster}`} on ${host}: ${title}`, ...rest].map(forChat).join('\n'),
-    ...{ mrkdwn: false, unfurl_links: false, unfurl_media: false },
-    ...{ event: news.event, severity, cluster, host, at: new Date().toISOString() },
-    findings: findings.map(({ kind, subject, text, wayOut }) => ({
-      ...{ kind, subject: concealed(subject) },
-      ...{ text: text && concealed(text), way_out: wayOut && concealed(wayOut) },
-    })),
-  });
+type ToldFinding = OpenProblem & Partial<Omit<JudgedFinding, 'kind'>>;
+
+const findingsOf = (news: Notification): readonly ToldFinding[] => ('findings' in news ? news.findings : []);
+
+function severityOf(news: Notification): string {
+  if (news.event === 'failover' || findingsOf(news).some(({ severity }) => severity === 'critical')) return 'critical';
+  return news.event === 'problem' ? 'warning' : 'info';
+}
+
+/** The JSON for the webhook at `url`. */
+export function messageOf(news: Notification, origin: MessageOrigin, url: string): string {
+  const findings = findingsOf(news).map(({ kind, subject, text, wayOut }) => ({
+    kind,
+    subject: concealed(subject),
+    text: text && concealed(text),
+    way_out: wayOut && concealed(wayOut),
+  }));
+  return jsonOf(news, origin, url, { lines: linesOf(news, severityOf(news)), findings });
+}
+
+/** Replaces a message that the receiver refuses. Like the test that it has taken, this has nothing from the findings. */
+export function substituteOf(news: Notification, origin: MessageOrigin, url: string): string {
+  const text = `This receiver has refused the details of a message (${news.event}, ${severityOf(news)}). Run: pgcm status`;
+  return jsonOf(news, origin, url, { lines: [text], findings: [] });
+}
+
+function jsonOf(
+  news: Notification,
+  { host, cluster }: MessageOrigin,
+  url: string,
+  { lines, findings }: { readonly lines: readonly string[]; readonly findings: readonly object[] },
+): string {
+  const [title = '', ...rest] = lines;
+  const shown = [`pgcm${cluster && ` ${cluster}`} on ${host}: ${title}`, ...rest].map(shortLine);
+  const at = new Date().toISOString();
+  return JSON.stringify(bodyFor(url, shown, { event: news.event, severity: severityOf(news), cluster, host, at, findings }));
 }
 
 function linesOf(news: Notification, severity: string): readonly string[] {
@@ -57,12 +78,8 @@ function linesOf(news: Notification, severity: string): readonly string[] {
   ];
 }
 
-/** A name must not become a link or a mention. Some chats read `@channel` even without Slack's brackets. */
-function forChat(text: string): string {
-  const line = concealed(text);
-  return (line.length > LONGEST_LINE ? `${line.slice(0, LONGEST_LINE)}...` : line)
-    .replaceAll('&', '&amp;')
-    .replaceAll('<', '&lt;')
-    .replaceAll('>', '&gt;')
-    .replaceAll(/\B@|\](?=\()/g, '$&\u200b');
+/** Cuts between characters, because half of one is invalid JSON for some receivers. */
+function shortLine(text: string): string {
+  const characters = Array.from(concealed(text));
+  return characters.slice(0, LONGEST_LINE).join('') + (characters.length > LONGEST_LINE ? '...' : '');
 }

@@ -7,13 +7,13 @@ import {
   type Receivers,
 } from '../domain/checks/notifications.js';
 import type { JudgedFinding } from '../domain/checks/verdict.js';
-import { describeError } from '../domain/errors.js';
+import { describeError, hasCode } from '../domain/errors.js';
 import type { Milliseconds } from '../domain/time.js';
 import { periodically } from '../util/tasks/periodically.js';
 import type { Service } from '../util/tasks/service-group.js';
 import { monotonic } from '../util/time/clock.js';
 import { Episodes, FAILOVER, keyOf } from './episodes.js';
-import { messageOf, type MessageOrigin, type Notification } from './message.js';
+import { messageOf, substituteOf, type MessageOrigin, type Notification } from './message.js';
 import { superviseRounds } from '../util/tasks/rounds.js';
 import { onBeat } from '../util/time/beat.js';
 
@@ -127,13 +127,13 @@ export class Notifier {
   }
 
   async #send(state: NotifyReading, receivers: Receivers | string, signal: AbortSignal): Promise<void> {
-    const { host, call } = this.#options;
+    const { host } = this.#options;
     const [news, record] = this.#due(state) ?? [];
     const error =
       typeof receivers === 'string'
         ? receivers
         : news &&
-          (await call(receivers.webhook, messageOf(news, this.#options), signal).then(
+          (await this.#post(news, receivers.webhook, state.failure !== '', signal).then(
             () => undefined,
             describeError,
           ));
@@ -143,6 +143,17 @@ export class Notifier {
       const sender = state.senders[(state.senders.indexOf(host) + 1) % state.senders.length] ?? host;
       this.#record((now) => ({ ...now, sender, failure: `on ${host}, ${error}` }));
     } else if (record !== undefined) this.#record((now) => ({ ...record(now), sender: host, failure: '' }));
+  }
+
+  /** A message that is refused again must not block those behind it. If its substitute fails too, the receiver is at fault. */
+  async #post(news: Notification, url: string, isRetry: boolean, signal: AbortSignal): Promise<void> {
+    const { call } = this.#options;
+    try {
+      await call(url, messageOf(news, this.#options, url), signal);
+    } catch (error) {
+      if (!isRetry || !hasCode(error, 'refused')) throw error;
+      await call(url, substituteOf(news, this.#options, url), signal);
+    }
   }
 
   #due({ open, failure }: NotifyState): readonly [Notification, Change] | undefined {

@@ -128,6 +128,9 @@ describe('a new cluster from the backups of an old one', () => {
       const admitted = await Promise.all(['shop', 'fired', 'visitor'].map((user) => admits(member, user)));
       assert.deepEqual(admitted, [true, false, false]);
     }
+    assert.match((await first.pgcm('status')).stdout, /notifications are off/);
+    await pgcm(first, 0, 'notify', 'off');
+    assert.doesNotMatch((await first.pgcm('status')).stdout, /notifications are off/);
   });
 
   it('lowers the settings that are too large for its host', async () => {

@@ -18,7 +18,9 @@ import { sleep } from '../../src/util/time/deadline.js';
 import { renewingOnReturn } from '../../src/web/collecting/connections.js';
 import type { Message } from '../support/receiver.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { PgcmError } from '../../src/domain/errors.js';
 
+const HOOK = 'https://chat.example.com/hooks/x';
 const backup = finding('backup', '', 'the last backup has failed');
 const silent = finding('etcd-silent', '', 'etcd did not answer');
 const down = (name: string): Finding => finding('member-down', name, 'is offline');
@@ -52,12 +54,12 @@ describe('the notifiers of three hosts', () => {
         store: {
           read: () => unless(etcd === 'lost', () => ({ ...state, senders })),
           receivers: () =>
-            unless(etcd === 'lost', () => ({ webhook: 'hook', heartbeat: 'beat' })).finally(() =>
+            unless(etcd === 'lost', () => ({ webhook: HOOK, heartbeat: 'beat' })).finally(() =>
               whileFetching(notifier),
             ),
           change: (_, change) => unless(etcd !== 'works', () => void (state = change(state))),
         },
-        call: (_, body) =>
+        call: (_, body) => body?.includes('forbidden') ? Promise.reject(new PgcmError('refused', 'status 400')) :
           unless(blocked.includes(host), () => {
             if (body === undefined) beats += 1;
             else {
@@ -133,6 +135,13 @@ describe('the notifiers of three hosts', () => {
     assert.deepEqual(await during(80, down('c')), ['a problem member-down', 'a resolved backup']);
   });
 
+  it('replace a message that the receiver always refuses, so that later ones arrive', async () => {
+    const refused = finding('backup', '', 'a forbidden word');
+    assert.deepEqual(await during(60, refused), ['b problem']);
+    assert.deepEqual(await during(60, refused, down('c')), ['b problem member-down']);
+    assert.equal(state.failure, '');
+  });
+
   it('try each host if the receiver fails, and clear the failure afterwards', async () => {
     blocked = ['a'];
     assert.deepEqual(await during(60, backup), ['b problem backup']);
@@ -187,7 +196,7 @@ describe('notifications', () => {
 
   it('name the consequences of a lost member', () => {
     const { findings } = judge([down('a'), finding('etcd-member-down', 'a', 'there is no failover')]);
-    const body = messageOf({ event: 'problem', findings }, { host: 'b', cluster: '' });
+    const body = messageOf({ event: 'problem', findings }, { host: 'b', cluster: '' }, HOOK);
     assert.match((JSON.parse(body) as Message).text, /^Also: a: there is no failover$/m);
   });
 
@@ -209,7 +218,7 @@ describe('notifications', () => {
     const text =
       '<!channel> @here\nResolved password=hunter2 postgres://u:hunter2@h STATEMENT: SELECT hunter2';
     const { findings } = judge([finding('postgres-error', 'a', text, text)]);
-    const body = messageOf({ event: 'problem', findings }, { host: 'a', cluster: '' });
+    const body = messageOf({ event: 'problem', findings }, { host: 'a', cluster: '' }, HOOK);
     assert.doesNotMatch(body, /hunter2/);
     assert.doesNotMatch((JSON.parse(body) as Message).text, /<|@here|^Resolved/m);
   });

@@ -172,7 +172,7 @@ export function statusFindings(facts: Facts, isLeftover = hasEnded(facts)): read
     ...badBackupFindings(facts),
     ...careFindings(facts),
     ...twinFindings(facts),
-    ...notifyFindings(valueOf(facts.coordination)?.notify),
+    ...notifyFindings(valueOf(facts.coordination)?.notify, valueOf(facts.coordination)?.isNotifyUndecided),
   ].flatMap((one): readonly Finding[] => {
     const { status } = rowOf(one.kind);
     const isNote = levelOf(one) === 'note' || (status === 'needed' && spare.has(one.subject));

@@ -7,6 +7,7 @@ import { progressLines } from './into.js';
 import { sourceKit } from './source.js';
 import { parseTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
+import { EtcdNotifyStore } from '../../adapters/etcd/stores/operations/notify-store.js';
 
 interface Parts {
   readonly config: ConfigOf<'create'>;
@@ -36,6 +37,7 @@ export async function restore(
   const store = backupStoreOf(etcd);
   await store.putRepository(repository, signal);
   await store.putFirstSpec(spec, signal);
+  await new EtcdNotifyStore(etcd, store).noteRestore(signal);
   for (const note of notes) say(note);
   return { system: control.systemIdentifier, timeline: control.timeline, position: control.checkpoint };
 }

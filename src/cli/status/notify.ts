@@ -13,7 +13,7 @@ import {
   type Receivers,
 } from '../../domain/checks/notifications.js';
 import { clusterIn } from '../../domain/cluster/cluster-name.js';
-import { describeError, PgcmError } from '../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
 import { lastFailover } from '../../notify/failovers.js';
 import { messageOf } from '../../notify/message.js';
 import { isAppEtcdUser } from '../app-host.js';
@@ -84,13 +84,14 @@ async function test(
   const call = (what: string, url: string, body?: string): Promise<void> =>
     callWebhook(url, body, signal).catch((error: unknown) => {
       signal.throwIfAborted();
-      const advice = `${outcome}Check the URL and the firewall, and run the command again`;
+      const first = hasCode(error, 'invalid-answer') ? 'Then' : 'Check the URL and the firewall, and';
+      const advice = `${outcome}${first} run the command again`;
       throw new PgcmError(
         'unavailable',
         `${origin.host} could not call the ${what}: ${describeError(error)}. ${advice}`,
       );
     });
-  await call('webhook', webhook, messageOf({ event: 'test', text }, origin));
+  await call('webhook', webhook, messageOf({ event: 'test', text }, origin, webhook));
   if (heartbeat !== '') await call('heartbeat URL', heartbeat);
 }
 

@@ -158,6 +158,7 @@ export const findingKinds = {
   'operation-stuck': { status: 'problem', alert: 'warning', harms: 'spare' },
   'import-stalled': { status: 'problem', alert: 'warning', harms: 'spare' },
   moving: { status: 'problem', alert: { none: 'it is planned work' } },
+  'notify-off': { status: 'note' },
   'notify-failing': { status: 'problem', alert: 'warning', harms: 'spare' },
   // A switchover itself
   'leftover-move': { status: 'problem', switchover: 'forbids', alert: 'warning', wait: 20_000 },

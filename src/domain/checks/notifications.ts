@@ -42,8 +42,15 @@ export interface NotifyStore {
   change(id: string, change: (state: NotifyState) => NotifyState, signal: AbortSignal): Promise<void>;
 }
 
-export function notifyFindings(state: NotifyReading | undefined): readonly Finding[] {
-  if (state === undefined) return [];
+const OFF_SINCE_RESTORE = notice(
+  'notify-off',
+  '',
+  'notifications are off, because this cluster was restored from backups',
+  'run: pgcm notify setup URL. To do without them, run: pgcm notify off',
+);
+
+export function notifyFindings(state: NotifyReading | undefined, isUndecided = false): readonly Finding[] {
+  if (state === undefined) return isUndecided ? [OFF_SINCE_RESTORE] : [];
   const { failure, heartbeatFailure, senders } = state;
   const [kind, test] = ['notify-failing', 'check the receiver, and run there: pgcm notify test'] as const;
   return [

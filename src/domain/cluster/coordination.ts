@@ -142,6 +142,8 @@ export interface Coordination {
   readonly turn?: Turn;
   /** Absent while notifications are off. */
   readonly notify?: NotifyReading;
+  /** The cluster is from backups, and nobody has said that it needs no notifications. */
+  readonly isNotifyUndecided?: boolean;
   /** These three stay after the end of their job. */
   readonly caChange?: CaChange;
   readonly moveIn?: MoveIn;

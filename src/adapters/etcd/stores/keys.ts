@@ -72,6 +72,8 @@ export const notifyKeys = {
   all: `${keys.coordination}notify/`,
   state: `${keys.coordination}notify/state`,
   senders: `${keys.coordination}notify/senders/`,
+  /** A cluster from backups has this key until `pgcm notify off`. It means nothing beside `state`. */
+  undecided: `${keys.coordination}notify/undecided`,
   /** The id of a record among the repositories, so that the URLs get the same rights and encryption. */
   receivers: 'notify',
 } as const;

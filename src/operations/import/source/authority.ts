@@ -1,5 +1,4 @@
 import { X509Certificate } from 'node:crypto';
-import { env } from 'node:process';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
 import { newClient } from '../../../adapters/postgres/client/login.js';
 import { type SourceUri, SYSTEM_CAS } from './uri.js';
@@ -7,13 +6,13 @@ import { readUserText, LARGE_FILE } from '../../../util/files/user-file.js';
 import { PgcmError } from '../../../domain/errors.js';
 import { MOST_AUTHORITY_BYTES, type ImportSource } from '../../../domain/operations/import.js';
 import { sourceLogin, LOGIN_LIMIT, describeLogin } from '../servers.js';
+import { systemBundle } from '../../../util/crypto/system-cas.js';
 
-const SYSTEM_BUNDLE = '/etc/ssl/certs/ca-certificates.crt';
 
 /** The certificates with which all hosts check the source. Each host can read them, so a key in the file stays behind. */
 export async function readAuthority(uri: SourceUri, signal: AbortSignal): Promise<string> {
   if (uri.caFile === '') return '';
-  const path = uri.caFile === SYSTEM_CAS ? (env['SSL_CERT_FILE'] ?? SYSTEM_BUNDLE) : uri.caFile;
+  const path = uri.caFile === SYSTEM_CAS ? systemBundle() : uri.caFile;
   const text = await readUserText(path, { limit: LARGE_FILE, signal });
   const all = text.match(/-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----/g);
   if (all === null) throw new PgcmError('usage', `${path} has no certificate in PEM format`);

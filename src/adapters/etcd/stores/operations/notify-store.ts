@@ -78,8 +78,13 @@ export class EtcdNotifyStore implements NotifyStore {
     await putRecord(this.#etcd, notifyKeys.state, notifyState, state, signal);
   }
 
+  /** The URLs are in no backup, so a restored cluster is silent, although its administrator may count on messages. */
+  async noteRestore(signal: AbortSignal): Promise<void> {
+    await this.#etcd.repeatableTxn({ compare: [], then: [{ put: notifyKeys.undecided, value: '' }] }, signal);
+  }
+
   async turnOff(signal: AbortSignal): Promise<void> {
-    const then = [{ delete: notifyKeys.state }, { delete: keys.repositories + notifyKeys.receivers }];
+    const then = [notifyKeys.state, notifyKeys.undecided, keys.repositories + notifyKeys.receivers].map((key) => ({ delete: key }));
     await this.#etcd.repeatableTxn({ compare: [], then }, signal);
   }
 }

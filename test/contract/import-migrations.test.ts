@@ -63,6 +63,12 @@ const PASSES = `CREATE FUNCTION passes() RETURNS bool LANGUAGE plpgsql AS $$ BEG
 const brought = (said: string): string =>
   [...said.matchAll(/^bringing .* in shop: (.*)/gm)].map(([, names]) => names).join('; ');
 
+async function savedRows(pair: ImportPair, said: string) {
+  const names = [...said.matchAll(/Saving its rows as (.*) in the cluster/g)].map(([, name = '']) => name);
+  const rows = await Promise.all(names.map((name) => pair.ask('cluster', `SELECT t::text FROM ${name} t`, 'pgcm_dropped')));
+  return rows.map(String).sort();
+}
+
 describe('another pgcm import copy', () => {
   let pair: ImportPair;
   before(async () => {
@@ -168,6 +174,16 @@ describe('another pgcm import copy', () => {
     await copy();
   });
 
+  it('saves the rows of a table that the source has dropped, also if a new one has its name', async () => {
+    const odd = `"it's $(odd)"`;
+    pair.psql(`CREATE TYPE size AS ENUM ('groß'); CREATE TABLE ${odd} (id int PRIMARY KEY, s size, twice int GENERATED ALWAYS AS (id * 2) STORED);
+      INSERT INTO ${odd} VALUES (1, 'groß'); CREATE TABLE again (id int PRIMARY KEY); INSERT INTO again VALUES (7);
+      CREATE TABLE moved (id int PRIMARY KEY); INSERT INTO moved VALUES (1)`);
+    await copy();
+    pair.psql(`DROP TABLE ${odd}, again; DROP TYPE size; CREATE TABLE again (id int PRIMARY KEY); ALTER TABLE moved RENAME TO renamed`);
+    assert.deepEqual(await savedRows(pair, await copy()), ['(1,groß,2)', '(7)']);
+  });
+
   it('renews exactly the tables from which a failover has taken changes', async () => {
     assert.match(await pair.run('switch', 'dry-run', 'one-way', 'accept-new-types'), /^done/);
     const standby = await startPostgres({ settings: PAIR_SETTINGS, standbyOf: pair.cluster });
@@ -235,12 +251,15 @@ it('copies as many databases as the cluster has workers, and again only the one 
   pair.databases = ['other', 'shop'];
   await pair.ask('source', 'CREATE DATABASE other OWNER app');
   for (const name of pair.databases) pair.psql('CREATE TABLE a (id int PRIMARY KEY)', 'app', name);
+  pair.psql('CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (5)');
   assert.match(await pair.run('copy'), /^done/);
   await pair.ask('cluster', 'ALTER SUBSCRIPTION pgcm_import DISABLE');
   const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE database = 'shop' AND NOT active`;
   await eventually(async () => (await pair.ask('source', drop)) !== undefined, { limit: 30_000 });
-  pair.psql('INSERT INTO a VALUES (1)');
-  assert.deepEqual((await pair.run('copy')).match(/^(done|copying \w+)/gm), ['done', 'copying shop']);
+  pair.psql('INSERT INTO a VALUES (1); DROP TABLE b');
+  const said = await pair.run('copy');
+  assert.deepEqual(await savedRows(pair, said), ['(5)']);
+  assert.deepEqual(said.match(/^(done|copying \w+)/gm), ['done', 'copying shop']);
   pair.assertEqualDumps();
   assert.match(await pair.run('switch', 'one-way'), /^done/);
 });

@@ -12,6 +12,7 @@ import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
 import { cleanUpAfterWorkers } from './tables/subscribed.js';
 import { startSchedules } from './tables/extension-rows.js';
 import { unwatchWrites } from './tables/proofs.js';
+import { describeSavedTables } from './tables/dropped.js';
 
 /** `pgcm import finish` and `pgcm cancel`. The clients stay where they are. */
 export async function finish(task: ImportTask, state: ImportState): Promise<ImportEnding> {
@@ -76,6 +77,7 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   const ending = [
     'the import has ended',
     ...describeDropped(dropped),
+    ...(await describeSavedTables(task)),
     state.side === 'cluster' &&
       `The source stays closed to the applications. To open it, run in its database ${state.databases.some((one) => sourceNameOf(one) === 'postgres') ? 'template1' : 'postgres'}: ${state.databases.map(openingOf).join('; ')}`,
     state.side === 'source' &&

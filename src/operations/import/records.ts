@@ -10,6 +10,7 @@ import { TABLES } from './schema/catalog.js';
  * `rights` has each right for all databases that a role has had on the source during the import.
  *
  * `tables` has a row for each table that the import has filled:
+ * - `source_oid`: the table that it is a copy of. Release 0.3.0 has not recorded that.
  * - `timeline`: the cluster's timeline when the table was copied, or last found equal. A promotion may lose changes.
  * - `proof`: the table's stamp when it was found equal. `restless` has the keys that never stood still then.
  * - `differs`: it was found to differ, so the next copy renews it.
@@ -18,7 +19,7 @@ const RECORDS = `
   CREATE SCHEMA IF NOT EXISTS ${OWN};
   CREATE TABLE IF NOT EXISTS ${OWN}.differences (line text);
   CREATE TABLE IF NOT EXISTS ${OWN}.rights (role text, statement text, PRIMARY KEY (role, statement));
-  CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),
+  CREATE TABLE IF NOT EXISTS ${OWN}.tables (relid oid PRIMARY KEY, source_oid oid, timeline int8 NOT NULL DEFAULT (${WRITTEN_TIMELINE}),
     proof text, restless text[] NOT NULL DEFAULT '{}', differs bool NOT NULL DEFAULT false);
   CREATE OR REPLACE FUNCTION ${OWN}.void_proof() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS
     'BEGIN UPDATE ${OWN}.tables SET proof = NULL WHERE relid = TG_RELID AND proof IS NOT NULL; RETURN NULL; END';

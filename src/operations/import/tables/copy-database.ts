@@ -35,10 +35,11 @@ import { copyRoles } from '../rights/roles.js';
 import { dropOutdated } from '../schema/outdated.js';
 import { carryRights } from '../rights/carry.js';
 import { copyExtensionRows } from './extension-rows.js';
-import { TABLES, RELATIONS } from '../schema/catalog.js';
+import { RELATIONS } from '../schema/catalog.js';
 import { fillViews } from './views.js';
 import { expectDifferences } from '../schema/differences.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
+import { saveDroppedTables } from './dropped.js';
 
 /**
  * Makes the cluster's database equal to the source's. Each pass begins with what the two servers show. So a first copy, a
@@ -104,6 +105,7 @@ export class DatabaseCopy {
     // Only the records of the old copy tell which rights the source has taken away since.
     if (found === 'copy' && (await hasRecords(cluster, database)))
       await carryRights(task, database, this.#databases);
+    if (found === 'copy') await saveDroppedTables(task, database);
     const permit = mayDropDatabase(database, found, await this.#evidence());
     if (permit !== undefined) await dropDatabase(cluster, permit);
     this.dropped ??= permit;
@@ -207,16 +209,7 @@ export class DatabaseCopy {
           : 'admits clients. Revoke CONNECT there';
       throw new PgcmError('refused', `the cluster's database ${database} ${why}`);
     }
-    const names = this.#rehearsed.schema.tables.map(({ name }) => name);
-    const gone = await cluster.list(
-      database,
-      `SELECT oid::regclass::text FROM ${TABLES} c EXCEPT SELECT unnest($1::text[]) ORDER BY 1`,
-      names,
-    );
-    if (gone.length > 0)
-      await this.#task.say(
-        `dropping the copies of tables that the source no longer has in ${database}: ${some(gone)}`,
-      );
+    await saveDroppedTables(this.#task, database);
     return permit;
   }
 

@@ -12,13 +12,14 @@ import { PgcmError } from '../../../domain/errors.js';
  */
 
 export interface SourceTable {
+  readonly oid: number;
   readonly name: string;
   /** Its name changes with the table's name, columns and key. So a table that has been migrated is no longer subscribed. */
   readonly publication: string;
 }
 
 const SOURCE_TABLES = `
-  SELECT oid::regclass::text AS name, '${OWN}_' || oid || '_' || left(md5(ROW(oid::regclass, relreplident, ${COLUMNS_VERSION},
+  SELECT oid, oid::regclass::text AS name, '${OWN}_' || oid || '_' || left(md5(ROW(oid::regclass, relreplident, ${COLUMNS_VERSION},
     (SELECT indkey FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY indisreplident DESC LIMIT 1))::text), 8) AS publication
   FROM ${TABLES} c ORDER BY 1`;
 

@@ -82,6 +82,12 @@ export async function addTables(
   await to.rows(database, `${alter} ENABLE`);
   await to.rows(database, `${alter} REFRESH PUBLICATION`);
   await createRecords(to, database);
+  await to.rows(
+    database,
+    `UPDATE ${OWN}.tables SET source_oid = t.oid FROM unnest($1::oid[], $2::regclass[]) t (oid, name) WHERE relid = name`,
+    tables.map(({ oid }) => oid),
+    tables.map(({ name }) => name),
+  );
 }
 
 /**

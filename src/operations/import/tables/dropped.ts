@@ -1,0 +1,95 @@
+import { env } from 'node:process';
+import { programOf, reasonIn } from '../../../adapters/postgres/process/programs.js';
+import { PgcmError } from '../../../domain/errors.js';
+import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
+import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
+import { createRecords } from '../records.js';
+import { TABLES } from '../schema/catalog.js';
+import { ident, OWN } from '../servers.js';
+import { conninfo } from '../source/addresses.js';
+import type { ImportTask } from '../task.js';
+import { sourceTables } from './publications.js';
+
+/**
+ * The source may have dropped a table by mistake, and then the cluster has its last copy. So its rows are saved in a
+ * database of their own. There they outlast the import, and are in no migration's way.
+ */
+
+const DROPPED_DATABASE = 'pgcm_dropped';
+
+interface DroppedTable {
+  readonly name: string;
+  readonly savedSchema: string;
+  readonly savedName: string;
+  readonly columns: string;
+}
+
+/** A renamed table keeps its OID on the source, and a new table with an old name does not. The application's types become text. */
+const DROPPED = `
+  SELECT oid::regclass::text AS name, 'table_' || oid AS "savedSchema", relname AS "savedName",
+    array_to_string(ARRAY(
+      SELECT format('%I %s', attname, CASE WHEN atttypid < 10000 AND typname !~ '^_?reg' THEN format_type(atttypid, atttypmod) ELSE 'text' END)
+      FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum), ', ') AS columns
+  FROM ${TABLES} c LEFT JOIN ${OWN}.tables ON relid = c.oid
+  WHERE CASE WHEN source_oid IS NULL THEN oid::regclass::text <> ALL ($2) ELSE source_oid <> ALL ($1) END ORDER BY 1`;
+
+/** Call this before a copy drops tables, or its database. */
+export async function saveDroppedTables(task: ImportTask, database: string): Promise<void> {
+  const { source, cluster } = task;
+  await createRecords(cluster, database);
+  const onSource = await sourceTables(source, database);
+  const dropped = await cluster.rows<DroppedTable>(
+    database,
+    DROPPED,
+    onSource.map(({ oid }) => oid),
+    onSource.map(({ name }) => name),
+  );
+  for (const table of dropped) if (await cluster.has(database, `ONLY ${table.name}`)) await save(task, database, table);
+}
+
+async function save(task: ImportTask, database: string, table: DroppedTable): Promise<void> {
+  const { cluster } = task;
+  const saved = `${table.savedSchema}.${ident(table.savedName)}`;
+  await task.say(
+    `the source has dropped ${table.name} in ${database}. Saving its rows as ${saved} in the cluster's database ${DROPPED_DATABASE}`,
+  );
+  // The limit admits only superusers.
+  if (!(await hasDroppedDatabase(task)))
+    await cluster.rows('postgres', `CREATE DATABASE ${DROPPED_DATABASE} TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' CONNECTION LIMIT 0`);
+  await cluster.rows('postgres', `REVOKE ALL ON DATABASE ${DROPPED_DATABASE} FROM PUBLIC`);
+  // An interrupted attempt may have left a part of the rows.
+  await cluster.rows(
+    DROPPED_DATABASE,
+    `CREATE SCHEMA IF NOT EXISTS ${table.savedSchema}; DROP TABLE IF EXISTS ${saved}; CREATE TABLE ${saved} (${table.columns})`,
+  );
+  await pipeRows(task, database, table.name, saved);
+}
+
+const hasDroppedDatabase = ({ cluster }: ImportTask): Promise<boolean> =>
+  cluster.has('postgres', 'pg_database WHERE datname = $1', DROPPED_DATABASE);
+
+/** Names reach the shell only as arguments. */
+const PIPE = 'set -o pipefail; "$0" -Xwq -d "$1" -c "$2" | "$0" -Xwq -d "$3" -c "$4"';
+
+async function pipeRows({ cluster, options, signal }: ImportTask, database: string, from: string, to: string): Promise<void> {
+  const { host, port, user, password } = cluster.login;
+  const address = (dbname: string): string =>
+    conninfo({ host, port, user, dbname, client_encoding: 'UTF8', options: `${SESSION_OPTIONS} -c lc_monetary=C` });
+  const what = `saving the rows of ${from} in ${database} on ${options.member}`;
+  const reader = [address(database), `COPY (TABLE ONLY ${from}) TO STDOUT`];
+  const writer = [address(DROPPED_DATABASE), `COPY ${to} FROM STDIN`];
+  const result = await exec('bash', ['-c', PIPE, await programOf(options, 'psql'), ...reader, ...writer], {
+    what,
+    signal,
+    timeout: WHILE_ADVANCING,
+    environment: { PATH: env['PATH'], LC_ALL: 'C', PGPASSWORD: password },
+  });
+  if (result.status !== 0)
+    throw new PgcmError('unavailable', `${what}: ${reasonIn(result)}. If nobody needs them, drop that table in the cluster`);
+}
+
+/** A sentence for the end of an import, or none. */
+export async function describeSavedTables(task: ImportTask): Promise<readonly string[]> {
+  if (!(await hasDroppedDatabase(task))) return [];
+  return [`The cluster has the rows of tables that the source has dropped. If nobody needs them, run: DROP DATABASE ${DROPPED_DATABASE}`];
+}

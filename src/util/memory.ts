@@ -7,8 +7,7 @@ import { dirname, join } from 'node:path';
  * @param root the folder that contains proc/ and sys/
  */
 export async function usableMemory(root = '/'): Promise<number> {
-  const read = (...path: readonly string[]): Promise<string> =>
-    readFile(join(root, ...path), 'utf8').catch(() => '');
+  const read = (...path: readonly string[]): Promise<string> => textOf(root, ...path);
   const groups = await read('proc/self/cgroup');
   const limits = await Promise.all([
     ...upwards(/^0::(.*)/m.exec(groups)?.[1]).flatMap((group) =>
@@ -18,10 +17,19 @@ export async function usableMemory(root = '/'): Promise<number> {
       read('sys/fs/cgroup/memory', group, 'memory.limit_in_bytes'),
     ),
   ]);
-  // Reserved huge pages do not count against these limits.
-  const huge = 1_024 * Number(/^Hugetlb: +(\d+)/m.exec(await read('proc/meminfo'))?.[1] ?? 0);
-  return Math.min(totalmem(), ...limits.map((text) => (Number(text) || Infinity) + huge));
+  return Math.min(totalmem(), ...limits.map((text) => Number(text) || Infinity));
 }
+
+/**
+ * The most that an administrator's setting can get. Reserved huge pages do not count against a cgroup's limit. They may
+ * be meant for others, so pgcm never sizes anything by them.
+ */
+export async function memoryWithHugePages(root = '/'): Promise<number> {
+  const huge = 1_024 * Number(/^Hugetlb: +(\d+)/m.exec(await textOf(root, 'proc/meminfo'))?.[1] ?? 0);
+  return Math.min(totalmem(), (await usableMemory(root)) + huge);
+}
+
+const textOf = (...path: readonly string[]): Promise<string> => readFile(join(...path), 'utf8').catch(() => '');
 
 function upwards(group = '/'): readonly string[] {
   return group === dirname(group) ? [group] : [group, ...upwards(dirname(group))];

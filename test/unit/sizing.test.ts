@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { bytesIn, loweredFor, settingsFor, tuned } from '../../src/domain/operations/sizing.js';
 import { configurationOf, EMPTY_SPEC, withMember } from '../../src/domain/operations/spec.js';
-import { usableMemory } from '../../src/util/memory.js';
+import { memoryWithHugePages, usableMemory } from '../../src/util/memory.js';
 
 const [MB, GB] = [1_024 ** 2, 1_024 ** 3];
 const large = { memory: 256 * GB, processors: 32, walDisk: 4_096 * GB };
@@ -57,7 +57,7 @@ it('tuning follows hosts that have grown or are small, and keeps other settings'
   assert.equal(configurationOf(spec, 'b').settings['shared_buffers'], '256MB');
 });
 
-it('the memory is the lowest limit of any cgroup above the process, plus huge pages', async (t) => {
+it('the memory is the lowest limit of any cgroup above the process, and huge pages only raise what a setting may ask for', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'pgcm-memory-'));
   t.after(() => rmSync(root, { recursive: true }));
   for (const [file, text, expected] of [
@@ -66,10 +66,11 @@ it('the memory is the lowest limit of any cgroup above the process, plus huge pa
     ['sys/fs/cgroup/a/memory.max', 300 * MB, 300 * MB],
     ['sys/fs/cgroup/memory.high', 200 * MB, 200 * MB],
     ['sys/fs/cgroup/memory/old/memory.limit_in_bytes', 100 * MB, 100 * MB],
-    ['proc/meminfo', 'Hugetlb:    2048 kB', 102 * MB],
+    ['proc/meminfo', 'Hugetlb:    2048 kB', 100 * MB],
   ] as const) {
     mkdirSync(dirname(join(root, file)), { recursive: true });
     writeFileSync(join(root, file), `${text}\n`);
     assert.equal(await usableMemory(root), expected, file);
   }
+  assert.equal(await memoryWithHugePages(root), 102 * MB);
 });

@@ -7,7 +7,7 @@ import type { ServerOptions } from '../options.js';
 import { programOf } from './programs.js';
 import { readSettings, type Settings } from '../settings/settings.js';
 import { hasLogicalSlots, isCopying } from '../slots/slot-settings.js';
-import { usableMemory } from '../../../util/memory.js';
+import { memoryWithHugePages, usableMemory } from '../../../util/memory.js';
 import { bytesIn, sharedBuffersFor } from '../../../domain/operations/sizing.js';
 
 /**
@@ -61,8 +61,8 @@ export async function startSettings(
  */
 export async function affordableBuffers(options: ServerOptions, signal: AbortSignal): Promise<Settings> {
   const name = 'shared_buffers';
-  const [value, memory] = await Promise.all([configuredValue(options, name, signal), usableMemory()]);
-  return bytesIn(name, value) > 0.9 * memory ? { [name]: sharedBuffersFor(memory) } : {};
+  const [value, memory] = await Promise.all([configuredValue(options, name, signal), memoryWithHugePages()]);
+  return bytesIn(name, value) > 0.9 * memory ? { [name]: sharedBuffersFor(await usableMemory()) } : {};
 }
 
 async function hasCopies({ dataDirectory }: ServerOptions): Promise<boolean> {

@@ -13,7 +13,7 @@ import { programOf } from '../process/programs.js';
 import { mainFileOf, read, settingLines, withoutInclude } from './spec-files.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { shellWord } from '../../../util/text/shell-word.js';
-import { usableMemory } from '../../../util/memory.js';
+import { memoryWithHugePages } from '../../../util/memory.js';
 
 const LIMIT: Milliseconds = 30_000;
 
@@ -89,7 +89,7 @@ export async function checkSettings(
     return ask(hasSize ? 'shared_memory_size' : 'max_connections');
   });
   if (result.status !== 0) throw new PgcmError('refused', complaintIn(result.stderr, candidate, main));
-  const [needed, installed] = [Number(result.stdout), Math.floor((await usableMemory()) / 2 ** 20)];
+  const [needed, installed] = [Number(result.stdout), Math.floor((await memoryWithHugePages()) / 2 ** 20)];
   if (hasSize && needed > installed) {
     const why = `PostgreSQL would need ${needed} MB of shared memory, but the host has ${installed} MB`;
     throw new PgcmError('refused', why);

@@ -40,6 +40,7 @@ import { awaitJobs, leaveInTurn } from '../../src/setup/await-jobs.js';
 import { memberReport } from '../fakes/checkup.js';
 import { operationOf, storedOperation } from '../support/operations.js';
 import { decodeOperation } from '../../src/adapters/etcd/stores/operations/operation-format.js';
+import { monotonic } from '../../src/util/time/clock.js';
 
 useVirtualTime({ limit: 120_000 });
 
@@ -211,6 +212,18 @@ describe('a switchover', () => {
     let looks = 0;
     assert.equal((await beside(new FakeCluster(), () => (++looks < 4 ? busy : idle))).status, 0);
   });
+
+  const restart = operationOf('restart', { phase: 'standbys' });
+  for (const [title, known, status] of [
+    ['waits for a long reboot', busy, 0],
+    ['waits for a long restart', { ...idle, operations: [restart] }, 0],
+    ['does not wait for a stuck restart', { ...idle, operations: [{ ...restart, stuck: { step: 0, members: [] } }] }, 3],
+    ['does not wait for an import', { ...idle, operations: [operationOf('import', { phase: 'copy', flags: ['copy'] })] }, 3],
+  ] as const)
+    it(title, async () => {
+      const end = monotonic() + 90_000;
+      assert.equal((await beside(new FakeCluster(), () => (monotonic() < end ? known : idle))).status, status);
+    });
 
   it('of a host that reboots does not wait for that reboot', async () => {
     assert.equal((await beside(new FakeCluster(), () => busy, true)).status, 0);

@@ -95,8 +95,8 @@ describe('a host with a public address', () => {
     assert.deepEqual(await chooseAddress(host, () => assert.fail(), [host.address]), { host, warning: '' });
   });
 
-  it('keeps its address without a terminal, and warns', async () => {
-    const chosen = await chooseAddress(host, undefined, own);
+  it('keeps its address if nobody answers, and warns', async () => {
+    const chosen = await chooseAddress(host, () => Promise.resolve(undefined), own);
     assert.equal(chosen.host, host);
     assert.match(chosen.warning, /also has 10\.0\.0\.1 \(private\).*--member-address/);
   });

@@ -1,7 +1,7 @@
 import { loadConfig } from '../../config/load.js';
 import { covers } from '../../adapters/pgbouncer/listen-addr.js';
 import { chooseAddress } from '../../setup/init/address-choice.js';
-import { askerOf } from '../confirm.js';
+import { askBriefly } from '../confirm.js';
 import { describeListening, listenOption } from './listen.js';
 import { options, type ConfigOf } from '../../config/options.js';
 import { PgcmError } from '../../domain/errors.js';
@@ -41,7 +41,7 @@ export const run: Command<'init'> = async (context) => {
   const found = await thisHost(config);
   const { host, warning } =
     config['member-address'] === ''
-      ? await chooseAddress(found, askerOf(context))
+      ? await chooseAddress(found, (question) => askBriefly(question, context))
       : { host: found, warning: '' };
   context.stderr.write(warning);
   const isFlag = flags?.has('vip') === true;

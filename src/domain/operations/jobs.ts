@@ -105,6 +105,12 @@ function passes(wanted: WantedJob, { id, letsPass = [], awaits = [] }: ClusterJo
 /** Whether the job ends without an administrator, usually within minutes. An operation waits for such a job, and is refused for any other. */
 export const isBrief = ({ kind }: ClusterJob): boolean => ['turn', 'switchover', 'join'].includes(kind);
 
+/** Whether the job is a reboot or a restart that gets on by itself. A turn without progress ends, and an import can take days. */
+export function isAdvancingRestart({ kind, id }: ClusterJob, { operations = [] }: JobRecords): boolean {
+  if (kind !== 'restart') return kind === 'turn';
+  return operations.some((one) => one.id === id && one.kind !== 'import' && stuckOn(one) === undefined);
+}
+
 export const describeJob = ({ text, advice }: ClusterJob): string => `${text}. ${advice}`;
 
 export class BusyError extends PgcmError {

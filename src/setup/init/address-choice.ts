@@ -7,18 +7,22 @@ const LOCAL_BRIDGE = /^(docker|br-[\da-f]{12}|podman|cni|flannel|cilium|kube-|vi
 
 /**
  * On a host with a public and a private address, the default route says little about the cluster's network.
- * @param ask undefined without a terminal. The host then keeps its address.
+ * @param ask returns undefined if nobody answers. The host then keeps its address.
  */
 export async function chooseAddress(
   host: Host,
-  ask: ((question: string) => Promise<string>) | undefined,
+  ask: (question: string) => Promise<string | undefined>,
   own: readonly string[] = ownAddresses(undefined, LOCAL_BRIDGE),
 ): Promise<{ readonly host: Host; readonly warning: string }> {
   const inner = own.filter((one) => !isPublic(one) && !one.startsWith('169.254.'));
   const all = [...inner, ...own.filter(isPublic)];
   if (inner.length === 0 || inner.length === all.length) return { host, warning: '' };
   const describe = (one: string): string => `${one} (${isPublic(one) ? 'public' : 'private'})`;
-  if (ask === undefined) {
+  const choices = all.map((one, at) => `  ${at + 1}. ${describe(one)}\n`).join('');
+  const answer = await ask(
+    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}Without an answer, it is ${host.address}. Type its number`,
+  );
+  if (answer === undefined) {
     const others = all
       .filter((one) => one !== host.address)
       .map(describe)
@@ -26,10 +30,6 @@ export async function chooseAddress(
     const warning = `Warning: the other hosts will reach ${host.name} at ${describe(host.address)}, but it also has ${others}. To choose, use --member-address ADDRESS.\n`;
     return { host, warning };
   }
-  const choices = all.map((one, at) => `  ${at + 1}. ${describe(one)}\n`).join('');
-  const answer = await ask(
-    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}Type its number: `,
-  );
   const address = all.find((one, at) => answer === one || answer === String(at + 1));
   if (address !== undefined) return { host: { ...host, address }, warning: '' };
   throw new PgcmError(

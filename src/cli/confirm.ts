@@ -58,9 +58,15 @@ async function answerTo(question: string, { stderr, signal }: Dialogue): Promise
 const ANSWER_LIMIT: Milliseconds = 30_000;
 
 /** For a question that a script need not answer. @returns undefined if nobody does */
-export async function askBriefly(question: string, { stderr, signal }: Dialogue): Promise<string | undefined> {
+export async function askBriefly(
+  question: string,
+  { stderr, signal }: Dialogue,
+): Promise<string | undefined> {
   if (!stderr.isTerminal || !stdin.isTTY) return undefined;
-  const answer = await answerTo(`${question} within ${ANSWER_LIMIT / 1_000} s: `, { stderr, signal: withTimeout(signal, ANSWER_LIMIT) });
+  const answer = await answerTo(`${question} within ${ANSWER_LIMIT / 1_000} s: `, {
+    stderr,
+    signal: withTimeout(signal, ANSWER_LIMIT),
+  });
   signal.throwIfAborted();
   if (answer === undefined) stderr.write('\n');
   return answer;

@@ -17,7 +17,11 @@ export function bodyFor(url: string, lines: readonly string[], forPrograms: Fiel
   const text = fitted(lines, slackText, DISCORD.test(path) ? MAX_LENGTH.discord : MAX_LENGTH.slack);
   const body = { text, mrkdwn: false, unfurl_links: false, unfurl_media: false, ...forPrograms };
   if (DISCORD.test(path))
-    return { ...body, content: fitted(lines, codeBlock, MAX_LENGTH.discord), allowed_mentions: { parse: [] } };
+    return {
+      ...body,
+      content: fitted(lines, codeBlock, MAX_LENGTH.discord),
+      allowed_mentions: { parse: [] },
+    };
   if (TEAMS.test(path)) return { ...body, type: 'message', attachments: [adaptiveCard(lines)] };
   return body;
 }
@@ -50,6 +54,11 @@ function adaptiveCard(lines: readonly string[]): Fields {
   return {
     contentType: 'application/vnd.microsoft.card.adaptive',
     contentUrl: null,
-    content: { $schema: 'http://adaptivecards.io/schemas/adaptive-card.json', type: 'AdaptiveCard', version: '1.2', body },
+    content: {
+      $schema: 'http://adaptivecards.io/schemas/adaptive-card.json',
+      type: 'AdaptiveCard',
+      version: '1.2',
+      body,
+    },
   };
 }

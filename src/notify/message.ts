@@ -23,7 +23,8 @@ type ToldFinding = OpenProblem & Partial<Omit<JudgedFinding, 'kind'>>;
 const findingsOf = (news: Notification): readonly ToldFinding[] => ('findings' in news ? news.findings : []);
 
 function severityOf(news: Notification): string {
-  if (news.event === 'failover' || findingsOf(news).some(({ severity }) => severity === 'critical')) return 'critical';
+  if (news.event === 'failover' || findingsOf(news).some(({ severity }) => severity === 'critical'))
+    return 'critical';
   return news.event === 'problem' ? 'warning' : 'info';
 }
 
@@ -53,7 +54,9 @@ function jsonOf(
   const [title = '', ...rest] = lines;
   const shown = [`pgcm${cluster && ` ${cluster}`} on ${host}: ${title}`, ...rest].map(shortLine);
   const at = new Date().toISOString();
-  return JSON.stringify(bodyFor(url, shown, { event: news.event, severity: severityOf(news), cluster, host, at, findings }));
+  return JSON.stringify(
+    bodyFor(url, shown, { event: news.event, severity: severityOf(news), cluster, host, at, findings }),
+  );
 }
 
 function linesOf(news: Notification, severity: string): readonly string[] {

@@ -29,7 +29,8 @@ export async function memoryWithHugePages(root = '/'): Promise<number> {
   return Math.min(totalmem(), (await usableMemory(root)) + huge);
 }
 
-const textOf = (...path: readonly string[]): Promise<string> => readFile(join(...path), 'utf8').catch(() => '');
+const textOf = (...path: readonly string[]): Promise<string> =>
+  readFile(join(...path), 'utf8').catch(() => '');
 
 function upwards(group = '/'): readonly string[] {
   return group === dirname(group) ? [group] : [group, ...upwards(dirname(group))];

@@ -65,7 +65,9 @@ const brought = (said: string): string =>
 
 async function savedRows(pair: ImportPair, said: string) {
   const names = [...said.matchAll(/Saving its rows as (.*) in the cluster/g)].map(([, name = '']) => name);
-  const rows = await Promise.all(names.map((name) => pair.ask('cluster', `SELECT t::text FROM ${name} t`, 'pgcm_dropped')));
+  const rows = await Promise.all(
+    names.map((name) => pair.ask('cluster', `SELECT t::text FROM ${name} t`, 'pgcm_dropped')),
+  );
   return rows.map(String).sort();
 }
 
@@ -180,7 +182,9 @@ describe('another pgcm import copy', () => {
       INSERT INTO ${odd} VALUES (1, 'groß'); CREATE TABLE again (id int PRIMARY KEY); INSERT INTO again VALUES (7);
       CREATE TABLE moved (id int PRIMARY KEY); INSERT INTO moved VALUES (1)`);
     await copy();
-    pair.psql(`DROP TABLE ${odd}, again; DROP TYPE size; CREATE TABLE again (id int PRIMARY KEY); ALTER TABLE moved RENAME TO renamed`);
+    pair.psql(
+      `DROP TABLE ${odd}, again; DROP TYPE size; CREATE TABLE again (id int PRIMARY KEY); ALTER TABLE moved RENAME TO renamed`,
+    );
     assert.deepEqual(await savedRows(pair, await copy()), ['(1,groß,2)', '(7)']);
   });
 

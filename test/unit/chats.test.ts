@@ -37,7 +37,10 @@ describe('the longest message', () => {
   it('has a card for Teams, beside the fields that a workflow may read', () => {
     const body = bodyAt('/powerautomate/automations/direct/workflows/ab/triggers/manual/paths/invoke?sig=s');
     assert.deepEqual([body['type'], body['event']], ['message', 'problem']);
-    assert.match(JSON.stringify(body['attachments']), new RegExp(`card.adaptive.*"AdaptiveCard".*"TextRun","text":"${NAME}"`));
+    assert.match(
+      JSON.stringify(body['attachments']),
+      new RegExp(`card.adaptive.*"AdaptiveCard".*"TextRun","text":"${NAME}"`),
+    );
     assert.ok(JSON.stringify(body).length < 28_000);
   });
 });

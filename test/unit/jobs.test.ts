@@ -217,12 +217,23 @@ describe('a switchover', () => {
   for (const [title, known, status] of [
     ['waits for a long reboot', busy, 0],
     ['waits for a long restart', { ...idle, operations: [restart] }, 0],
-    ['does not wait for a stuck restart', { ...idle, operations: [{ ...restart, stuck: { step: 0, members: [] } }] }, 3],
-    ['does not wait for an import', { ...idle, operations: [operationOf('import', { phase: 'copy', flags: ['copy'] })] }, 3],
+    [
+      'does not wait for a stuck restart',
+      { ...idle, operations: [{ ...restart, stuck: { step: 0, members: [] } }] },
+      3,
+    ],
+    [
+      'does not wait for an import',
+      { ...idle, operations: [operationOf('import', { phase: 'copy', flags: ['copy'] })] },
+      3,
+    ],
   ] as const)
     it(title, async () => {
       const end = monotonic() + 90_000;
-      assert.equal((await beside(new FakeCluster(), () => (monotonic() < end ? known : idle))).status, status);
+      assert.equal(
+        (await beside(new FakeCluster(), () => (monotonic() < end ? known : idle))).status,
+        status,
+      );
     });
 
   it('of a host that reboots does not wait for that reboot', async () => {

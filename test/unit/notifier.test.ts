@@ -59,14 +59,16 @@ describe('the notifiers of three hosts', () => {
             ),
           change: (_, change) => unless(etcd !== 'works', () => void (state = change(state))),
         },
-        call: (_, body) => body?.includes('forbidden') ? Promise.reject(new PgcmError('refused', 'status 400')) :
-          unless(blocked.includes(host), () => {
-            if (body === undefined) beats += 1;
-            else {
-              const { event, findings } = JSON.parse(body) as Message;
-              heard.push([host, event, ...findings.map(({ kind }) => kind)].join(' '));
-            }
-          }),
+        call: (_, body) =>
+          body?.includes('forbidden')
+            ? Promise.reject(new PgcmError('refused', 'status 400'))
+            : unless(blocked.includes(host), () => {
+                if (body === undefined) beats += 1;
+                else {
+                  const { event, findings } = JSON.parse(body) as Message;
+                  heard.push([host, event, ...findings.map(({ kind }) => kind)].join(' '));
+                }
+              }),
       });
       const stop = new AbortController();
       return { notifier, stop, done: Promise.all(notifier.services.map((one) => one.run(stop.signal))) };

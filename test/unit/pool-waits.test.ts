@@ -115,6 +115,7 @@ describe('the finding about clients that wait', () => {
     const message = messageOf(
       { event: 'problem', findings: episodes.begun([]) },
       { host: 'pg01', cluster: '' },
+      'https://chat.example.com/hooks/x',
     );
     assert.match(message, /critical\): clients-wait.*pg_terminate_backend\(7\)/);
     assert.doesNotMatch(message, /secret/);

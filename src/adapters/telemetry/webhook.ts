@@ -20,17 +20,27 @@ const UNKNOWN_CHECK = 'OK (not found)';
  * @throws PgcmError `refused` if the receiver may take another message, `invalid-answer` for a bad certificate, and else
  * `unavailable`. It quotes neither the URL nor the answer, which may repeat the URL.
  */
-export async function callWebhook(url: string, body: string | undefined, outer: AbortSignal, limit = LIMIT): Promise<void> {
+export async function callWebhook(
+  url: string,
+  body: string | undefined,
+  outer: AbortSignal,
+  limit = LIMIT,
+): Promise<void> {
   const signal = withTimeout(outer, limit);
   const answer = await send(url, body, signal).catch(({ code = 'an error' }: NodeJS.ErrnoException) => {
-    if (signal.aborted) throw new PgcmError('unavailable', `the receiver did not answer within ${describeLimit(limit)}`);
+    if (signal.aborted)
+      throw new PgcmError('unavailable', `the receiver did not answer within ${describeLimit(limit)}`);
     throw connectionError(code);
   });
   try {
     const { statusCode = 0 } = answer;
     if (statusCode < 200 || statusCode >= 300)
-      throw new PgcmError(BUSY.includes(statusCode) ? 'unavailable' : 'refused', `the receiver answered with HTTP status ${statusCode}`);
-    if ((await beginningOf(answer)).startsWith(UNKNOWN_CHECK)) throw new PgcmError('unavailable', 'the receiver does not know this URL');
+      throw new PgcmError(
+        BUSY.includes(statusCode) ? 'unavailable' : 'refused',
+        `the receiver answered with HTTP status ${statusCode}`,
+      );
+    if ((await beginningOf(answer)).startsWith(UNKNOWN_CHECK))
+      throw new PgcmError('unavailable', 'the receiver does not know this URL');
   } finally {
     answer.destroy();
   }
@@ -68,6 +78,9 @@ function connectionError(code: string): PgcmError {
       `this host does not trust the receiver's certificate (${code}). On each database host, save its CA as /usr/local/share/ca-certificates/NAME.crt, and run: update-ca-certificates`,
     );
   if (code.includes('CERT'))
-    return new PgcmError('invalid-answer', `the receiver's certificate is not valid (${code}). Check its names and dates`);
+    return new PgcmError(
+      'invalid-answer',
+      `the receiver's certificate is not valid (${code}). Check its names and dates`,
+    );
   return new PgcmError('unavailable', `the connection to the receiver failed with ${code}`);
 }

@@ -13,6 +13,9 @@ export async function trustingSystem(): Promise<SecureContext> {
   const files = [systemBundle(), env['NODE_EXTRA_CA_CERTS'] ?? ''];
   const bundles = await Promise.all(files.map((file) => readFile(file, 'utf8').catch(() => '')));
   if (last?.bundles !== bundles.join())
-    last = { bundles: bundles.join(), context: createSecureContext({ ca: [...rootCertificates, ...bundles] }) };
+    last = {
+      bundles: bundles.join(),
+      context: createSecureContext({ ca: [...rootCertificates, ...bundles] }),
+    };
   return last.context;
 }

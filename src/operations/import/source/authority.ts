@@ -8,7 +8,6 @@ import { MOST_AUTHORITY_BYTES, type ImportSource } from '../../../domain/operati
 import { sourceLogin, LOGIN_LIMIT, describeLogin } from '../servers.js';
 import { systemBundle } from '../../../util/crypto/system-cas.js';
 
-
 /** The certificates with which all hosts check the source. Each host can read them, so a key in the file stays behind. */
 export async function readAuthority(uri: SourceUri, signal: AbortSignal): Promise<string> {
   if (uri.caFile === '') return '';

@@ -44,7 +44,8 @@ export async function saveDroppedTables(task: ImportTask, database: string): Pro
     onSource.map(({ oid }) => oid),
     onSource.map(({ name }) => name),
   );
-  for (const table of dropped) if (await cluster.has(database, `ONLY ${table.name}`)) await save(task, database, table);
+  for (const table of dropped)
+    if (await cluster.has(database, `ONLY ${table.name}`)) await save(task, database, table);
 }
 
 async function save(task: ImportTask, database: string, table: DroppedTable): Promise<void> {
@@ -55,7 +56,10 @@ async function save(task: ImportTask, database: string, table: DroppedTable): Pr
   );
   // The limit admits only superusers.
   if (!(await hasDroppedDatabase(task)))
-    await cluster.rows('postgres', `CREATE DATABASE ${DROPPED_DATABASE} TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' CONNECTION LIMIT 0`);
+    await cluster.rows(
+      'postgres',
+      `CREATE DATABASE ${DROPPED_DATABASE} TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C' CONNECTION LIMIT 0`,
+    );
   await cluster.rows('postgres', `REVOKE ALL ON DATABASE ${DROPPED_DATABASE} FROM PUBLIC`);
   // An interrupted attempt may have left a part of the rows.
   await cluster.rows(
@@ -71,10 +75,22 @@ const hasDroppedDatabase = ({ cluster }: ImportTask): Promise<boolean> =>
 /** Names reach the shell only as arguments. */
 const PIPE = 'set -o pipefail; "$0" -Xwq -d "$1" -c "$2" | "$0" -Xwq -d "$3" -c "$4"';
 
-async function pipeRows({ cluster, options, signal }: ImportTask, database: string, from: string, to: string): Promise<void> {
+async function pipeRows(
+  { cluster, options, signal }: ImportTask,
+  database: string,
+  from: string,
+  to: string,
+): Promise<void> {
   const { host, port, user, password } = cluster.login;
   const address = (dbname: string): string =>
-    conninfo({ host, port, user, dbname, client_encoding: 'UTF8', options: `${SESSION_OPTIONS} -c lc_monetary=C` });
+    conninfo({
+      host,
+      port,
+      user,
+      dbname,
+      client_encoding: 'UTF8',
+      options: `${SESSION_OPTIONS} -c lc_monetary=C`,
+    });
   const what = `saving the rows of ${from} in ${database} on ${options.member}`;
   const reader = [address(database), `COPY (TABLE ONLY ${from}) TO STDOUT`];
   const writer = [address(DROPPED_DATABASE), `COPY ${to} FROM STDIN`];
@@ -85,11 +101,16 @@ async function pipeRows({ cluster, options, signal }: ImportTask, database: stri
     environment: { PATH: env['PATH'], LC_ALL: 'C', PGPASSWORD: password },
   });
   if (result.status !== 0)
-    throw new PgcmError('unavailable', `${what}: ${reasonIn(result)}. If nobody needs them, drop that table in the cluster`);
+    throw new PgcmError(
+      'unavailable',
+      `${what}: ${reasonIn(result)}. If nobody needs them, drop that table in the cluster`,
+    );
 }
 
 /** A sentence for the end of an import, or none. */
 export async function describeSavedTables(task: ImportTask): Promise<readonly string[]> {
   if (!(await hasDroppedDatabase(task))) return [];
-  return [`The cluster has the rows of tables that the source has dropped. If nobody needs them, run: DROP DATABASE ${DROPPED_DATABASE}`];
+  return [
+    `The cluster has the rows of tables that the source has dropped. If nobody needs them, run: DROP DATABASE ${DROPPED_DATABASE}`,
+  ];
 }

@@ -21,7 +21,7 @@ export interface SourceTable {
 const SOURCE_TABLES = `
   SELECT oid, oid::regclass::text AS name, '${OWN}_' || oid || '_' || left(md5(ROW(oid::regclass, relreplident, ${COLUMNS_VERSION},
     (SELECT indkey FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident) ORDER BY indisreplident DESC LIMIT 1))::text), 8) AS publication
-  FROM ${TABLES} c ORDER BY 1`;
+  FROM ${TABLES} c ORDER BY name`;
 
 /** A pattern for the names of pgcm's publications. */
 export const OWN_PUBLICATIONS = `^${OWN}(_[0-9]+_[0-9a-f]{8})?$`;

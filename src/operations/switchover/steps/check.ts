@@ -7,7 +7,13 @@ import { describeFinding, describeWeighed, type Finding } from '../../../domain/
 import type { Milliseconds } from '../../../domain/time.js';
 import { runWithDeadline, sleep } from '../../../util/time/deadline.js';
 import { valueOf } from '../../../checks/observe.js';
-import { describeJob, isAdvancingRestart, jobInWay, jobsIn, switchoverJob } from '../../../domain/operations/jobs.js';
+import {
+  describeJob,
+  isAdvancingRestart,
+  jobInWay,
+  jobsIn,
+  switchoverJob,
+} from '../../../domain/operations/jobs.js';
 
 /**
  * Refuses a switchover that could lose data. Without --force, it also refuses one that could cause long waits or errors
@@ -42,15 +48,22 @@ export const check: SwitchoverStep<SwitchoverContext> = {
 const RESTART_INTERVAL: Milliseconds = 2_000;
 
 /** A restart or a reboot has no time limit here, and neither have the problems that it causes, such as a stopped standby. */
-async function examineAfterRestarts(context: SwitchoverContext, signal: AbortSignal): Promise<readonly Finding[]> {
+async function examineAfterRestarts(
+  context: SwitchoverContext,
+  signal: AbortSignal,
+): Promise<readonly Finding[]> {
   const { options, holder, log } = context;
   let logged = '';
   for (;;) {
-    const refusals = await runWithDeadline('check', settleTimeout(options), signal, (on) => examineUntilSettled(context, on));
+    const refusals = await runWithDeadline('check', settleTimeout(options), signal, (on) =>
+      examineUntilSettled(context, on),
+    );
     const known = (context.facts && valueOf(context.facts.coordination)) ?? {};
     const job = jobInWay(switchoverJob(holder.id, known, false), jobsIn(known));
-    if (options.force || refusals.length === 0 || job === undefined || !isAdvancingRestart(job, known)) return refusals;
-    if (job.id !== logged) log.info(events.checkWaiting, {}, `waiting while another job advances: ${describeJob(job)}`);
+    if (options.force || refusals.length === 0 || job === undefined || !isAdvancingRestart(job, known))
+      return refusals;
+    if (job.id !== logged)
+      log.info(events.checkWaiting, {}, `waiting while another job advances: ${describeJob(job)}`);
     logged = job.id;
     await sleep(RESTART_INTERVAL, signal);
   }

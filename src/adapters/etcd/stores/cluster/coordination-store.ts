@@ -22,7 +22,16 @@ import { follow, type Followed, type ReadOptions } from '../../client/watch.js';
 import { backupRequest, backupState, verifyState } from '../operations/backup-records.js';
 import { readMarker } from '../change-marker.js';
 import { RecordReader } from '../json-record.js';
-import { backupKeys, careKeys, importKeys, keys, memberKeys, operationKeys, moveInKey, notifyKeys } from '../keys.js';
+import {
+  backupKeys,
+  careKeys,
+  importKeys,
+  keys,
+  memberKeys,
+  operationKeys,
+  moveInKey,
+  notifyKeys,
+} from '../keys.js';
 import { lockPrefix, ownerOf, parseHolder } from '../switchover/lock-key.js';
 import { listedMember, memberReport, moveRequest, serialiseReport } from './member-records.js';
 import { clusterSpec, operationRecord } from '../operations/operation-records.js';

@@ -84,7 +84,9 @@ export class EtcdNotifyStore implements NotifyStore {
   }
 
   async turnOff(signal: AbortSignal): Promise<void> {
-    const then = [notifyKeys.state, notifyKeys.undecided, keys.repositories + notifyKeys.receivers].map((key) => ({ delete: key }));
+    const then = [notifyKeys.state, notifyKeys.undecided, keys.repositories + notifyKeys.receivers].map(
+      (key) => ({ delete: key }),
+    );
     await this.#etcd.repeatableTxn({ compare: [], then }, signal);
   }
 }

@@ -82,5 +82,8 @@ function connectionError(code: string): PgcmError {
       'invalid-answer',
       `the receiver's certificate is not valid (${code}). Check its names and dates`,
     );
-  return new PgcmError('unavailable', `the connection to the receiver failed with ${code}`);
+  // A filter on the way may cut off a message that it dislikes.
+  const isCut = code === 'ECONNRESET' || code === 'EPIPE';
+  const text = `the connection to the receiver failed with ${code}`;
+  return new PgcmError(isCut ? 'refused' : 'unavailable', text);
 }

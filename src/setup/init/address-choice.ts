@@ -20,7 +20,7 @@ export async function chooseAddress(
   const describe = (one: string): string => `${one} (${isPublic(one) ? 'public' : 'private'})`;
   const choices = all.map((one, at) => `  ${at + 1}. ${describe(one)}\n`).join('');
   const answer = await ask(
-    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}Without an answer, it is ${host.address}. Type its number`,
+    `At which address shall the other hosts reach ${host.name}? Prefer a private network that all of them share.\n${choices}If nobody answers, it is ${host.address}. Type a number`,
   );
   if (answer === undefined) {
     const others = all

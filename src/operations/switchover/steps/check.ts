@@ -53,18 +53,19 @@ async function examineAfterRestarts(
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
   const { options, holder, log } = context;
-  let logged = '';
+  let awaited: string | undefined;
   for (;;) {
     const refusals = await runWithDeadline('check', settleTimeout(options), signal, (on) =>
       examineUntilSettled(context, on),
     );
     const known = (context.facts && valueOf(context.facts.coordination)) ?? {};
     const job = jobInWay(switchoverJob(holder.id, known, false), jobsIn(known));
-    if (options.force || refusals.length === 0 || job === undefined || !isAdvancingRestart(job, known))
-      return refusals;
-    if (job.id !== logged)
+    if (options.force || refusals.length === 0) return refusals;
+    // After the end of a job, what it has left gets the usual patience once more.
+    if (job === undefined ? awaited === undefined : !isAdvancingRestart(job, known)) return refusals;
+    if (job !== undefined && job.id !== awaited)
       log.info(events.checkWaiting, {}, `waiting while another job advances: ${describeJob(job)}`);
-    logged = job.id;
+    awaited = job?.id;
     await sleep(RESTART_INTERVAL, signal);
   }
 }

@@ -213,7 +213,7 @@ describe('a switchover', () => {
     assert.equal((await beside(new FakeCluster(), () => (++looks < 4 ? busy : idle))).status, 0);
   });
 
-  const restart = operationOf('restart', { phase: 'standbys' });
+  const restart = operationOf('restart', { phase: 'standby' });
   for (const [title, known, status] of [
     ['waits for a long reboot', busy, 0],
     ['waits for a long restart', { ...idle, operations: [restart] }, 0],
@@ -224,7 +224,7 @@ describe('a switchover', () => {
     ],
     [
       'does not wait for an import',
-      { ...idle, operations: [operationOf('import', { phase: 'copy', flags: ['copy'] })] },
+      { ...idle, operations: [operationOf('import', { phase: 'work', flags: ['copy'] })] },
       3,
     ],
   ] as const)

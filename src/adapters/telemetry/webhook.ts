@@ -27,10 +27,10 @@ export async function callWebhook(
   limit = LIMIT,
 ): Promise<void> {
   const signal = withTimeout(outer, limit);
-  const answer = await send(url, body, signal).catch(({ code = 'an error' }: NodeJS.ErrnoException) => {
+  const answer = await send(url, body, signal).catch((error: unknown) => {
     if (signal.aborted)
       throw new PgcmError('unavailable', `the receiver did not answer within ${describeLimit(limit)}`);
-    throw connectionError(code);
+    throw connectionError((error as NodeJS.ErrnoException).code ?? 'an error');
   });
   try {
     const { statusCode = 0 } = answer;

@@ -17,15 +17,12 @@ export async function createOlderCluster(
 ): Promise<void> {
   const onAll = (command: string): Promise<unknown> =>
     Promise.all(DATABASE_HOSTS.map((name) => hosts.check(name, command)));
-  // `pgcm init` takes the newest version that it finds.
-  await onAll('mkdir /usr/lib/hidden && mv /usr/lib/postgresql/* /usr/lib/hidden');
   await addPostgresql(hosts, version, request);
   // Unlike Debian's build, this one has its socket in /tmp by default.
   const added = `/usr/lib/postgresql/${version}`;
   await onAll(`echo "unix_socket_directories = '/var/run/postgresql'" >>${added}/share/postgresql.conf.sample &&
-    cp --remove-destination /usr/lib/hidden/*/bin/psql ${added}/bin`);
-  await createCluster(hosts, request.log);
-  await onAll('mv /usr/lib/hidden/* /usr/lib/postgresql && rmdir /usr/lib/hidden');
+    cp --remove-destination $(dpkg-query --search '/usr/lib/postgresql/*/bin/psql' | cut -d ' ' -f 2) ${added}/bin`);
+  await createCluster(hosts, request.log, `pgcm init --postgres-version ${version}`);
 }
 
 /** Puts conda-forge's build of that version beside Debian's, on the database hosts. */

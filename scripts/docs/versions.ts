@@ -1,8 +1,8 @@
 import { versionTable, type BadVersions } from '../../src/domain/checks/versions.js';
 import { replaceGenerated, table } from './markdown.js';
 
-const describe = ({ from, fixed, why }: BadVersions): string =>
-  `${from === undefined ? 'before' : `from ${from}, and before`} ${fixed}: ${why}`;
+const describe = ({ from, fixed, why, severity }: BadVersions): string =>
+  `${from === undefined ? 'before' : `from ${from}, and before`} ${fixed}: ${why} (${severity})`;
 
 /** Fills in the table of versions in docs/install.md. */
 export function withVersionTable(document: string): string {

@@ -143,7 +143,16 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
     examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
-    options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
+    options: [
+      'existing',
+      'postgres-version',
+      'listen',
+      'vip',
+      'cluster',
+      'member-name',
+      'member-address',
+      'dry-run',
+    ],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
   join: {

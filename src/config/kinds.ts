@@ -86,6 +86,18 @@ export function path(empty: 'allowed' | 'refused'): Kind<string> {
   return text({ empty }, 'PATH');
 }
 
+/** A major version of PostgreSQL. An empty string means that none is chosen. */
+export function majorVersion(): Kind<string> {
+  return textKind(
+    'VERSION',
+    (value) =>
+      value === '' || (/^\d\d$/.test(value) && Number(value) >= 14)
+        ? right(value)
+        : wrong(`${quote(value)} is not a major version of PostgreSQL from 14 on, such as 18`),
+    (value) => value,
+  );
+}
+
 /**
  * A secret, such as api-token, that is sent in a request header. A short secret is refused, because it could be
  * guessed. An empty string means that there is no secret.

@@ -1,4 +1,5 @@
 import { createSocket } from 'node:dgram';
+import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { hostname, networkInterfaces } from 'node:os';
 import { PgcmError } from '../domain/errors.js';
@@ -63,10 +64,15 @@ async function addressTowards(host: string): Promise<string | undefined> {
   });
 }
 
-/** The major versions of PostgreSQL that are installed, the newest first. */
-export async function installedPostgres(): Promise<readonly string[]> {
-  const found = await readdir('/usr/lib/postgresql').catch(() => []);
-  return found.filter((name) => /^\d+$/.test(name)).sort((a, b) => Number(b) - Number(a));
+/**
+ * The major versions of the PostgreSQL servers that are installed, the newest first. A folder alone does not count,
+ * because the packages of the client and of extensions create it too.
+ */
+export async function installedPostgres(folder: string = '/usr/lib/postgresql'): Promise<readonly string[]> {
+  const found = await readdir(folder).catch(() => []);
+  return found
+    .filter((name) => /^\d+$/.test(name) && existsSync(`${folder}/${name}/bin/postgres`))
+    .sort((a, b) => Number(b) - Number(a));
 }
 
 /** Returns the installed etcd version, such as `3.5`, or undefined if etcd is not installed. */

@@ -1,6 +1,6 @@
 import { hostname } from 'node:os';
 import { describeFinding } from '../domain/checks/finding.js';
-import { versionFindings, type ProgramVersions } from '../domain/checks/versions.js';
+import { versionProblems, type ProgramVersions, type VersionProblem } from '../domain/checks/versions.js';
 import { PgcmError } from '../domain/errors.js';
 import type { System } from './system.js';
 
@@ -28,12 +28,25 @@ export async function installedVersions(
 
 /**
  * Checks the programs that this host will use.
- * @returns a line for each version that is not tested
- * @throws PgcmError `refused` if one is known to be bad
+ * @param cluster whether the host begins a new cluster, or enters or restores one that exists
+ * @returns a line for each version that is accepted, although it is bad or not tested
+ * @throws PgcmError `refused` if the table of versions refuses one
  */
-export async function requireVersions(system: Pick<System, 'run'>, programs: Programs): Promise<string> {
-  const found = versionFindings(hostname(), await installedVersions(system, programs));
-  const bad = found.filter(({ kind }) => kind === 'bad-version');
-  if (bad.length > 0) throw new PgcmError('refused', bad.map(describeFinding).join('. '));
-  return found.map(({ text }) => `Note: ${text}.\n`).join('');
+export async function requireVersions(
+  system: Pick<System, 'run'>,
+  programs: Programs,
+  cluster: 'new' | 'existing' = 'new',
+): Promise<string> {
+  const problems = versionProblems(hostname(), await installedVersions(system, programs));
+  const refused = problems.filter(
+    ({ severity }) =>
+      severity === 'refused' || (severity === 'refused in a new cluster' && cluster === 'new'),
+  );
+  if (refused.length > 0)
+    throw new PgcmError('refused', refused.map(({ finding }) => describeFinding(finding)).join('. '));
+  return problems.map(lineOf).join('');
+}
+
+function lineOf({ severity, finding }: VersionProblem): string {
+  return `${severity === 'note' ? 'Note' : 'Warning'}: ${describeFinding({ ...finding, subject: '' })}.\n`;
 }

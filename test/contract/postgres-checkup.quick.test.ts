@@ -86,11 +86,11 @@ describe('the checkup of a real PostgreSQL', () => {
   it('lists the rules of pg_hba.conf without their options', async () => {
     append(
       'pg_hba.conf',
-      'host shop,"two words" +staff 10.1.0.0/16 radius radiusservers=127.0.0.1 radiussecrets=secret',
+      'host shop,"two words" +staff 10.1.0.0/16 ldap ldapserver=127.0.0.1 ldapbasedn=shop ldapbindpasswd=secret',
     );
     assert.deepEqual((await check()).accessRules.at(-1), {
       ...{ type: 'host', databases: ['shop', 'two words'], users: ['+staff'] },
-      ...{ address: '10.1.0.0', netmask: '255.255.0.0', method: 'radius' },
+      ...{ address: '10.1.0.0', netmask: '255.255.0.0', method: 'ldap' },
     });
   });
 

@@ -64,6 +64,7 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
   'token-file': '',
   app: 'true',
   existing: '/srv/main',
+  'postgres-version': '18',
   'replace-certificate': 'true',
   follow: 'true',
   at: '03:00',

@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { it } from 'node:test';
 import { withVersionTable } from '../../scripts/docs/versions.js';
 import { packageFile } from '../../src/util/files/package-root.js';
+import { installedPostgres } from '../../src/setup/host.js';
+import { wantedPostgres } from '../../src/setup/init/postgres-version.js';
 import { requireVersions } from '../../src/setup/versions.js';
 
 function host(etcd: string, bouncer: string, backrest: string | undefined) {
@@ -51,6 +55,49 @@ it('a bad version is refused, an untested one gets a note, and a tested one noth
   for (const version of ['1.25.0', '1.180.0', '2.0'])
     assert.match(await withBouncer(version), /^Note: pgcm is not tested with PgBouncer .*\n$/);
   assert.equal(await withBouncer('1.26.0'), '');
+});
+
+it('each refusal names a command', async () => {
+  await assert.rejects(
+    requireVersions(host('3.3.25', '1.16.1', '2.37'), all('14')),
+    /apt install \.\/pgbouncer\.deb.*apt install etcd-server.*apt install pgbackrest/,
+  );
+});
+
+it('an existing cluster accepts PgBouncer 1.25.1 with a warning, but not one that cannot work', async () => {
+  const enter = (version: string) =>
+    requireVersions(host('3.5.16', version, '2.60.0'), all('18'), 'existing');
+  assert.match(await enter('1.25.1'), /^Warning: PgBouncer 1\.25\.1 can lock a role out.*apt install/);
+  await assert.rejects(enter('1.16.1'), /cannot spread readers/);
+});
+
+it('the bugs and limits of a pgBackRest that earlier releases accepted are named, and not refused', async () => {
+  const check = (version: string, postgres: string) =>
+    requireVersions(host('3.5.16', '1.26.0', version), all(postgres));
+  assert.match(await check('2.58.0', '19'), /^Warning: .* cannot back up PostgreSQL 19/);
+  for (const version of ['2.58.0', '2.59.0']) assert.match(await check(version, '18'), /^Note: .* can hang/);
+  assert.match(await check('2.59.1', '19'), /^Note: pgcm is not tested/);
+  assert.match(await check('2.50', '16'), /^Note: .* repo1-block/);
+  assert.equal(await check('2.60.0', '19'), '');
+});
+
+it('a client is no server', async (test) => {
+  const folder = mkdtempSync(join(tmpdir(), 'pgcm-versions-'));
+  test.after(() => rmSync(folder, { recursive: true }));
+  for (const file of ['16/bin/postgres', '17/bin/postgres', '18/bin/psql']) {
+    mkdirSync(dirname(join(folder, file)), { recursive: true });
+    writeFileSync(join(folder, file), '');
+  }
+  assert.deepEqual(await installedPostgres(folder), ['17', '16']);
+});
+
+it('the chosen version must be that of the data, if there is any', () => {
+  assert.equal(wantedPostgres('18', {}), '18');
+  for (const bound of [{ earlierRun: '17' }, { takeover: '17' }, { backup: '17' }]) {
+    assert.equal(wantedPostgres(undefined, bound), '17');
+    assert.equal(wantedPostgres('17', bound), '17');
+    assert.throws(() => wantedPostgres('18', bound), /has PostgreSQL 17, not 18/);
+  }
 });
 
 it('the manual has the table of versions', () => {

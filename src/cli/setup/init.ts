@@ -53,7 +53,17 @@ export const run: Command<'init'> = async (context) => {
       ? [...config.listen, host.address, config.vip]
       : config.listen;
   const listen = await listenOption(addresses, system, signal);
-  const given = { host, system, log: silentLog, signal, externalEtcd: externalEtcd(config), backup, listen };
+  const postgresVersion = config['postgres-version'] || undefined;
+  const given = {
+    host,
+    system,
+    log: silentLog,
+    signal,
+    externalEtcd: externalEtcd(config),
+    backup,
+    listen,
+    postgresVersion,
+  };
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');

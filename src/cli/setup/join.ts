@@ -57,9 +57,8 @@ export const run: Command<'join'> = async (context) => {
     );
   }
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
-  stdout.write(
-    await requireVersions(system, { etcd: !app && access.externalEtcd === undefined, bouncer: !witness }),
-  );
+  const programs = { etcd: !app && access.externalEtcd === undefined, bouncer: !witness };
+  stdout.write(await requireVersions(system, programs, 'existing'));
   const listen = await listenOption(config.listen, system, signal);
   const given = { via, token: parseToken(token), host, system, signal, listen, ...access };
   if (!witness) refuseFor(await unreadableEtcdFiles(given, app ? 'app' : 'database'));

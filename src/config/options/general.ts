@@ -1,4 +1,4 @@
-import { boolean, choice, integer, list, path, secret } from '../kinds.js';
+import { boolean, choice, integer, list, majorVersion, path, secret } from '../kinds.js';
 import { clientAddress, hostText, optionalIPv4 } from '../network-kinds.js';
 import { commandNames, looking } from './commands.js';
 import { byCommand, option, pemFile, passwordFile } from './declare.js';
@@ -74,6 +74,13 @@ export const generalOptions = {
       'The data directory of a running PostgreSQL, for example /var/lib/postgresql/17/main. pgcm takes ' +
       'control of this database, and keeps its data, settings and clients. If not set, pgcm creates a new ' +
       'database.',
+  }),
+  'postgres-version': option({
+    kind: majorVersion(),
+    default: '',
+    commands: ['init'],
+    explain:
+      'The major version of PostgreSQL for a new database, such as 18. If not set: the newest installed server.',
   }),
   'replace-certificate': option({
     kind: boolean(),

@@ -1,5 +1,11 @@
 import { finding, type Finding } from './finding.js';
 
+/**
+ * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
+ * that must be able to replace a host. A `note` is for a bug that only some configurations meet, so it raises no alert.
+ */
+export type Severity = 'refused' | 'refused in a new cluster' | 'warning' | 'note';
+
 /** The versions from `from` up to, but without, `fixed`. */
 export interface BadVersions {
   readonly from?: string;
@@ -8,13 +14,14 @@ export interface BadVersions {
   readonly why: string;
   /** If set, they are bad only with this major version of PostgreSQL, or a later one. */
   readonly postgres?: string;
+  readonly severity: Severity;
 }
 
 export interface ProgramRow {
   readonly name: string;
   /** `3.5` stands for each 3.5.x. */
   readonly tested: readonly string[];
-  /** The first match counts. */
+  /** The first match counts, so the most severe come first. */
   readonly bad: readonly BadVersions[];
 }
 
@@ -25,39 +32,53 @@ export type ProgramKey = (typeof programKeys)[number];
 /** The programs that a host has and uses. For PostgreSQL, this is the cluster's major version. */
 export type ProgramVersions = { readonly [key in ProgramKey]?: string | undefined };
 
-const backsUp = (postgres: string, fixed: string): BadVersions => ({
+const backsUp = (postgres: string, fixed: string, severity: Severity): BadVersions => ({
   fixed,
   postgres,
+  severity,
   why: `cannot back up PostgreSQL ${postgres} or later`,
 });
 
 /** For the setup, `pgcm status` and docs/install.md. test/acceptance/newest.test.ts tries the newest of each. */
 export const versionTable: Readonly<Record<ProgramKey, ProgramRow>> = {
-  postgres: { name: 'PostgreSQL', tested: ['14', '15', '16', '17', '18'], bad: [] },
+  postgres: { name: 'PostgreSQL', tested: ['14', '15', '16', '17', '18', '19'], bad: [] },
   pgbouncer: {
     name: 'PgBouncer',
     tested: ['1.18', '1.24', '1.26'],
     bad: [
-      { fixed: '1.17', why: 'cannot spread readers over several standbys' },
-      { from: '1.25.1', fixed: '1.26', why: 'can lock a role out after one wrong password' },
+      { fixed: '1.17', why: 'cannot spread readers over several standbys', severity: 'refused' },
+      {
+        from: '1.25.1',
+        fixed: '1.26',
+        why: 'can lock a role out after one wrong password',
+        severity: 'refused in a new cluster',
+      },
     ],
   },
   etcd: {
     name: 'etcd',
     tested: ['3.4', '3.5'],
     bad: [
-      { fixed: '3.4', why: 'cannot add a member without risking its majority' },
-      { from: '3.5.0', fixed: '3.5.3', why: 'can lose writes in a crash' },
+      { fixed: '3.4', why: 'cannot add a member without risking its majority', severity: 'refused' },
+      { from: '3.5.0', fixed: '3.5.3', why: 'can lose writes in a crash', severity: 'refused' },
     ],
   },
   pgbackrest: {
     name: 'pgBackRest',
     tested: ['2.45', '2.55', '2.60'],
     bad: [
-      backsUp('18', '2.55'),
-      backsUp('17', '2.52'),
-      backsUp('16', '2.46'),
-      { fixed: '2.41', why: 'cannot back up PostgreSQL as pgcm needs it' },
+      backsUp('18', '2.55', 'refused'),
+      backsUp('17', '2.52', 'refused'),
+      backsUp('16', '2.46', 'refused'),
+      { fixed: '2.41', why: 'cannot back up PostgreSQL as pgcm needs it', severity: 'refused' },
+      backsUp('19', '2.59', 'warning'),
+      { from: '2.58', fixed: '2.59.1', why: 'can hang in an upload to S3, GCS or Azure', severity: 'note' },
+      {
+        from: '2.50',
+        fixed: '2.51',
+        why: 'can fail in a delta restore of a backup with repo1-block',
+        severity: 'note',
+      },
     ],
   },
 };
@@ -68,24 +89,55 @@ export function numberOf(version: string): number {
   return major * 1_000 + minor + patch / 1_000;
 }
 
-/** One finding for each program of this host that is known to be bad, or is not tested. */
+/** The package postgresql-common has this script, which adds the PostgreSQL project's apt repository. */
+const ADD_REPOSITORY = '/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh';
+
+/** Follows the advice to install a certain major version. Each release of Debian or Ubuntu has only one. */
+export const IF_APT_LACKS_POSTGRES = `If apt does not find that version, first run: ${ADD_REPOSITORY}`;
+
+/** For each program, a sentence with the command that gets a later version than the host's distribution has. */
+export const howToUpdate: Readonly<Record<ProgramKey, string>> = {
+  postgres: `Run: ${ADD_REPOSITORY} && apt install postgresql`,
+  pgbouncer:
+    'Copy dist/pgbouncer-newest_*.deb from `npm run package` to the host as pgbouncer.deb, and run: ' +
+    'apt install ./pgbouncer.deb -o Dpkg::Options::=--force-confold',
+  etcd: 'It comes with the operating system, so upgrade that first (Ubuntu: do-release-upgrade). Then run: apt install etcd-server etcd-client',
+  pgbackrest: `Run: ${ADD_REPOSITORY} && apt install pgbackrest`,
+};
+
+export interface VersionProblem {
+  readonly severity: Severity;
+  readonly finding: Finding;
+}
+
+/** One problem for each program of this host that is known to be bad, or is not tested. */
+export function versionProblems(host: string, versions: ProgramVersions): readonly VersionProblem[] {
+  return programKeys.flatMap((key) => problemOf(host, key, versions) ?? []);
+}
+
 export function versionFindings(host: string, versions: ProgramVersions): readonly Finding[] {
-  return programKeys.flatMap((key) => {
-    const [{ name, tested, bad }, version] = [versionTable[key], versions[key]];
-    if (version === undefined) return [];
-    const fault = bad.find(
-      ({ from = '0', fixed, postgres = '0' }) =>
-        numberOf(from) <= numberOf(version) &&
-        numberOf(version) < numberOf(fixed) &&
-        numberOf(postgres) <= numberOf(versions.postgres ?? '0'),
-    );
-    if (fault !== undefined) {
-      const orElse = key === 'pgbackrest' ? ', or remove it if pgcm is to make no backups' : '';
-      const wayOut = `install ${name} ${fault.fixed} or later${orElse}`;
-      return finding('bad-version', host, `${name} ${version} ${fault.why}`, wayOut);
-    }
-    if (tested.some((series) => `${version}.`.startsWith(`${series}.`))) return [];
-    const text = `pgcm is not tested with ${name} ${version}, only with ${tested.join(', ')}`;
-    return finding('untested-version', host, text);
-  });
+  return versionProblems(host, versions).map((problem) => problem.finding);
+}
+
+function problemOf(host: string, key: ProgramKey, versions: ProgramVersions): VersionProblem | undefined {
+  const { name, tested, bad } = versionTable[key];
+  const version = versions[key];
+  if (version === undefined) return undefined;
+  const fault = bad.find(
+    ({ from = '0', fixed, postgres = '0' }) =>
+      numberOf(from) <= numberOf(version) &&
+      numberOf(version) < numberOf(fixed) &&
+      numberOf(postgres) <= numberOf(versions.postgres ?? '0'),
+  );
+  if (fault !== undefined) {
+    const { severity, fixed, why } = fault;
+    const mayRemove = key === 'pgbackrest' && severity !== 'note';
+    const orElse = mayRemove ? '. Or remove it if pgcm is to make no backups' : '';
+    const wayOut = `install ${name} ${fixed} or later. ${howToUpdate[key]}${orElse}`;
+    const kind = severity === 'note' ? 'untested-version' : 'bad-version';
+    return { severity, finding: finding(kind, host, `${name} ${version} ${why}`, wayOut) };
+  }
+  if (tested.some((series) => `${version}.`.startsWith(`${series}.`))) return undefined;
+  const text = `pgcm is not tested with ${name} ${version}, only with ${tested.join(', ')}`;
+  return { severity: 'note', finding: finding('untested-version', host, text) };
 }

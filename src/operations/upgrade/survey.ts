@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
+import { howToUpdate, IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
 import { describeError } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
 import { textOf } from '../../adapters/postgres/client/connection.js';
@@ -70,7 +71,7 @@ async function placeObstacles(tools: Tools, version: number): Promise<readonly s
       `postgres-bin-dir names the programs of one version. Write ${VERSION_PLACEHOLDER} instead of the version, and restart pgcm supervise`,
     !isFixed &&
       !(await isInstalled().catch(() => false)) &&
-      `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}`,
+      `PostgreSQL ${version} is not installed. Run there: apt install postgresql-${version}. ${IF_APT_LACKS_POSTGRES}`,
     await readOuterFiles(tools.options, tools.signal).then(
       () => false as const,
       (error: unknown) => {
@@ -227,7 +228,9 @@ async function backupObstacles(tools: Tools, version: number): Promise<readonly 
         const why = describeError(error)
           .replace(/.*ERROR: /, '')
           .slice(0, 120);
-        return [`pgBackRest cannot back up PostgreSQL ${version} (${why}). Install a newer pgBackRest`];
+        return [
+          `pgBackRest cannot back up PostgreSQL ${version} (${why}). Install a newer pgBackRest. ${howToUpdate.pgbackrest}`,
+        ];
       },
     );
 }

@@ -13,6 +13,8 @@ export interface InitOptions {
   readonly externalEtcd: ExternalEtcd | undefined;
   /** Present with --listen. `apply` needs a running PgBouncer. */
   readonly listen?: { readonly addresses: readonly string[]; apply(): Promise<unknown> } | undefined;
+  /** The major version that the administrator has chosen. */
+  readonly postgresVersion?: string | undefined;
   /** Present if the data comes from a backup. */
   readonly backup?: FromBackup | undefined;
 }

@@ -1,4 +1,5 @@
 import { parseAddress } from '../../domain/address.js';
+import { IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
 import { PgcmError } from '../../domain/errors.js';
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { listens } from '../../util/net/listens.js';
@@ -21,6 +22,7 @@ import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
 import { openOwnFolders } from '../installation.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
+import { wantedPostgres } from './postgres-version.js';
 import { inheritAccess } from './restored.js';
 import { requireOwnKeys } from '../join/shared-etcd.js';
 import type { Step } from '../steps.js';
@@ -44,13 +46,19 @@ export async function initSteps(
 ): Promise<readonly Step[]> {
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
-  const secrets = await findSecrets(given, existing);
-  const untested = await requireVersions(system, {
-    etcd: externalEtcd === undefined,
-    bouncer: true,
-    postgres: secrets.postgres,
+  const stored = await readSecrets(system);
+  const wanted = wantedPostgres(given.postgresVersion, {
+    earlierRun: stored?.postgres,
+    takeover: existing?.postgres,
+    backup: given.backup?.secrets?.postgres,
   });
-  if (untested !== '') tell?.(untested);
+  const secrets = stored ?? (await firstSecrets(given, existing, wanted));
+  const remarks = await requireVersions(
+    system,
+    { etcd: externalEtcd === undefined, bouncer: true, postgres: secrets.postgres },
+    stored === undefined && given.backup === undefined ? 'new' : 'existing',
+  );
+  if (remarks !== '') tell?.(remarks);
   const { port } = secrets.place;
   const endpoints = [clientUrl(host.address)];
   const { dataDirectory } = secrets.place;
@@ -136,14 +144,15 @@ function checkKeys(namespace: string, given: InitOptions): Step {
   };
 }
 
-/** Returns the passwords and settings that an earlier `pgcm init` has stored, or creates new ones. */
-async function findSecrets(
+/**
+ * The passwords and settings of the cluster, in the first run of `pgcm init`.
+ * @param wanted a major version of PostgreSQL. The default is the newest installed server
+ */
+async function firstSecrets(
   { host, system, externalEtcd, backup, signal }: InitOptions,
   existing: Existing | undefined,
+  wanted: string | undefined,
 ): Promise<ClusterSecrets> {
-  const known = await readSecrets(system);
-  if (known !== undefined) return known;
-  const wanted = backup?.secrets?.postgres;
   const postgres = existing?.postgres ?? (await installedPostgres()).find((one) => one === (wanted ?? one));
   const missing = [
     ...(postgres === undefined ? [wanted === undefined ? 'postgresql' : `postgresql-${wanted}`] : []),
@@ -168,7 +177,11 @@ async function findSecrets(
       `${dataDirectory} on ${host.name} already has a database. Move it away, or start it and take it over: pgcm init --existing ${dataDirectory}`,
     );
   }
-  throw new PgcmError('refused', `programs are missing on this host. Run: apt install ${missing.join(' ')}`);
+  const hint = postgres === undefined && wanted !== undefined ? `. ${IF_APT_LACKS_POSTGRES}` : '';
+  throw new PgcmError(
+    'refused',
+    `programs are missing on this host. Run: apt install ${missing.join(' ')}${hint}`,
+  );
 }
 
 const PORT = 5432;

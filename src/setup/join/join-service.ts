@@ -22,7 +22,7 @@ import {
 } from './join-protocol.js';
 import { hostStore, isRemovedApp, type EtcdAccess } from '../programs/roster.js';
 import type { Tokens } from './tokens.js';
-import { numberOf } from '../../domain/checks/versions.js';
+import { howToUpdate, IF_APT_LACKS_POSTGRES, numberOf } from '../../domain/checks/versions.js';
 import { EtcdCoordinationStore } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { reading } from '../programs/etcd.js';
 import { jobInWay, jobsIn } from '../../domain/operations/jobs.js';
@@ -166,10 +166,10 @@ function requireVersions(
   { name, postgres, etcd, isWitness }: Extract<JoinRequest, { kind: 'database' }>,
 ): void {
   if (isWitness !== true && !postgres.includes(secrets.postgres)) {
-    const found = postgres.length === 0 ? 'no PostgreSQL' : `PostgreSQL ${postgres.join(' and ')}`;
+    const found = postgres.length === 0 ? 'no PostgreSQL server' : `PostgreSQL ${postgres.join(' and ')}`;
     throw new PgcmError(
       'refused',
-      `the cluster uses PostgreSQL ${secrets.postgres}, but ${name} has ${found}. Run on ${name}: apt install postgresql-${secrets.postgres}`,
+      `the cluster uses PostgreSQL ${secrets.postgres}, but ${name} has ${found}. Run on ${name}: apt install postgresql-${secrets.postgres}. ${IF_APT_LACKS_POSTGRES}`,
     );
   }
   if (isExternalEtcd) return;
@@ -178,14 +178,14 @@ function requireVersions(
     const why = `its etcd ${etcd} is more than one version ahead of etcd ${etcdVersion} on ${hostname()}`;
     throw new PgcmError(
       'refused',
-      `${name} cannot join, because ${why}. Update etcd on the other hosts first, one version at a time`,
+      `${name} cannot join, because ${why}. Update etcd on the other hosts first, one version at a time. ${howToUpdate.etcd}`,
     );
   }
   if (ahead >= 0) return;
   throw new PgcmError(
     'refused',
-    `${name} cannot join, because its etcd ${etcd} is older than etcd ${etcdVersion} on ${hostname()}. Update etcd on ${name}, ` +
-      `or create the cluster on the host with the oldest etcd (run pgcm init there)`,
+    `${name} cannot join, because its etcd ${etcd} is older than etcd ${etcdVersion} on ${hostname()}. Update etcd on ${name}. ` +
+      `${howToUpdate.etcd}. Or create the cluster on the host with the oldest etcd (run pgcm init there)`,
   );
 }
 

@@ -91,7 +91,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
           wantsTree: true,
         };
         cluster = await askToJoin(given, request, databaseAnswer);
-        note(await requireVersions(system, { postgres: cluster.secrets.postgres }));
+        note(await requireVersions(system, { postgres: cluster.secrets.postgres }, 'existing'));
         await requireFilesElsewhere(cluster, via);
         const { authority, authorityKey } = cluster;
         await signOwnCertificate(system, { cert: authority, key: authorityKey }, host, signal);

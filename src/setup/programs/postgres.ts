@@ -14,6 +14,7 @@ import { grantReservedSlots, withConnectionSlots } from '../init/connection-slot
 import { guardFromDebian } from '../debian/guard.js';
 import { prepareFolders } from '../debian/folders.js';
 import type { FromBackup } from '../init/init-options.js';
+import { installedPostgres } from '../host.js';
 import { places } from '../places.js';
 import { editAsPostgres } from './postgres-files.js';
 import { insist } from '../steps.js';
@@ -33,10 +34,14 @@ export async function createDatabase(
   const [password, kit] = [places.standbyPassword, '/etc/pgcm/recovery-kit'];
   const files = ['--config-file', places.config, '--standby-password-file', password];
   const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
+  // With an empty data directory, `pgcm create` would take the newest server.
+  const [newest] = await installedPostgres();
+  const isOlder = backup === undefined && takeover === undefined && postgres !== newest;
+  const programs = isOlder ? ['--postgres-bin-dir', `/usr/lib/postgresql/${postgres}/bin`] : [];
   await system.write(password, `${passwords.standby}\n`, onlyPostgres);
   if (backup !== undefined) await system.write(kit, backup.kit, onlyPostgres);
   try {
-    await system.run(execPath, [programFile(), 'create', ...files, ...restore], {
+    await system.run(execPath, [programFile(), 'create', ...files, ...programs, ...restore], {
       as: 'postgres',
       // The command itself ends work that stands still.
       timeout: Infinity,

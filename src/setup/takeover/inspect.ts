@@ -86,7 +86,7 @@ export async function findExisting(system: System, path: string): Promise<Existi
   const postgres = (await system.read(join(data, 'PG_VERSION')))?.trim() ?? '';
   if (!(Number(postgres) >= OLDEST_VERSION)) {
     throw refusal(
-      `${data} has the data of PostgreSQL ${postgres}, but pgcm needs ${OLDEST_VERSION} or later. Upgrade it first`,
+      `${data} has the data of PostgreSQL ${postgres}, but pgcm needs ${OLDEST_VERSION} or later. Upgrade it first, for example with: apt install postgresql && pg_upgradecluster ${postgres} main`,
     );
   }
   const running = await runningIn(system, data);

@@ -5,8 +5,8 @@ import { PlaygroundError } from './errors.js';
 import { releaseOfThisRoot, type Release } from './release.js';
 
 /**
- * The major version of Node.js on the playground's hosts and in pgcm's Debian package. pgcm also runs on Node.js 20,
- * but clients would then wait about a third longer in a switchover.
+ * The major version of Node.js on the playground's hosts, unless they install the package. pgcm also runs on Node.js
+ * 20, but clients would then wait about a third longer in a switchover.
  */
 export const nodeVersion = '24';
 
@@ -24,6 +24,11 @@ export async function nodeForHosts(release: Release, request: CondaRequest): Pro
     );
   }
   return dirname(dirname(process.execPath));
+}
+
+/** The environment for `npm run package` in tests and playgrounds, which must not contact the Node.js project's server. */
+export function packageEnvironment(): NodeJS.ProcessEnv {
+  return { ...process.env, PGCM_NODE_MIRROR: 'off' };
 }
 
 /** Names the Node.js in a folder that nodeForHosts() has returned. */

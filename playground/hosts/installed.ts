@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { PlaygroundError } from '../errors.js';
+import { packageEnvironment } from '../host-node.js';
 import { repository } from '../paths.js';
 import { Hosts, type HostsOptions } from './hosts.js';
 
@@ -25,14 +26,17 @@ export async function debianPackage(): Promise<string> {
   return outputOf('scripts/run.mjs', 'package', '--no-pgbouncer');
 }
 
-/** Builds the backport of PgBouncer for Debian 12, unless there is an earlier build. @returns the path of the package */
-export async function pgbouncerPackage(): Promise<string> {
-  return outputOf('scripts/package/pgbouncer/main.mjs');
+/** Builds a package of PgBouncer, unless there is an earlier build. @returns the path of the package */
+export async function pgbouncerPackage(variant: 'backport' | 'newest' = 'backport'): Promise<string> {
+  return outputOf('scripts/package/pgbouncer/main.mjs', variant);
 }
 
 async function outputOf(script: string, ...args: readonly string[]): Promise<string> {
   const command = [join(repository, script), ...args];
-  const { stdout } = await promisify(execFile)(process.execPath, command, { timeout: 15 * 60_000 });
+  const { stdout } = await promisify(execFile)(process.execPath, command, {
+    env: packageEnvironment(),
+    timeout: 15 * 60_000,
+  });
   return stdout.trim();
 }
 

@@ -2,6 +2,7 @@ import { existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { packageEnvironment } from '../host-node.js';
 import { cacheRoot, makePrivate, repository } from '../paths.js';
 
 const run = promisify(execFile);
@@ -20,11 +21,12 @@ export async function releasedPackage(commit: string): Promise<string> {
   try {
     await unpack(commit, checkout);
     const command = [join(checkout, 'scripts/run.mjs'), 'package', '--arch', architecture];
-    const { stdout } = await run(process.execPath, command, { timeout: 20 * 60_000 }).catch(
-      (cause: unknown) => {
-        throw new Error(`cannot build the package of commit ${commit}: ${String(cause)}`, { cause });
-      },
-    );
+    const { stdout } = await run(process.execPath, command, {
+      env: packageEnvironment(),
+      timeout: 20 * 60_000,
+    }).catch((cause: unknown) => {
+      throw new Error(`cannot build the package of commit ${commit}: ${String(cause)}`, { cause });
+    });
     renameSync(stdout.trim(), file);
     return file;
   } finally {

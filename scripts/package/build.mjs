@@ -9,37 +9,47 @@ import { say, timed } from '../lib/say.mjs';
 import { prepare } from '../lib/setup.mjs';
 import { architectures, ownArchitecture } from './architectures.mjs';
 import { addControl, addDocuments, addProgram, addSystemFiles, setModes } from './files.mjs';
-import { chooseNode, supportWarning } from './node.mjs';
-import { providePgbouncer } from './pgbouncer/backport.mjs';
-import { addToRepository, signingKey } from './repository.mjs';
+import { chooseNode, nodeMirror } from './node.mjs';
+import { backport } from './pgbouncer/backport.mjs';
+import { newest } from './pgbouncer/newest.mjs';
+import { providePgbouncer } from './pgbouncer/provide.mjs';
+import { addToRepository } from './repository.mjs';
 import { run } from './run.mjs';
+import { signingKey } from './signing-key.mjs';
 import { dateOfCheckout, packageVersion } from './version.mjs';
 
 export const packageHelp = `Usage: npm run package -- [--arch ${Object.keys(architectures).join('|')}] [--local-node] [--no-pgbouncer]
-                          [--repository FOLDER --key KEY [FILE.deb]...]
+                          [--supported-node] [--repository FOLDER --key KEY [FILE.deb]...]
 
 Builds dist/pgcm_VERSION_ARCH.deb, and prints the path of this file. If nothing has changed since the last run, the
 package is not built again.
 
 The package includes Node.js. If micromamba is installed, it downloads Node.js from conda-forge. Otherwise the package
-gets the Node.js that runs this command. If that is Debian's own Node.js, the package depends on it instead.
+gets the Node.js that runs this command. If that has no security support, the official release is downloaded instead,
+from nodejs.org or from the URL in PGCM_NODE_MIRROR. PGCM_NODE_MIRROR=off prevents that.
 
 Also builds dist/pgbouncer_bpo12_ARCH.deb: Debian 13's newest PgBouncer, compiled for Debian 12, whose own PgBouncer
-cannot pool prepared statements. This needs apt and a Debian mirror, but no compiler and no root. If it fails, the
+cannot pool prepared statements. And dist/pgbouncer-newest_ARCH.deb: Debian unstable's, for Ubuntu 26.04, whose own
+PgBouncer is refused. These need apt and a Debian mirror, but no compiler and no root. If one fails, the
 command says why, and its exit status is still 0.
 
-  --arch ARCH     the architecture of the hosts (default: that of this machine). Any other one needs micromamba, and
-                  gets no PgBouncer
-  --local-node    use the Node.js that runs this command, even if micromamba is installed
+  --arch ARCH     the architecture of the hosts (default: that of this machine). Any other one gets no PgBouncer
+  --local-node    use the Node.js that runs this command, and download none
+  --supported-node
+                  fail unless the package gets a Node.js with security support. The default is a warning
   --no-pgbouncer  build only pgcm's package
   --repository FOLDER
                   add the packages to the signed apt repository in FOLDER, or create it, and print its path. This looks
-                  for a newer Node.js, and fails without PgBouncer. With FILE.deb, it adds these files, and builds nothing
+                  for a newer Node.js, and fails without PgBouncer for Debian 12. With FILE.deb, it adds these files,
+                  and builds nothing
   --key KEY       the fingerprint or name of the key that signs the repository, as in gpg --list-secret-keys
 `;
 
 /** Where the package installs pgcm. */
 const home = '/usr/lib/pgcm';
+
+/** The major version to download. conda-forge's builds of 24 lack security fixes. */
+const nodeVersion = '26';
 
 /** The package is built from these folders and files of the checkout. */
 const sources = [
@@ -66,27 +76,31 @@ export async function buildPackage(args) {
 
 async function buildFiles(options) {
   const deb = await buildPgcm(options);
-  if (options.withPgbouncer) tryPgbouncer(options.architecture);
+  if (options.withPgbouncer) {
+    for (const variant of [backport, newest]) tryPgbouncer(variant, options.architecture);
+  }
   return deb;
 }
 
 async function buildRepository(options) {
-  const { repository, files, architecture, withPgbouncer } = options;
+  const { repository, files } = options;
   const key = signingKey(options.key);
-  const debs =
-    files.length > 0
-      ? files
-      : [...(withPgbouncer ? [buildPgbouncer(architecture)] : []), await buildPgcm(options)];
+  const debs = files.length > 0 ? files : [...pgbouncersForRepository(options), await buildPgcm(options)];
   addToRepository(repository, debs, key);
   say(`the repository is signed with the key ${key}. Next, see "Use it on a host" in docs/apt.md`);
   return repository;
 }
 
-async function buildPgcm({ architecture, isLocal, repository }) {
+/** A change in Debian unstable must not hold up the security updates of the other packages. */
+function pgbouncersForRepository({ architecture, withPgbouncer }) {
+  if (!withPgbouncer) return [];
+  return [buildPgbouncer(backport, architecture), tryPgbouncer(newest, architecture)].filter(Boolean);
+}
+
+async function buildPgcm({ architecture, isLocal, mustBeSupported, repository }) {
   prepare(false);
   const { version } = JSON.parse(readFileSync(inRepository('package.json'), 'utf8'));
   const cache = inRepository('dist', 'package');
-  const { nodeVersion } = await import(compiled('playground/host-node'));
   // The functions that generate the help, the manual page and the shell completions.
   const texts = await import(compiled('scripts/package/texts'));
   const deb = inRepository('dist', `pgcm_${version}_${architecture}.deb`);
@@ -94,36 +108,40 @@ async function buildPgcm({ architecture, isLocal, repository }) {
     () => say('waiting until another command has finished preparing this checkout'),
     () => {
       const looksForUpdate = repository !== undefined;
-      const node = chooseNode({ architecture, isLocal, version: nodeVersion, cache, home, looksForUpdate });
+      const node = chooseNode({
+        architecture,
+        isLocal,
+        mustBeSupported,
+        version: nodeVersion,
+        cache,
+        home,
+        looksForUpdate,
+        mirror: nodeMirror(process.env),
+      });
       say(`the package ${node.description}`);
-      const warning = node.version && supportWarning(node.version, new Date());
-      if (warning) say(warning);
       buildIfChanged(deb, { architecture, version, cache, node, texts });
     },
   );
   return deb;
 }
 
-function buildPgbouncer(architecture) {
+function buildPgbouncer(variant, architecture) {
   if (architecture !== ownArchitecture) {
-    throw new Problem(`PgBouncer for Debian 12 on ${architecture} can be built only on such a machine.`);
+    throw new Problem(`${variant.title} on ${architecture} can be built only on such a machine.`);
   }
-  const deb = providePgbouncer({ looksForUpdate: true });
+  const deb = providePgbouncer(variant, { looksForUpdate: true });
   say(`PgBouncer ${run('dpkg-deb', ['--field', deb, 'Version']).trim()} is in ${deb}`);
   return deb;
 }
 
 /** A failure is only reported, because pgcm's package is complete without PgBouncer's. */
-function tryPgbouncer(architecture) {
+function tryPgbouncer(variant, architecture) {
   try {
-    buildPgbouncer(architecture);
+    return buildPgbouncer(variant, architecture);
   } catch (error) {
     if (!(error instanceof Problem)) throw error;
-    for (const line of error.lines) say(line);
-    say('Install pgcm without that file: apt install ./pgcm.deb');
-    say(
-      'Debian 13 needs nothing else. On Debian 12, most drivers then need the session endpoint: see docs/connect.md',
-    );
+    for (const line of [...error.lines, ...variant.withoutIt]) say(line);
+    return undefined;
   }
 }
 
@@ -131,6 +149,7 @@ function optionsOf(args) {
   const options = {
     arch: { type: 'string', default: ownArchitecture },
     'local-node': { type: 'boolean', default: false },
+    'supported-node': { type: 'boolean', default: false },
     'no-pgbouncer': { type: 'boolean', default: false },
     repository: { type: 'string' },
     key: { type: 'string' },
@@ -146,8 +165,13 @@ function optionsOf(args) {
     if ((repository ?? key ?? positionals[0]) !== undefined && !(repository && key))
       throw new Error('a repository needs both --repository FOLDER and --key KEY');
     return {
-      ...{ architecture, isLocal: values['local-node'], withPgbouncer: !values['no-pgbouncer'] },
-      ...{ repository: repository && asTyped(repository), key, files: positionals.map(asTyped) },
+      architecture,
+      isLocal: values['local-node'],
+      mustBeSupported: values['supported-node'],
+      withPgbouncer: !values['no-pgbouncer'],
+      repository: repository && asTyped(repository),
+      key,
+      files: positionals.map(asTyped),
     };
   } catch (error) {
     throw new Problem(`${error.message} (see: npm run package -- --help)`, 2);

@@ -10,11 +10,7 @@ import { isInstalled, run } from './run.mjs';
 const ofDebian = /^(lib(c|m|dl|rt|pthread|resolv)\.so\.\d|ld-linux)/;
 
 /**
- * @param {object} request
- * @param {string} request.version the major version of Node.js
- * @param {string} request.cache the folder for downloads
- * @param {string} request.home the folder into which the Debian package will install Node.js
- * @param {boolean} request.looksForUpdate whether to replace an earlier download with the newest version
+ * @param {import('./node.mjs').NodeRequest} request
  * @returns {import('./node.mjs').NodeSource | undefined} undefined if a download is needed but micromamba is missing
  */
 export function condaNode(request) {

@@ -1,9 +1,11 @@
 // pgcm needs Node.js 20 or later, but Debian 12 and Ubuntu 24.04 have only Node.js 18. So pgcm's Debian package
 // includes its own Node.js. This file chooses it.
 import { Problem } from '../lib/problem.mjs';
+import { say } from '../lib/say.mjs';
 import { ownArchitecture } from './architectures.mjs';
 import { condaNode } from './conda-node.mjs';
 import { localNode } from './local-node.mjs';
+import { officialNode } from './official-node.mjs';
 
 /**
  * @typedef {object} NodeSource
@@ -15,19 +17,62 @@ import { localNode } from './local-node.mjs';
  */
 
 /**
- * Prefers conda-forge's Node.js, because it is a known version, and runs on every supported Debian release.
- * @param request the request for condaNode(). With `isLocal`, conda-forge is not considered
+ * @typedef {object} NodeRequest
+ * @property {string} architecture
+ * @property {boolean} isLocal whether only the running Node.js is considered
+ * @property {boolean} mustBeSupported whether a Node.js without security support is an error
+ * @property {string} version the major version to download
+ * @property {string} cache the folder for downloads
+ * @property {string} home the folder into which the Debian package will install Node.js
+ * @property {boolean} looksForUpdate whether to replace an earlier download from conda-forge with the newest version
+ * @property {string} [mirror] the URL of the official releases. Without it, they are not considered
+ * @property {Date} [now]
+ */
+
+/** @returns {string | undefined} the `mirror` of a request */
+export function nodeMirror(environment) {
+  const mirror = environment.PGCM_NODE_MIRROR || 'https://nodejs.org/dist';
+  return mirror === 'off' ? undefined : mirror.replace(/\/+$/, '');
+}
+
+/**
+ * Warns if the chosen Node.js has no security support.
+ * @param {NodeRequest} request
  * @returns {NodeSource}
- * @throws Problem if no Node.js for this architecture is available
+ * @throws Problem if no suitable Node.js is available
  */
 export function chooseNode(request) {
+  const { mustBeSupported, now = new Date() } = request;
+  const node = findNode(request, now);
+  const warning = node.version && supportWarning(node.version, now);
+  if (warning) say(warning);
+  if (mustBeSupported && (warning || node.version === undefined))
+    throw new Problem('no package was built, because it would not contain a Node.js with security support');
+  return node;
+}
+
+/**
+ * Prefers conda-forge's Node.js, because the tests use it. Next is the running Node.js if it has security support, then
+ * the official release, and last the running Node.js without support.
+ */
+function findNode(request, now) {
   const { architecture, isLocal } = request;
-  const fromConda = isLocal ? undefined : condaNode(request);
-  if (fromConda !== undefined) return fromConda;
-  if (architecture === ownArchitecture && process.platform === 'linux') return localNode(process.execPath);
+  const localFits = architecture === ownArchitecture && process.platform === 'linux';
+  const localSuffices = localFits && supportWarning(process.versions.node, now) === undefined;
+  const downloads = localSuffices ? [condaNode] : [condaNode, officialNode];
+  for (const download of isLocal ? [] : downloads) {
+    try {
+      const node = download(request);
+      if (node !== undefined) return node;
+    } catch (error) {
+      if (!(error instanceof Problem)) throw error;
+      for (const line of error.lines) say(line);
+    }
+  }
+  if (localFits) return localNode(process.execPath);
   throw new Problem([
     `cannot build a package for Linux on ${architecture} with ${process.execPath}, because this Node.js is for ${process.platform} on ${ownArchitecture}.`,
-    `Build the package on a Debian machine with ${architecture}. Or ${isLocal ? 'leave out --local-node, and ' : ''}install micromamba, which downloads Node.js for ${architecture}.`,
+    `Build the package on a Debian machine with ${architecture}. Or ${isLocal ? 'leave out --local-node' : `install micromamba, which downloads Node.js for ${architecture}`}.`,
   ]);
 }
 

@@ -1,34 +1,15 @@
-// A signed apt repository of static files. One suite serves every release of Debian, because the version of the
-// backported PgBouncer sorts before Debian 13's own.
+// A signed apt repository of static files. The component `main` serves every release of Debian, because the version of
+// its PgBouncer sorts before Debian 13's own. The newest PgBouncer would replace that, so it has a component of its own.
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { filesBelow } from '../lib/checkout.mjs';
 import { Problem } from '../lib/problem.mjs';
 import { architectures } from './architectures.mjs';
+import { keyringPackage } from './keyring.mjs';
+import { isNewestPgbouncer } from './pgbouncer/newest.mjs';
 import { run } from './run.mjs';
-
-/**
- * @param {string} name what gpg accepts as the name of a key
- * @returns the fingerprint of that key
- * @throws Problem unless gpg has exactly one such key, and can sign with it
- */
-export function signingKey(name) {
-  try {
-    const listed = run('gpg', ['--batch', '--with-colons', '--list-secret-keys', '--', name]);
-    const keys = [...listed.matchAll(/^sec:.*\nfpr:+(\w+)/gm)].map(([, fingerprint]) => fingerprint);
-    if (keys.length !== 1) throw new Problem(`Choose one of these keys: ${keys.join(', ')}`);
-    signed('/dev/null', keys[0]);
-    return keys[0];
-  } catch (error) {
-    if (!(error instanceof Problem)) throw error;
-    throw new Problem([
-      `cannot sign the repository with the key '${name}'.`,
-      ...error.lines,
-      'To see your keys, run: gpg --list-secret-keys',
-    ]);
-  }
-}
+import { publicKey, signed } from './signing-key.mjs';
 
 /**
  * Adds packages to the repository in `folder`, or creates it. Hosts may read it meanwhile: a file that an index names
@@ -45,21 +26,46 @@ export function addToRepository(folder, debs, key) {
     const path = join(folder, 'pool', name);
     if (!existsSync(path)) replace(path, readFileSync(debs[index]));
   }
-  const entries = filesBelow(join(folder, 'pool'))
-    .filter((file) => file.endsWith('.deb'))
-    .map((deb) => entryOf(deb, folder));
+  const pool = filesBelow(join(folder, 'pool')).filter((file) => file.endsWith('.deb'));
+  const exported = publicKey(key);
+  const components = {
+    main: [...pool.filter((deb) => !isNewestPgbouncer(deb)), addKeyring(folder, exported)],
+    'pgbouncer-newest': pool.filter(isNewestPgbouncer),
+  };
   const suite = join(folder, 'dists/stable');
+  const indexes = Object.entries(components).flatMap(([component, files]) => {
+    const entries = files.map((deb) => entryOf(deb, folder));
+    return Object.keys(architectures).map((architecture) =>
+      writeIndex(suite, component, architecture, entries),
+    );
+  });
   const release = [
-    ...['Origin: pgcm', 'Label: pgcm', 'Suite: stable', 'Codename: stable', 'Components: main'],
+    'Origin: pgcm',
+    'Label: pgcm',
+    'Suite: stable',
+    'Codename: stable',
+    `Components: ${Object.keys(components).join(' ')}`,
     `Date: ${new Date().toUTCString()}`,
     `Architectures: ${Object.keys(architectures).join(' ')}`,
     'Acquire-By-Hash: yes',
     'SHA256:',
-    ...Object.keys(architectures).map((architecture) => writeIndex(suite, architecture, entries)),
+    ...indexes,
   ];
   replace(join(suite, 'Release'), `${release.join('\n')}\n`);
-  replace(join(folder, 'pgcm.asc'), run('gpg', ['--batch', '--armor', '--export', key]));
+  replace(join(folder, 'pgcm.asc'), exported.text);
   replace(join(suite, 'InRelease'), signed(join(suite, 'Release'), key));
+}
+
+/**
+ * This package stays outside of the pool, so that the index never offers a former key, and so that the pool's files can
+ * go into a repository with another key.
+ * @returns its path
+ */
+function addKeyring(folder, exported) {
+  const { fileName, content } = keyringPackage(exported);
+  const path = join(folder, 'keyring', fileName);
+  if (!existsSync(path)) replace(path, content);
+  return path;
 }
 
 function entryOf(deb, folder) {
@@ -69,25 +75,13 @@ function entryOf(deb, folder) {
 }
 
 /** @returns its line in the file Release */
-function writeIndex(suite, architecture, entries) {
+function writeIndex(suite, component, architecture, entries) {
   const fits = new RegExp(`^Architecture: (${architecture}|all)$`, 'm');
   const index = entries.filter((entry) => fits.test(entry)).join('\n');
-  const path = `main/binary-${architecture}/Packages`;
+  const path = `${component}/binary-${architecture}/Packages`;
   replace(join(suite, dirname(path), 'by-hash/SHA256', sha256(index)), index);
   replace(join(suite, path), index);
   return ` ${sha256(index)} ${Buffer.byteLength(index)} ${path}`;
-}
-
-function signed(file, key) {
-  return run('gpg', [
-    '--batch',
-    '--local-user',
-    key,
-    '--digest-algo=SHA512',
-    '--output=-',
-    '--clearsign',
-    file,
-  ]);
 }
 
 function sha256(content) {

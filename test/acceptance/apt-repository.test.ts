@@ -22,11 +22,11 @@ after(() => {
   rmSync(scratch, { recursive: true });
 });
 
-function deb(version: string, architecture = 'amd64', description = 'für den Test'): string {
+function deb(version: string, architecture = 'amd64', description = 'für den Test', name = 'pgcm'): string {
   const root = newFolder();
   mkdirSync(join(root, 'DEBIAN'), { mode: 0o755 });
   const fields = `Version: ${version}\nArchitecture: ${architecture}\nDescription: ${description}\n`;
-  writeFileSync(join(root, 'DEBIAN/control'), `Package: pgcm\nMaintainer: nobody\n${fields}`);
+  writeFileSync(join(root, 'DEBIAN/control'), `Package: ${name}\nMaintainer: nobody\n${fields}`);
   execFileSync('dpkg-deb', ['--build', root]);
   return `${root}.deb`;
 }
@@ -91,4 +91,60 @@ it('a mistake is named, and nothing is written', () => {
     assert.match(stderr, message);
     assert.deepEqual([status, existsSync(folder)], [exit, false]);
   }
+});
+
+it('only a host that asks for the newest PgBouncer gets it', () => {
+  const folder = newFolder();
+  const versions = ['1.24.1-0+1~bpo12+2', '1.26.1-0+1~newest+2'];
+  publisher.publish(folder, 'our key', ...versions.map((one) => deb(one, 'amd64', 'a pooler', 'pgbouncer')));
+  const client = clientOf(folder);
+  const policy = `${UPDATE} && apt-cache policy pgbouncer`;
+  assert.match(client(policy), /Candidate: 1\.24/);
+  assert.match(
+    client(`sed -i 's/$/ pgbouncer-newest/' etc/apt/sources.list && ${policy}`),
+    /Candidate: 1\.26/,
+  );
+});
+
+/** Runs the command of gpg that the build has printed. */
+function followAdvice(stderr: string): void {
+  const [, args = ''] = /To renew it, run: gpg (.*)/.exec(stderr) ?? assert.fail(stderr);
+  publisher.gpg(...args.split(' '));
+}
+
+it('a key that apt rejects, now or soon, is refused with a command that repairs it', () => {
+  publisher.gpg('--quick-generate-key', 'brief', 'ed25519', 'sign', '2d');
+  publisher.gpg('--cert-digest-algo=SHA1', '--quick-generate-key', 'dated', 'rsa2048', 'sign', 'never');
+  const created = publisher.gpg(
+    '--status-fd=1',
+    '--quick-generate-key',
+    'parent',
+    'ed25519',
+    'cert',
+    'never',
+  );
+  publisher.gpg('--quick-add-key', /KEY_CREATED P (\w+)/.exec(created)?.[1] ?? '', 'ed25519', 'sign', '3d');
+  const reasons = { brief: /within 2 days/, dated: /SHA-1/, parent: /within 3 days/ };
+  for (const [key, reason] of Object.entries(reasons)) {
+    const { status, stderr } = publisher.attempt('--repository', newFolder(), '--key', key, deb('1'));
+    assert.equal(status, 1);
+    assert.match(stderr, reason);
+    followAdvice(stderr);
+    publisher.publish(newFolder(), key, deb('1'));
+  }
+});
+
+it('a host with the old key gets the renewed one as a later version of a package', () => {
+  const folder = newFolder();
+  publisher.gpg('--quick-generate-key', 'ageing', 'ed25519', 'sign', '90d');
+  const { stderr } = publisher.attempt('--repository', folder, '--key', 'ageing', deb('1'));
+  const client = clientOf(folder);
+  const download = `rm -f *.deb; ${UPDATE} && apt-get -qq download pgcm-archive-keyring && dpkg-deb -f *.deb Version`;
+  const earlier = client(download).trim();
+  followAdvice(stderr);
+  publisher.publish(folder, 'ageing', deb('1'));
+  client(`dpkg --compare-versions ${client(download).trim()} gt ${earlier}`);
+  const delivered = client('dpkg-deb --extract *.deb files && cat files/usr/share/keyrings/*');
+  assert.equal(delivered, readFileSync(join(folder, 'pgcm.asc'), 'utf8'));
+  assert.notEqual(delivered, client('cat key.asc'));
 });

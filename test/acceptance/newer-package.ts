@@ -10,7 +10,7 @@ import { repository } from '../../playground/paths.js';
  * @param change a shell command that runs in the folder with its files
  * @returns the path of the new package
  */
-export async function newerPackage(original?: string, change = ':'): Promise<string> {
+export async function newerPackage(original?: string, change = ':', version = '99.0'): Promise<string> {
   const source = original ?? (await debianPackage());
   const file = join(repository, 'dist/package', `newer-${basename(source)}`);
   const commands = `set -e
@@ -18,7 +18,7 @@ export async function newerPackage(original?: string, change = ':'): Promise<str
     trap 'rm -r "$folder"' EXIT
     dpkg-deb --raw-extract "$0" "$folder/files"
     (cd "$folder/files" && ${change})
-    sed -i 's/^Version: .*/Version: 99.0/' "$folder/files/DEBIAN/control"
+    sed -i 's/^Version: .*/Version: ${version}/' "$folder/files/DEBIAN/control"
     dpkg-deb --root-owner-group -Znone --build "$folder/files" "$folder/deb"
     mv "$folder/deb" "$1"`;
   await promisify(execFile)('sh', ['-c', commands, source, file], { timeout: 120_000 });

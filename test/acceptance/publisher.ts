@@ -3,6 +3,7 @@ import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
+import { packageEnvironment } from '../../playground/host-node.js';
 import { repository } from '../../playground/paths.js';
 
 /** Someone who builds apt repositories, with a temporary keyring. */
@@ -10,11 +11,13 @@ export class Publisher {
   readonly #home = mkdtempSync(join(tmpdir(), 'pgcm-keys-'));
 
   constructor(...keys: readonly string[]) {
-    for (const key of keys) {
-      const args = ['--batch', '--passphrase=', '--quick-generate-key', key, 'ed25519', 'sign', 'never'];
-      const { status, stderr, error } = this.#run('gpg', args);
-      assert.equal(status, 0, error ?? stderr);
-    }
+    for (const key of keys) this.gpg('--quick-generate-key', key, 'ed25519', 'sign', 'never');
+  }
+
+  gpg(...args: readonly string[]): string {
+    const { status, stdout, stderr, error } = this.#run('gpg', ['--batch', '--passphrase=', ...args]);
+    assert.equal(status, 0, error ?? stderr);
+    return stdout;
   }
 
   /** Runs `npm run package`. */
@@ -33,7 +36,7 @@ export class Publisher {
   }
 
   #run(program: string, args: readonly string[]): SpawnSyncReturns<string> {
-    const env = { ...process.env, GNUPGHOME: this.#home };
+    const env = { ...packageEnvironment(), GNUPGHOME: this.#home };
     return spawnSync(program, args, { env, encoding: 'utf8', timeout: 15 * 60_000 });
   }
 }

@@ -48,8 +48,9 @@ describe('building the backport without a network, as contract tests have none',
   after(() => rmSync(cache, { recursive: true }));
 
   const provide = (): SpawnSyncReturns<string> => {
-    const script = `import { providePgbouncer } from './scripts/package/pgbouncer/backport.mjs';
-      console.log(providePgbouncer({ looksForUpdate: true }));`;
+    const script = `import { backport } from './scripts/package/pgbouncer/backport.mjs';
+      import { providePgbouncer } from './scripts/package/pgbouncer/provide.mjs';
+      console.log(providePgbouncer(backport, { looksForUpdate: true }));`;
     const env = { ...process.env, XDG_CACHE_HOME: cache };
     const options = { cwd: repository, env, encoding: 'utf8', timeout: 120_000 } as const;
     return spawnSync(process.execPath, ['--input-type=module', '--eval', script], options);

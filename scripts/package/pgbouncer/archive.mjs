@@ -63,7 +63,9 @@ export class Archive {
    */
   update(types) {
     const { main, security } = mirrors();
-    const suites = [`${main} ${this.release}`, `${security} ${this.release}-security`];
+    const suites = [`${main} ${this.release}`];
+    // Debian unstable gets its security patches through the main archive.
+    if (this.release !== 'sid') suites.push(`${security} ${this.release}-security`);
     const lines = types.flatMap((type) =>
       suites.map((one) => `${type} [signed-by=${keyring}] ${one} main\n`),
     );
@@ -88,6 +90,11 @@ export class Archive {
   downloadWithDependencies(names) {
     this.#apt('apt-get', ['install', '--yes', '--download-only', '--no-install-recommends', ...names]);
     return filesIn(join(this.folder, 'archives')).filter((file) => file.endsWith('.deb'));
+  }
+
+  /** @throws Problem unless this release has everything that the .deb file depends on */
+  requireInstallable(deb) {
+    this.#apt('apt-get', ['install', '--simulate', '--no-install-recommends', deb]);
   }
 
   /** @returns the paths of the two archives of a source package */

@@ -179,7 +179,7 @@ export const subjects: readonly Subject[] = [
   ),
   subject(
     'packages',
-    ['package|npm-package|lintian|pgbouncer-backport|apt-repository|ansible'],
+    ['package|npm-package|lintian|pgbouncer-backport|bad-pgbouncer|apt-repository|ansible'],
     'package/',
     'scripts/package/',
     'ansible/',

@@ -14,6 +14,15 @@ permissions:
 concurrency: release
 
 jobs:
+  # No other job needs this one, so its failure holds up no release.
+  reminder:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: .ci/recent-commit
+
   release:
     runs-on: ubuntu-24.04
     outputs:
@@ -26,7 +35,6 @@ jobs:
 
   packages:
     needs: release
-    if: needs.release.outputs.tag != ''
     uses: ./.github/workflows/test.yml
     with:
       ref: ${{ needs.release.outputs.tag }}
@@ -34,6 +42,7 @@ jobs:
   repository:
     needs: [release, packages]
     runs-on: ubuntu-24.04
+    environment: apt-signing
     steps:
       - uses: actions/checkout@v5
         with: { ref: '${{ needs.release.outputs.tag }}', persist-credentials: false }

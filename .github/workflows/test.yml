@@ -30,7 +30,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+        machine: [ubuntu-24.04, ubuntu-24.04-arm, ubuntu-26.04, ubuntu-26.04-arm]
     runs-on: ${{ matrix.machine }}
     timeout-minutes: 30
     steps:
@@ -43,4 +43,6 @@ jobs:
       - run: .ci/build
       - run: sudo .ci/install dist/apt
       - uses: actions/upload-artifact@v5
+        # A release needs one set of packages for each architecture.
+        if: startsWith(matrix.machine, 'ubuntu-24.04')
         with: { name: 'packages-${{ matrix.machine }}', path: dist/apt/pool, retention-days: 7 }

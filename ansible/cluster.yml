@@ -6,12 +6,33 @@
   vars:
     answers: "{{ groups.pgcm_database | map('extract', hostvars) | selectattr('pgcm_joined.stat', 'defined') | list }}"
     members: "{{ answers | selectattr('pgcm_joined.stat.exists') | map(attribute='inventory_hostname') | list }}"
+    # A new host of an existing cluster needs the cluster's version, which an upgrade may have changed.
+    majors: "{{ members | map('extract', hostvars, ['pgcm_major', 'stdout']) | select | list }}"
+    major: "{{ majors | max if majors else pgcm_postgres_version | default('') }}"
+    # The PgBouncer of this release is known to be bad, and apt would prefer it to the one in main.
+    components: "main{{ ' pgbouncer-newest' if ansible_facts.distribution_version == '26.04' else '' }}"
   tasks:
     - name: Find the hosts that are in the cluster
       ansible.builtin.stat:
         # The last step of pgcm init and pgcm join enables this timer.
         path: /etc/systemd/system/timers.target.wants/pgcm-renew.timer
       register: pgcm_joined
+
+    - name: Find the cluster's version of PostgreSQL
+      ansible.builtin.shell:
+        cmd: |
+          data=$(grep -oP '"dataDirectory": "\K.*(?=")' /etc/pgcm/join/secrets.json)
+          grep -xE '[0-9]+' "$data/PG_VERSION"
+      # A member that is being rebuilt has no such file.
+      failed_when: false
+      when: inventory_hostname in members
+      register: pgcm_major
+      changed_when: false
+      check_mode: false
+
+    - name: Find the release of the operating system
+      ansible.builtin.setup:
+        gather_subset: ['!all', '!min', distribution]
 
     - name: Copy the key of the repository
       ansible.builtin.copy:
@@ -21,7 +42,7 @@
 
     - name: Add the repository
       ansible.builtin.copy:
-        content: "deb [signed-by=/etc/apt/keyrings/pgcm.asc] {{ pgcm_repository }} stable main\n"
+        content: "deb [signed-by=/etc/apt/keyrings/pgcm.asc] {{ pgcm_repository }} stable {{ components }}\n"
         dest: /etc/apt/sources.list.d/pgcm.list
         mode: '0644'
 
@@ -29,8 +50,23 @@
       ansible.builtin.apt:
         name: [pgcm, postgresql-client]
         update_cache: true
-        install_recommends: "{{ 'pgcm_database' in group_names }}"
+        # pgcm recommends the newest server, which may be the wrong one.
+        install_recommends: false
       when: not pgcm_joined.stat.exists
+
+    - name: Install the programs of a database host
+      ansible.builtin.apt:
+        name:
+          ["postgresql{{ '-' ~ major if major else '' }}", etcd-server, etcd-client, pgbackrest, bubblewrap]
+        install_recommends: true
+      when: not pgcm_joined.stat.exists and 'pgcm_database' in group_names
+
+    - name: Let apt update the key of the repository
+      ansible.builtin.apt:
+        name: pgcm-archive-keyring
+      register: pgcm_keyring
+      # A repository that an earlier release has built lacks this package.
+      failed_when: pgcm_keyring is failed and 'No package matching' not in pgcm_keyring.msg
 
     - name: Never create a second cluster
       ansible.builtin.fail:
@@ -50,7 +86,9 @@
     - name: Create the cluster
       # Its standard output has tokens. no_log would hide its errors too.
       ansible.builtin.command:
-        cmd: sh -c 'exec pgcm init "$@" </dev/null >/dev/null' sh {{ pgcm_flags | default('') }}
+        cmd: >-
+          sh -c 'exec pgcm init "$@" </dev/null >/dev/null' sh
+          {{ '--postgres-version ' ~ major if major else '' }} {{ pgcm_flags | default('') }}
       when: inventory_hostname == pgcm_via and not pgcm_joined.stat.exists
       any_errors_fatal: true
 

@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { pgbouncerPackage, readmeHosts, type ReadmeHost } from '../../playground/hosts/installed.js';
 import { repository } from '../../playground/paths.js';
+import { chooseRelease } from '../../playground/release.js';
 import { blocksIn, commandsOf, sectionOf } from '../support/manual.js';
 import { primaryOf, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { newerPackage } from './newer-package.js';
@@ -85,7 +86,9 @@ describe('a cluster from the playbook and the apt repository', () => {
     // Cloning pg01 is faster than installing PostgreSQL again.
     for (const last of [2, 3, 5]) await hosts.up(`pg0${last}`, `10.0.0.${last}`, 'pg01');
     await hosts.kill('pg05');
-    await play();
+    const { postgres } = chooseRelease(undefined, process.env);
+    assert.match(await play(`-e pgcm_postgres_version=${postgres}`), /"--postgres-version",\s+"\d+"/);
+    await onAll('cmp /usr/share/keyrings/pgcm-archive-keyring.asc /etc/apt/keyrings/pgcm.asc');
     assert.equal((await untilWell(hosts, 'app1')).match(/^pg0\d +\S+ +(primary|standby) /gm)?.length, 3);
     await onAll("dpkg --compare-versions $(dpkg-query -Wf '${Version}' pgbouncer) ge 1.24");
     await hosts.check('app1', '! command -v etcd');
@@ -135,7 +138,8 @@ describe('a cluster from the playbook and the apt repository', () => {
     );
     assert.match(await play('--limit pg05,pg02 -e pgcm_flags=--no-such', 2), /"stderr": "pgcm.*no-such/);
     await hosts.check('pg05', '! test -e /run/pgcm-token');
-    assert.deepEqual(unchangedIn(await play()), names.toSorted());
+    // The cluster's version counts, and not the variable. apt has no such package.
+    assert.deepEqual(unchangedIn(await play('-e pgcm_postgres_version=99')), names.toSorted());
     assert.match(await untilWell(hosts, 'app1'), /^pg05 +\S+ +standby /m);
     assert.match(await hosts.check('pg05', 'ss -Hltn'), /10\.0\.0\.5:6432/);
   });

@@ -1,27 +1,81 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
-import { createCluster, debianPackage, readmeHosts } from '../../playground/hosts/installed.js';
+import { createCluster, debianPackage, readmeHosts, tokensIn } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
-import { primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
+import { databaseHosts, primaryOf, sql, switchOver, untilWell, Writers } from './installed-cluster.js';
 import { bouncerUnits, checkEndpoints, restartPooled } from './installed-endpoints.js';
 import { installFromUnstable } from './next-debian.js';
 
 const patient = { timeoutMs: 300_000 };
-const PACKAGES = ['postgresql', 'pgbouncer', 'etcd-server', 'etcd-client', 'pgbackrest', 'bubblewrap'];
+const OLD = '18';
+const NEW = '19';
+const PACKAGES = [
+  `postgresql-${OLD}`,
+  `postgresql-${NEW}`,
+  'pgbouncer',
+  'etcd-server',
+  'etcd-client',
+  'pgbackrest',
+  'bubblewrap',
+];
+/** The new client needs its own libpq. Empty this list when that version has reached unstable. */
+const FROM_EXPERIMENTAL = ['libpq5/experimental'];
 
-describe('Debian 13 with the PostgreSQL, PgBouncer, etcd and pgBackRest of Debian unstable', () => {
+describe(`Debian 13 with PostgreSQL ${NEW}, and the PgBouncer, etcd and pgBackRest of Debian unstable`, () => {
   let hosts: Hosts;
   before(async () => {
     const pgcm = await debianPackage();
     hosts = await Hosts.create({ name: 't-newest', release: 'trixie' });
     for (const [host, address] of Object.entries(readmeHosts)) {
       await hosts.up(host, address, host === 'pg01' ? undefined : 'pg01');
-      if (host === 'pg01') await installFromUnstable(hosts, host, pgcm, PACKAGES);
+      if (host === 'pg01') await installFromUnstable(hosts, host, pgcm, [...PACKAGES, ...FROM_EXPERIMENTAL]);
     }
-    await createCluster(hosts, () => undefined);
   });
   after(() => hosts.end());
+
+  const ask = async (host: string, query: string): Promise<string> =>
+    (await hosts.check(host, 'cd / && runuser -u postgres -- psql -XAt app', { input: query })).trim();
+  const majorOn = (host: string): Promise<string> =>
+    ask(host, "select current_setting('server_version_num')::int / 10000");
+
+  it('a new cluster gets the newest server, and a joining host with only its client is told the package', async () => {
+    await hosts.up('pg05', '10.0.0.5', 'pg01');
+    await hosts.up('pg06', '10.0.0.6', 'pg01');
+    const { database } = tokensIn(await hosts.check('pg05', 'pgcm init', patient));
+    const join = `pgcm join pg05 --token ${database}`;
+    await hosts.check('pg06', `dpkg --remove postgresql-${NEW}`, patient);
+    const { stderr } = await hosts.run('pg06', join, patient);
+    const [command] = /apt install postgresql-\d+/.exec(stderr) ?? assert.fail(stderr);
+    await hosts.check('pg06', `${command} --yes --no-install-recommends && ${join}`, patient);
+    for (const host of ['pg06', 'pg05']) {
+      assert.equal(await majorOn(host), NEW);
+      await hosts.kill(host);
+      await hosts.discard(host);
+    }
+  });
+
+  it('a cluster with the chosen older version is upgraded without an error', async () => {
+    await createCluster(hosts, () => undefined, `pgcm init --postgres-version ${OLD}`);
+    await untilWell(hosts, 'app1');
+    assert.equal(await majorOn('pg02'), OLD);
+    // This row version has a multixact. The upgrade to 19 rewrites their files, and the standbys need the new ones.
+    await sql(
+      hosts,
+      'app1',
+      `create table locked as select 1 as n;
+      begin; select from locked for share; savepoint s; update locked set n = 2; commit`,
+    );
+    const writers = await Writers.start(hosts, ['app1']);
+    await hosts.check('pg01', `pgcm upgrade --to ${NEW} --max-pause 60s && pgcm upgrade --finish`, patient);
+    await writers.stopAndCheck();
+    await untilWell(hosts, 'app1');
+    for (const host of databaseHosts) {
+      assert.equal(await majorOn(host), NEW);
+      assert.equal(await ask(host, 'table locked'), '2');
+    }
+    await sql(hosts, 'app1', 'drop table written_on_app1');
+  });
 
   it('the table of versions has them', async () => {
     console.log(await hosts.check('pg01', `dpkg-query --show ${PACKAGES.join(' ')}`));

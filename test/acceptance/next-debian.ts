@@ -21,8 +21,11 @@ const DOWNLOAD = `set -e
   apt --download-only "$@"
   tar -cf "$run/packages.tar" -C "$cache" lists archives`;
 
-/** For each release: the script for sed that changes a host's sources. Unstable has no suites for updates. */
-const SOURCES = { trixie: 's/bookworm/trixie/', sid: '/trixie-/d; s/trixie/sid/' };
+/**
+ * For each release: the script for sed that changes a host's sources. Unstable has no suites for updates. apt takes from
+ * experimental only what unstable lacks, or what the command asks for.
+ */
+const SOURCES = { trixie: 's/bookworm/trixie/', sid: '/trixie-/d; s/trixie/sid/p; s/ sid / experimental /' };
 
 /** Downloads what a host needs for this command of apt, because the hosts have no internet. */
 async function share(

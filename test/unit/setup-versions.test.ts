@@ -60,7 +60,7 @@ it('a bad version is refused, an untested one gets a note, and a tested one noth
 it('each refusal names a command', async () => {
   await assert.rejects(
     requireVersions(host('3.3.25', '1.16.1', '2.37'), all('14')),
-    /apt install \.\/pgbouncer\.deb.*apt install etcd-server.*apt install pgbackrest/,
+    /apt install pgbouncer.*apt install etcd-server.*apt install pgbackrest/,
   );
 });
 

@@ -4,7 +4,7 @@ import { finding, type Finding } from './finding.js';
  * How the setup treats a bad version. `refused in a new cluster` is only a warning for a cluster that exists, because
  * that must be able to replace a host. A `note` is for a bug that only some configurations meet, so it raises no alert.
  */
-export type Severity = 'refused' | 'refused in a new cluster' | 'warning' | 'note';
+export type VersionSeverity = 'refused' | 'refused in a new cluster' | 'warning' | 'note';
 
 /** The versions from `from` up to, but without, `fixed`. */
 export interface BadVersions {
@@ -14,7 +14,7 @@ export interface BadVersions {
   readonly why: string;
   /** If set, they are bad only with this major version of PostgreSQL, or a later one. */
   readonly postgres?: string;
-  readonly severity: Severity;
+  readonly severity: VersionSeverity;
 }
 
 export interface ProgramRow {
@@ -32,7 +32,7 @@ export type ProgramKey = (typeof programKeys)[number];
 /** The programs that a host has and uses. For PostgreSQL, this is the cluster's major version. */
 export type ProgramVersions = { readonly [key in ProgramKey]?: string | undefined };
 
-const backsUp = (postgres: string, fixed: string, severity: Severity): BadVersions => ({
+const backsUp = (postgres: string, fixed: string, severity: VersionSeverity): BadVersions => ({
   fixed,
   postgres,
   severity,
@@ -100,13 +100,14 @@ export const howToUpdate: Readonly<Record<ProgramKey, string>> = {
   postgres: `Run: ${ADD_REPOSITORY} && apt install postgresql`,
   pgbouncer:
     'Copy dist/pgbouncer-newest_*.deb from `npm run package` to the host as pgbouncer.deb, and run: ' +
-    'apt install ./pgbouncer.deb -o Dpkg::Options::=--force-confold',
+    'apt install pgbouncer --with-source ./pgbouncer.deb -o Dpkg::Options::=--force-confold. ' +
+    `On Debian 12 or Ubuntu 22.04, first run: ${ADD_REPOSITORY}`,
   etcd: 'It comes with the operating system, so upgrade that first (Ubuntu: do-release-upgrade). Then run: apt install etcd-server etcd-client',
   pgbackrest: `Run: ${ADD_REPOSITORY} && apt install pgbackrest`,
 };
 
 export interface VersionProblem {
-  readonly severity: Severity;
+  readonly severity: VersionSeverity;
   readonly finding: Finding;
 }
 

@@ -8,7 +8,10 @@ import { uploads } from './uploads.js';
 
 const TIMEOUT: Milliseconds = 45_000;
 
-/** Stores a small file in the repository. pgBackRest 2.60 has no command for that. */
+/**
+ * Stores a small file at the top of the repository. pgBackRest 2.60 has no command for that: see "pgcm's files in the
+ * repository" in docs/developers/architecture.md.
+ */
 export async function writeDirectly(
   settings: RepositorySettings,
   name: string,

@@ -11,6 +11,7 @@ import { exec, type ExecOptions, type ExecResult, WHILE_ADVANCING } from '../../
 import { shellWord } from '../../util/text/shell-word.js';
 import { decrypt, encrypt } from './cipher.js';
 import { contentsIn, type Contents } from './contents.js';
+import { knownBugs } from './known-bugs.js';
 import {
   readRepositorySettings,
   usesInstanceRole,
@@ -122,6 +123,12 @@ export class PgBackRest {
       const warning = /WARN: (configuration file contains .*)/.exec(stderr + stdout)?.[1];
       if (warning !== undefined) throw this.#error(what, `${warning}. Does it need a newer pgBackRest?`);
     }
+  }
+
+  /** Warnings about the installed version, for this repository. */
+  async knownBugs(signal: AbortSignal): Promise<readonly string[]> {
+    const { stdout } = await exec('pgbackrest', ['version'], { signal, timeout: SHORT });
+    return knownBugs(/\d[\d.]+/.exec(stdout)?.[0] ?? '', await readRepositorySettings(this.#file));
   }
 
   /** The entries of a folder in the repository, with the times at which they were stored. */
@@ -297,11 +304,15 @@ export class PgBackRest {
     signal: AbortSignal,
     environment: Readonly<Record<string, string>> = {},
   ): Promise<void> {
+    let logged = 0;
     const onError = (text: string): void => {
+      logged += text.length;
       const percent = [...text.matchAll(/, (\d+)(?:\.\d+)?%\)/g)].at(-1)?.[1];
       if (percent !== undefined) onPercent(Number(percent));
     };
-    const timeout = args[0] === 'backup' ? { advancing: { stall: BACKUP_STALL } } : WHILE_ADVANCING;
+    // A backup logs each file that it has stored. CPU time proves nothing: some versions can spin forever in an upload.
+    const whileLogging = { advancing: { stall: BACKUP_STALL, gauge: (): number => logged } };
+    const timeout = args[0] === 'backup' ? whileLogging : WHILE_ADVANCING;
     // There is one line for each file, so only the end is kept.
     const how = { signal, timeout, onError, maxOutput: 16_384, keepsEnd: true, data, environment };
     await this.#run(what, [STANZA, ...args, '--log-level-stderr=detail'], how);

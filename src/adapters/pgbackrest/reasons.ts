@@ -5,6 +5,10 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/Permission denied/, '. The folder must exist on each member, and belong to the user postgres'],
   [/unable to verify certificate/, '. For a private CA, add --storage-ca-file'],
   [/repo1-azure-key/, '. In Azure, --instance-role needs pgBackRest 2.58 or 2.59'],
+  [
+    /failed with 409 .*non-empty directory/,
+    '. pgBackRest needs an Azure storage account without a hierarchical namespace. Give pgcm backup setup another one',
+  ],
   [/failed with 40[13]/, ". Check the keys or the role, their permissions, and this host's clock"],
   [/failed with 404/, '. The bucket or container must exist'],
 ];

@@ -5,8 +5,9 @@ import type { Spec } from '../../domain/operations/spec.js';
 import { textOf, withConnection, type Row } from '../../adapters/postgres/client/connection.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { findPostmaster } from '../../adapters/postgres/process/processes.js';
+import type { Settings } from '../../adapters/postgres/settings/settings.js';
 import { readRuleFiles, type RuleFiles, type RulePaths } from './rule-files.js';
-import { siteText } from './site-record.js';
+import { DATA_SETTINGS, siteText } from './site-record.js';
 
 /** What only the configuration of this host says. */
 export interface HostFacts {
@@ -15,11 +16,18 @@ export interface HostFacts {
   readonly bouncer: (signal: AbortSignal) => Promise<BouncerAccess | undefined>;
 }
 
+/** What can change only at a start of PostgreSQL. */
+interface StartValues {
+  readonly pid: number | undefined;
+  readonly paths: RulePaths;
+  readonly settings: Settings;
+}
+
 /** Makes the record of the site. As long as nothing changes, it only reads a few files. */
 export class SiteReader {
   readonly #options: ServerOptions;
   readonly #host: HostFacts;
-  #paths: (RulePaths & { readonly pid: number | undefined }) | undefined;
+  #startValues: StartValues | undefined;
   #valid: RuleFiles | undefined;
 
   constructor(options: ServerOptions, host: HostFacts) {
@@ -29,18 +37,19 @@ export class SiteReader {
 
   async read(spec: Spec, signal: AbortSignal): Promise<string> {
     const { syncMode, syncStandbys, bouncer } = this.#host;
+    const { paths, settings } = await this.#readStartValues(signal);
     // In the new cluster's spec, a default would override the options of its hosts.
     return siteText({
       syncMode: spec.syncMode ?? (syncMode === 'async' ? undefined : syncMode),
       syncStandbys: spec.syncStandbys ?? (syncStandbys === 1 ? undefined : syncStandbys),
-      rules: await this.#rules(signal),
+      rules: await this.#rules(paths, signal),
+      settings,
       bouncer: await bouncer(signal),
     });
   }
 
   /** @throws PgcmError if the files have an error. PostgreSQL then keeps its earlier rules, and so must the record. */
-  async #rules(signal: AbortSignal): Promise<RuleFiles> {
-    const paths = await this.#findPaths(signal);
+  async #rules(paths: RulePaths, signal: AbortSignal): Promise<RuleFiles> {
     const files = await readRuleFiles(paths, signal);
     if (isDeepStrictEqual(files, this.#valid)) return files;
     const row = await this.#ask(
@@ -54,16 +63,19 @@ export class SiteReader {
     );
   }
 
-  /** They can change only at a start. */
-  async #findPaths(signal: AbortSignal): Promise<RulePaths> {
+  async #readStartValues(signal: AbortSignal): Promise<StartValues> {
     const pid = (await findPostmaster(this.#options.dataDirectory))?.pid;
-    if (this.#paths !== undefined && this.#paths.pid === pid) return this.#paths;
-    const row = await this.#ask(
-      `SELECT current_setting('hba_file') AS hba, current_setting('ident_file') AS ident`,
-      signal,
+    if (this.#startValues !== undefined && this.#startValues.pid === pid) return this.#startValues;
+    const columns = ['hba_file', 'ident_file', ...DATA_SETTINGS].map(
+      (name) => `current_setting('${name}') AS ${name}`,
     );
-    this.#paths = { pid, hba: textOf(row?.['hba']), ident: textOf(row?.['ident']) };
-    return this.#paths;
+    const row = await this.#ask(`SELECT ${columns.join(', ')}`, signal);
+    this.#startValues = {
+      pid,
+      paths: { hba: textOf(row?.['hba_file']), ident: textOf(row?.['ident_file']) },
+      settings: Object.fromEntries(DATA_SETTINGS.map((name) => [name, textOf(row?.[name])])),
+    };
+    return this.#startValues;
   }
 
   async #ask(sql: string, signal: AbortSignal): Promise<Row | undefined> {

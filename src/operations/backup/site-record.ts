@@ -6,11 +6,23 @@ export const SITE_RECORD = 'pgcm-site.json';
 
 const FORMAT = 1;
 
+/** Without the cluster's values of these, a replay fails, commit timestamps are erased, or extensions do not work. */
+export const DATA_SETTINGS = [
+  'max_locks_per_transaction',
+  'max_prepared_transactions',
+  'shared_preload_libraries',
+  'track_commit_timestamp',
+] as const;
+
+export type DataSettings = Readonly<Record<(typeof DATA_SETTINGS)[number], string>>;
+
 const siteRecord = inheritance.omit({ notes: true }).extend({
   /** See `RuleFiles`. */
   rules: z
     .record(z.string().regex(/^(pg_hba|pg_ident|pgcm-names-\d+)\.conf$/), z.string())
     .refine((files) => 'pg_hba.conf' in files && 'pg_ident.conf' in files),
+  /** The primary's values of `DATA_SETTINGS`. Releases up to 0.3.0 do not record them. */
+  settings: z.record(z.string(), z.string()).optional(),
 });
 
 export type Site = z.infer<typeof siteRecord>;

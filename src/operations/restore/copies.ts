@@ -119,11 +119,11 @@ export async function startCopy(copy: Copy, signal: AbortSignal): Promise<Starte
     const why = `${describeError(error)}. Choose a folder in which PostgreSQL's user may write`;
     throw new PgcmError('refused', `cannot restore into ${folder} on ${options.member}: ${why}`);
   }
-  const backup = await room.watching(signal, (on) =>
+  const recovered = await room.watching(signal, (on) =>
     recover({ ...copy, server, ground, room, as: 'copy' }, on),
   );
   await server.isolateForGood();
-  const warnings = await closedDatabases(server, signal);
+  const warnings = [...recovered.warnings, ...(await closedDatabases(server, signal))];
   await removeFile(join(folder, UNFINISHED));
-  return { server, backup, warnings };
+  return { server, backup: recovered.backup, warnings };
 }

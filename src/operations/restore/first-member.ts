@@ -16,6 +16,8 @@ import { rulesIn, storedSettings } from '../../adapters/postgres/settings/spec-f
 import { rememberNew, unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { configureFirst, type OldRules } from './first-rules.js';
+import type { NeededSettings } from './data-settings.js';
+import { addNeededSettings } from './first-settings.js';
 import { mayStillRun, requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
 import { isConfiguredFor } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { MemberData } from './member-data.js';
@@ -73,9 +75,10 @@ export async function restoreFirstMember(
       await requireSilence(tool, options.member, signal);
     }
     const { site, rules } = await readSite(tool, source, signal);
-    const data = async (folder: string, warnings: readonly string[]): Promise<void> => {
+    const data = async (folder: string, { settings, warnings }: NeededSettings): Promise<void> => {
       const notes = [
         ...(await configureFirst(options, folder, rules, signal)),
+        ...(await addNeededSettings(options, folder, settings, signal)),
         ...syncNotes(site),
         ...(await sizeNotes(options, folder)),
         ...warnings,

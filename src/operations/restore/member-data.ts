@@ -27,14 +27,16 @@ import { restoreConfiguration, saveConfiguration } from '../../adapters/postgres
 import { readPrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
 import { endOrphans, replaceData } from '../../adapters/postgres/data/replace-data.js';
 import { makeStandby, writeSettings } from '../../adapters/postgres/settings/settings.js';
-import { isConfigurationValid } from '../../adapters/postgres/process/start-settings.js';
+import { configuredValue, isConfigurationValid } from '../../adapters/postgres/process/start-settings.js';
 import { moveTree, removeFile, removeTree } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { SAVED_SETTINGS, type NeededSettings } from './data-settings.js';
 import { closedDatabases } from './databases.js';
 import { memberGround, needsOf } from './ground.js';
+import { noLongerPreloaded } from './libraries.js';
 import { disableSubscriptions } from './logical.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { recover, SAVED_SETTINGS, type OnProgress, type RestoreRecovery } from './recover.js';
+import { recover, type OnProgress, type RecoveredData, type RestoreRecovery } from './recover.js';
 import { findRoute, type RestoreRoute } from './route.js';
 import { killRestored, SeparateServer } from './separate-server.js';
 import { trialStart } from './trial-start.js';
@@ -167,7 +169,7 @@ export class MemberData {
     route: RestoreRoute,
     finish: {
       readonly server: (server: SeparateServer) => Promise<void>;
-      readonly data: (folder: string, warnings: readonly string[]) => Promise<void>;
+      readonly data: (folder: string, needed: NeededSettings) => Promise<void>;
     },
     onProgress: OnProgress,
     signal: AbortSignal,
@@ -179,8 +181,11 @@ export class MemberData {
     };
     const build = async (folder: string): Promise<void> => {
       const as = route.highest + TIMELINES_AHEAD;
-      await this.#build(folder, { route, as, reserve: FOR_HOST, onProgress, use }, signal);
-      await finish.data(folder, warnings);
+      const recovered = await this.#build(folder, { route, as, reserve: FOR_HOST, onProgress, use }, signal);
+      await finish.data(folder, {
+        settings: recovered.settings,
+        warnings: [...recovered.warnings, ...warnings],
+      });
       await makeStandby(this.#options, undefined, folder);
     };
     await replaceData(this.#options, permit, build, signal);
@@ -221,7 +226,16 @@ export class MemberData {
     };
     try {
       const as = Math.max(record.highest, route.highest) + TIMELINES_AHEAD;
-      await this.#build(folder, { route, as, reserve: FOR_RUNNING_MEMBER, onProgress, use }, signal);
+      const recovered = await this.#build(
+        folder,
+        { route, as, reserve: FOR_RUNNING_MEMBER, onProgress, use },
+        signal,
+      );
+      const preloaded = await configuredValue(this.#options, 'shared_preload_libraries', signal);
+      warnings.push(
+        ...recovered.warnings,
+        ...noLongerPreloaded(recovered.settings.shared_preload_libraries, preloaded ?? ''),
+      );
       onProgress('starting the restored data', 0);
       await this.prove(folder, record.system, signal);
     } catch (error) {
@@ -327,19 +341,21 @@ export class MemberData {
   }
 
   /** After a failure, the caller deletes the data. */
-  async #build(data: string, { reserve, use, ...how }: Build, signal: AbortSignal): Promise<void> {
+  async #build(data: string, { reserve, use, ...how }: Build, signal: AbortSignal): Promise<RecoveredData> {
     const options = this.#options;
     const tool = this.#tool;
     const server = await this.#serverOn(data);
     const ground = await memberGround(options, data);
     const room = new Room('the restore', options.member, reserve);
-    await room.watching(signal, async (on) => {
-      await recover({ options, tool, server, ground, room, ...how }, on);
+    const recovered = await room.watching(signal, async (on) => {
+      const result = await recover({ options, tool, server, ground, room, ...how }, on);
       await use?.(server, on);
       await server.shutDown(on);
+      return result;
     });
     await ground.finish?.();
     await moveTree(join(data, SAVED_SETTINGS), join(data, 'postgresql.auto.conf'));
     await writeSettings(data, { restore_command: undefined, recovery_target_timeline: undefined });
+    return recovered;
   }
 }

@@ -3,7 +3,7 @@ import { basename, join } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
 import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
-import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { readControlFile } from '../../adapters/postgres/data/control-file.js';
 import { namesIn, OF_WAL, WAL, type OuterFolders } from '../../adapters/postgres/disk/layout.js';
 import { moveWalOut } from '../../adapters/postgres/disk/places.js';
 import type { Room } from '../../adapters/postgres/disk/room.js';
@@ -12,7 +12,6 @@ import { makeFolder } from '../../adapters/postgres/files.js';
 import { ancestorHistory, reserveTimelines } from '../../adapters/postgres/wal/histories.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import type { Settings } from '../../adapters/postgres/settings/settings.js';
-import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import {
   historyName,
   parseTimelineHistory,
@@ -22,11 +21,13 @@ import { moveTree, removeTree } from '../../util/files/folders.js';
 import { usableMemory } from '../../util/memory.js';
 import { lastSegment, untilArchived } from '../backup/archive-end.js';
 import { replayBuffers } from './buffers.js';
+import { neededSettings, SAVED_SETTINGS, type NeededSettings } from './data-settings.js';
 import { endFetching, fetchCommand } from './fetching.js';
 import { needsOf, type Ground } from './ground.js';
 import { beforeDrop } from './half-dropped.js';
 import type { Stored } from '../../adapters/pgbackrest/contents.js';
 import { type PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
+import { withLoadableLibraries } from './libraries.js';
 import { replay } from './replay.js';
 import type { RestoreRoute } from './route.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
@@ -56,19 +57,19 @@ export interface RestoreRecovery {
   readonly onProgress: OnProgress;
 }
 
-/** ALTER SYSTEM's values from the backup, such as an archive_command, must not apply to the separate server. */
-export const SAVED_SETTINGS = 'postgresql.auto.conf.backup';
+/** The backup that was used, and the settings with which the server runs. */
+export interface RecoveredData extends NeededSettings {
+  readonly backup: Stored;
+}
 
-/**
- * Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted, unless it reuses files.
- * @returns the backup that was used
- */
-export async function recover(recovery: RestoreRecovery, signal: AbortSignal): Promise<Stored> {
+/** Restores a backup, and replays the WAL up to the target. After a failure, the data is deleted, unless it reuses files. */
+export async function recover(recovery: RestoreRecovery, signal: AbortSignal): Promise<RecoveredData> {
   const { options, route } = recovery;
   await requireSandbox(options, signal);
   try {
     for (const backup of route.backups) {
-      if (await recoverFrom({ ...recovery, options: forLongWork(options) }, backup, signal)) return backup;
+      const recovered = await recoverFrom({ ...recovery, options: forLongWork(options) }, backup, signal);
+      if (recovered !== undefined) return recovered;
     }
     const [, at] = /last completed transaction was at log time (.*)/.exec(await recovery.server.log()) ?? [];
     const hint =
@@ -88,14 +89,14 @@ function clear({ ground, reuse }: Pick<RestoreRecovery, 'ground' | 'reuse'>): Pr
 
 /**
  * @param before a position that replaces the target
- * @returns false if the WAL has ended before the target
+ * @returns undefined if the WAL has ended before the target
  */
 async function recoverFrom(
   recovery: RestoreRecovery,
   backup: Stored,
   signal: AbortSignal,
   before?: bigint,
-): Promise<boolean> {
+): Promise<RecoveredData | undefined> {
   const { options, tool, route, server, ground, room, as, written = 0n, onProgress } = recovery;
   const { data } = server;
   const { target } = route;
@@ -115,9 +116,10 @@ async function recoverFrom(
   const next = (last > backup.end ? last : backup.end) + segmentSize;
   const endsBefore =
     target.kind === 'end' && as !== 'standby' ? walFileName(route.timeline, next, segmentSize) : undefined;
+  const needed = await neededSettings(recovery, data, control, signal);
   const settings = {
     ...replayBuffers(backup.size + Number(next - backup.end), await usableMemory()),
-    ...(await neededSettings(options, control, signal)),
+    ...needed.settings,
     restore_command: await fetchCommand(tool, data, endsBefore),
     recovery_target_timeline: String(route.timeline),
     ...(as === 'standby' ? stopNear(last, backup) : targetSettings(target, before)),
@@ -129,12 +131,21 @@ async function recoverFrom(
     await room.require([[place, 0]]);
     return place;
   };
-  const isReady = await replay(server, settings, places, newPlace, signal);
+  const { isReady, libraries, warnings } = await withLoadableLibraries(
+    server,
+    needed.settings.shared_preload_libraries,
+    (list) => replay(server, { ...settings, shared_preload_libraries: list }, places, newPlace, signal),
+  );
+  const recovered: RecoveredData = {
+    backup,
+    settings: { ...needed.settings, shared_preload_libraries: libraries },
+    warnings: [...needed.warnings, ...warnings],
+  };
   await endFetching(data, signal);
   const log = await server.log();
   const lastRecord = parsePosition(/redo done at (\S+)/.exec(log)?.[1] ?? '') ?? backup.end;
   if (!isReady) {
-    if (as === 'standby' && log.includes('shutdown at recovery target')) return true;
+    if (as === 'standby' && log.includes('shutdown at recovery target')) return recovered;
     if (!log.includes('recovery ended before configured recovery target'))
       throw new PgcmError(
         'unavailable',
@@ -142,16 +153,16 @@ async function recoverFrom(
       );
     // A restore point may still be before the gap, and follow an older backup.
     if (lastRecord < last && target.kind !== 'point') throw gap('refused', lastRecord, last);
-    return false;
+    return undefined;
   }
   const reached = await endOfReplay(server, signal);
   if (target.kind === 'end' && reached <= last) throw gap('unavailable', lastRecord, last);
-  if (target.kind === 'end' || before !== undefined) return true;
+  if (target.kind === 'end' || before !== undefined) return recovered;
   const earlier = await beforeDrop(
     { tool, route, server, segmentSize, range: [backup.end, reached] },
     signal,
   );
-  return earlier === undefined || recoverFrom(recovery, backup, signal, earlier);
+  return earlier === undefined ? recovered : recoverFrom(recovery, backup, signal, earlier);
 }
 
 /** @returns the folders that the data has besides its directory */
@@ -209,24 +220,6 @@ async function steerTimeline(data: string, { timeline, history }: RestoreRoute, 
     if (text !== undefined) await writeFile(join(data, 'pg_wal', historyName(one)), text);
   }
   await reserveTimelines(data, next);
-}
-
-/** The settings on which the WAL depends. */
-async function neededSettings(
-  options: ServerOptions,
-  control: DataControlFile,
-  signal: AbortSignal,
-): Promise<Settings> {
-  const own = (name: string): Promise<string | undefined> =>
-    configuredValue(options, name, signal).catch(() => undefined);
-  const larger = async (name: keyof DataControlFile['limits']): Promise<string> =>
-    String(Math.max(control.limits[name], Number((await own(name)) ?? 0)));
-  return {
-    max_prepared_transactions: await larger('max_prepared_transactions'),
-    max_locks_per_transaction: await larger('max_locks_per_transaction'),
-    track_commit_timestamp: (await own('track_commit_timestamp')) ?? 'off',
-    shared_preload_libraries: (await own('shared_preload_libraries')) ?? '',
-  };
 }
 
 function targetSettings(target: Target, before: bigint | undefined): Settings {

@@ -157,6 +157,11 @@ export class SeparateServer {
     return text(createReadStream(this.#logFile, { start: Math.max(0, size - LOG_BYTES) }));
   }
 
+  /** PostgreSQL logs its version after it has preloaded the libraries, and before it begins the replay. */
+  async hasLoadedLibraries(): Promise<boolean> {
+    return /LOG: +starting PostgreSQL/.test(await text(createReadStream(this.#logFile, { end: LOG_BYTES })));
+  }
+
   /** Why the server has ended, in its own words. */
   async failure(): Promise<string> {
     const log = await this.log();

@@ -117,7 +117,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|object-storage|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|restore)',
+      'azure|backups|extensions|object-storage|disk-layouts|restore-(safety|settings)|native-(archive|backup.*|from-backup|restore)',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(

@@ -20,6 +20,7 @@ import { stopwatch } from './cluster/with-playground.js';
 import { describeSpeed, speedOf, workloadOf } from './cli/conditions.js';
 import { benchOverview } from './overview/overview.js';
 import type { ContenderOptions } from './peers/peer-run.js';
+import { benchTakeover } from './backup/takeover.js';
 
 const benchNames = [
   'overview',
@@ -34,6 +35,7 @@ const benchNames = [
   'restart',
   'backup',
   'archive',
+  'takeover',
   'upgrade',
   'import',
   'size',
@@ -68,6 +70,10 @@ const status = await runProgram('bench', async (signal) => {
     console.log(
       JSON.stringify(await benchPooler({ runs, seconds, clients, release: values.release, print, signal })),
     );
+    return 0;
+  }
+  if (bench === 'takeover') {
+    console.log(JSON.stringify(await benchTakeover({ runs, print, signal })));
     return 0;
   }
   if (bench === 'import') {

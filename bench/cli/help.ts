@@ -21,6 +21,7 @@ Benchmarks
   upgrade     How long must clients wait during \`pgcm upgrade\`, compared with pg_upgrade alone? Always on Debian 13.
               --only selects among small (10 tables, 100 MB), large (1 GB), many (1,000 tables) and most (5,000).
               --name uses a playground from: PGCM_POSTGRESQL=15 npm run playground -- up --installed --release trixie
+  takeover    How long does a follower need to become a cluster, with 100 MB and 1 GB, and how much does it lose?
   import      How long must clients wait in \`pgcm import\`, and how long does its copy take, compared with
               pg_dump | psql? It makes --runs moves, to the cluster and back in turn. --only chooses the source:
               many (1,000 tables and 100 MB), or busy (2 GB under pgbench, for which it also measures the lag).

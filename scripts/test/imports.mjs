@@ -28,6 +28,7 @@ const layers = {
   'operations/switchover': ['checks'],
   'operations/backup': ['operations/restore', 'adapters/pgbackrest', 'adapters/postgres'],
   'operations/restore': ['operations/backup', 'adapters/pgbackrest', 'adapters/postgres'],
+  'operations/follower': ['operations/backup', 'operations/restore', 'adapters/pgbackrest', 'adapters/postgres'],
   'operations/import': ['adapters/postgres'],
   'operations/upgrade': ['adapters/postgres'],
   'operations/recovery': ['operations/restore', 'setup', 'config', 'adapters/etcd', 'adapters/postgres'],

@@ -16,7 +16,13 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
         'boot. The command chooses all settings itself. At the end, it prints the `pgcm join` command for the next host. Needs root.',
       'If the command is interrupted, run it again: it resumes where it stopped. On a host that is fully set up, it changes nothing.',
       'With --existing, it first lists every change. Add --dry-run to see only that list.',
+      'With --from-backup KIT, it replaces a lost cluster. Add --clone for a copy for staging, or --follow for a warm standby.',
     ],
+    statuses: usual,
+  },
+  follow: {
+    summary: 'replay the archive of another cluster',
+    about: ['`pgcm init --from-backup KIT --follow` and its service run this command as the owner of the data. Do not run it yourself.'],
     statuses: usual,
   },
   join: {
@@ -387,6 +393,7 @@ export const argumentTexts: Readonly<Partial<Record<Topic, string>>> = {
   certificates: '[list | names NAME... | replace-ca]',
   'hand-over-port': 'FILE',
   'recover-data': 'ACTION',
+  follow: 'ACTION',
   backup: 'ACTION [REPOSITORY]',
   maintenance: '[MEMBER]',
   operations: '[ID]',

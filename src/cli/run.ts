@@ -56,6 +56,7 @@ export const allCommands: Commands = {
   upgrade: () => import('./operations/upgrade.js'),
   rebuild: () => import('./operations/rebuild.js'),
   backup: () => import('./backup/backup.js'),
+  follow: () => import('./backup/follow.js'),
   restore: () => import('./backup/restore.js'),
   operations: () => import('./operations/operations.js'),
   cancel: () => import('./operations/cancel.js'),

@@ -30,6 +30,7 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
       'hand-over',
       'hand-over-port',
       'recover-data',
+      'follow',
       'stop-postgres',
     ],
   },
@@ -140,9 +141,10 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     options: ['member-name', 'yes', 'dry-run'],
   },
   'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run'] },
+  follow: { examples: ['runuser -u postgres -- pgcm follow run'], options: [] },
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
-    examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
+    examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run', 'pgcm init --from-backup pgcm-kit.json --follow --delay 1h'],
     options: [
       'existing',
       'postgres-version',

@@ -39,6 +39,10 @@ export const places = {
   bouncerPassword: `${folder}/pgbouncer-password`,
   /** The password of the role `app`, for libpq. */
   appPassfile: `${folder}/app.pgpass`,
+  /** The recovery kit, while a command that runs as postgres needs it. */
+  kit: `${folder}/recovery-kit`,
+  /** Exists only on a follower. */
+  follower: `${folder}/follower`,
   /** Exists only on a witness. */
   witness: `${folder}/witness`,
   /** A witness has no state directory. */

@@ -165,10 +165,10 @@ exec ${binaries}/postgres "$@"`;
     await eventually(async () => (await this.role()) === 'primary');
   }
 
-  /** Starts `pgcm supervise`. */
-  start(): void {
+  /** Starts `pgcm supervise`, or another command that runs as a service. */
+  start(...command: readonly string[]): void {
     this.#earlier += this.#supervise?.output ?? '';
-    this.#supervise = new Supervise(this.configFile, this.path);
+    this.#supervise = new Supervise(this.configFile, this.path, command.length > 0 ? command : ['supervise']);
   }
 
   /** Stops `pgcm supervise`. PostgreSQL keeps running. */
@@ -285,8 +285,8 @@ class Supervise {
   readonly #ended: Promise<void>;
   output = '';
 
-  constructor(configFile: string, path: string) {
-    this.#child = spawnPgcm(['supervise', '--config-file', configFile, '--log-format', 'json'], path);
+  constructor(configFile: string, path: string, command: readonly string[]) {
+    this.#child = spawnPgcm([...command, '--config-file', configFile, '--log-format', 'json'], path);
     for (const stream of [this.#child.stdout, this.#child.stderr]) {
       stream.setEncoding('utf8').on('data', (text: string) => (this.output += text));
     }

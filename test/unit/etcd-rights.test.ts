@@ -37,6 +37,7 @@ describe('the roles in etcd', () => {
       'vip',
       'listen',
       'recover-data',
+      'follow',
       'salvage',
       'rejoin',
       'repair-etcd',

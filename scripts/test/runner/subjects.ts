@@ -117,7 +117,7 @@ export const subjects: readonly Subject[] = [
   subject(
     'backups',
     [
-      'azure|backups|object-storage|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|restore)',
+      'azure|backups|object-storage|disk-layouts|restore-safety|native-(archive|backup.*|from-backup|follower|restore)|second-site',
       'server-(archive-.*|own-archive|first-rules)',
     ],
     src(
@@ -126,7 +126,7 @@ export const subjects: readonly Subject[] = [
     src(
       'cli/backup/ domain/backup/ adapters/pgbackrest/ member/act/archive-wait member/duties/archive-standing',
     ),
-    below('src/operations', 'backup/ restore/ kinds/backup-setup kinds/restore'),
+    below('src/operations', 'backup/ restore/ follower/ kinds/backup-setup kinds/restore'),
     postgres('archive/ data/'),
   ),
   subject(

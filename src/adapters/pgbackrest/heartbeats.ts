@@ -27,6 +27,13 @@ export const heartbeatText = (member: string): string =>
 
 export type HeartbeatFiles = Pick<PgBackRest, 'list' | 'readText' | 'writeText' | 'remove' | 'inventory'>;
 
+interface SilenceWatch {
+  readonly limit?: Milliseconds;
+  readonly every?: Milliseconds;
+  /** A result of `signsIn` that a follower has seen stay the same for this long. */
+  readonly seen?: { readonly signs: string; readonly span: Milliseconds } | undefined;
+}
+
 /**
  * Watches the repository for new heartbeats and new WAL.
  * @param member the host that wants to take the repository over
@@ -36,7 +43,7 @@ export async function requireSilence(
   files: HeartbeatFiles,
   member: string,
   signal: AbortSignal,
-  { limit, every } = { limit: SILENCE, every: POLL_INTERVAL },
+  { limit = SILENCE, every = POLL_INTERVAL, seen }: SilenceWatch = {},
 ): Promise<void> {
   const probe = `pgcm-probe-${randomUUID()}` as const;
   try {
@@ -51,12 +58,13 @@ export async function requireSilence(
   }
   const first = await signsIn(files, signal);
   const hasChanged = async (): Promise<boolean> => (await signsIn(files, signal)) !== first;
-  if (await until(hasChanged, { what: 'watching the repository', limit, every }, signal))
+  const rest = limit - (seen?.signs === first ? seen.span : 0);
+  if (rest > 0 && await until(hasChanged, { what: 'watching the repository', limit: rest, every }, signal))
     throw mayStillRun(member, 'has just written to the repository');
 }
 
 /** This reads the files, because NFS caches their times for up to a minute. */
-async function signsIn(files: HeartbeatFiles, signal: AbortSignal): Promise<string> {
+export async function signsIn(files: HeartbeatFiles, signal: AbortSignal): Promise<string> {
   const signs = [(await files.inventory(signal)).archive?.last];
   for (const name of [...(await files.list('', signal)).keys()].filter(isHeartbeat).sort())
     signs.push(await files.readText(name, signal));
@@ -67,6 +75,6 @@ export function mayStillRun(member: string, sign: string): PgcmError {
   return new PgcmError(
     'refused',
     `nothing was restored on ${member}: the old cluster ${sign}, so it may still run, and two clusters would ruin the ` +
-      'repository. If it is gone for good, add --force. For a drill, use: pgcm restore --into',
+      'repository. If it is gone for good, add --force. For a copy beside it, add --clone or --follow. For a drill, use: pgcm restore --into',
   );
 }

@@ -94,6 +94,12 @@ export async function writeConfig(
   if (key === undefined) await removeFile(keyFile);
 }
 
+/** Deletes what `writeConfig` has written. */
+export async function removeConfig(file: string): Promise<void> {
+  const folder = join(file, '..');
+  for (const path of [file, statePath(folder, 'pgbackrest-key.json'), join(folder, 'pgbackrest-ca.crt')]) await removeFile(path);
+}
+
 function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {
   return [`[${name}]`, ...Object.entries(options).map(([option, value]) => `${option}=${value}`)];
 }

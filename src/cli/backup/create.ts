@@ -1,13 +1,16 @@
-import { restoreFirstMember } from '../../operations/restore/first-member.js';
+import { restoreFirstMember, describeFirstMember } from '../../operations/restore/first-member.js';
 import type { ConfigOf } from '../../config/options.js';
 import type { ServerState } from '../../domain/server.js';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { progressLines } from './into.js';
-import { sourceKit } from './source.js';
-import { parseTarget, targetInWords } from './target.js';
+import { sourceKit, type SourceConfig } from './source.js';
+import { firstTarget, targetInWords } from './target.js';
 import { backupStoreOf } from '../../daemons/parts.js';
 import { EtcdNotifyStore } from '../../adapters/etcd/stores/operations/notify-store.js';
+import { FollowerTakeover, type TakeoverSource } from '../../operations/follower/take-over.js';
+import { PgcmError } from '../../domain/errors.js';
+import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
 
 interface Parts {
   readonly config: ConfigOf<'create'>;
@@ -16,28 +19,43 @@ interface Parts {
   readonly say: (text: string) => unknown;
 }
 
-/** `pgcm create --from-backup`. The new cluster goes on using the repository. */
+export async function backupSource(
+  config: SourceConfig & Pick<ConfigOf<'create'>, 'to' | 'force' | 'clone'>,
+  say: Parts['say'],
+): Promise<TakeoverSource> {
+  const { repository, policy, secrets } = await sourceKit(config);
+  const target = firstTarget(config.to);
+  if (target.kind === 'time') say(`The target is ${targetInWords(target)}.`);
+  return {
+    repository,
+    policy,
+    target,
+    isAsReplayed: config.to === AS_REPLAYED,
+    isForced: config.force,
+    isClone: config.clone,
+    hadOuterFiles: (secrets?.place.configFile ?? '') !== '',
+    onProgress: progressLines((text) => say(text.trim())),
+  };
+}
+
+/** `pgcm create --from-backup`. The new cluster goes on using the repository, unless it is a clone. */
 export async function restore(
   { config, etcd, options, say }: Parts,
   state: ServerState,
   signal: AbortSignal,
 ): Promise<{ readonly system: string; readonly timeline: number; readonly position: bigint }> {
-  const { repository, policy, secrets } = await sourceKit(config);
-  const target = parseTarget(config.to || 'latest', new Date());
-  if (target.kind === 'time') say(`The target is ${targetInWords(target)}.`);
-  const source = {
-    repository,
-    policy,
-    target,
-    isForced: config.force,
-    hadOuterFiles: (secrets?.place.configFile ?? '') !== '',
-    onProgress: progressLines((text) => say(text.trim())),
-  };
-  const { control, spec, notes } = await restoreFirstMember(options, state, source, signal);
+  const source = await backupSource(config, say);
+  const takeover = await FollowerTakeover.find(options, source);
+  if (takeover === undefined && source.isAsReplayed && state.kind !== 'stopped')
+    throw new PgcmError('refused', `--to ${AS_REPLAYED} is for a follower, and ${options.member} is none`);
+  await (takeover?.run(signal) ?? restoreFirstMember(options, state, source, signal));
+  const { control, spec, notes } = await describeFirstMember(options, source.policy, signal);
   const store = backupStoreOf(etcd);
-  await store.putRepository(repository, signal);
+  if (spec.backup !== undefined) {
+    await store.putRepository(source.repository, signal);
+    await new EtcdNotifyStore(etcd, store).noteRestore(signal);
+  }
   await store.putFirstSpec(spec, signal);
-  await new EtcdNotifyStore(etcd, store).noteRestore(signal);
   for (const note of notes) say(note);
   return { system: control.systemIdentifier, timeline: control.timeline, position: control.checkpoint };
 }

@@ -1,6 +1,6 @@
 import { quote } from '../../domain/address.js';
 import { PgcmError } from '../../domain/errors.js';
-import { describeTarget, type Target } from '../../domain/backup/restore-target.js';
+import { describeTarget, type Target, AS_REPLAYED } from '../../domain/backup/restore-target.js';
 import { parsePosition } from '../../domain/replication/wal-position.js';
 import { formatAge } from '../../domain/spans.js';
 import { instantOf, localTime, parseTime, type Instant } from '../../util/text/times.js';
@@ -19,6 +19,9 @@ export function parseTarget(given: string, now: Date): Target {
   if (instant.time > now) throw wrong(`${quote(text)} is in the future. It is ${localTime(now)} now`);
   return { kind: 'time', ...instant };
 }
+
+/** The target for the first member of a new cluster. */
+export const firstTarget = (to: string): Target => (to === '' || to === AS_REPLAYED ? { kind: 'end' } : parseTarget(to, new Date()));
 
 function instantIn(text: string, now: Date): Instant {
   const typed = parseTime(text, now);

@@ -23,7 +23,7 @@ import { describeCaveats } from '../../setup/takeover/caveats.js';
 import { describeChanges } from '../../setup/takeover/changes.js';
 import { kitText } from '../backup/kit.js';
 import { requireWholeSource, sourceKit } from '../backup/source.js';
-import { parseTarget, targetInWords } from '../backup/target.js';
+import { firstTarget, targetInWords } from '../backup/target.js';
 import type { Command, CommandOutput } from '../context.js';
 import { describeTarget } from '../../domain/backup/restore-target.js';
 import type { TokenKind } from '../../setup/join/tokens.js';
@@ -32,15 +32,18 @@ import { etcdFlags, newToken, externalEtcd, howToConnect, requireRoot, showPlan,
 import { vipSteps } from './vip.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
+import { requireNoFollower } from '../../setup/init/follower.js';
+import { initFollower, requireFittingFlags } from '../backup/init-follower.js';
 
 export const run: Command<'init'> = async (context) => {
   const [{ config, flags, signal }, stdout] = [context, textOutput(context)];
+  requireFittingFlags(config.follow, flags);
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
   const found = await thisHost(config);
   const { host, warning } =
-    config['member-address'] === ''
+    config['member-address'] === '' && !config.follow
       ? await chooseAddress(found, (question) => askBriefly(question, context))
       : { host: found, warning: '' };
   context.stderr.write(warning);
@@ -64,6 +67,8 @@ export const run: Command<'init'> = async (context) => {
     listen,
     postgresVersion,
   };
+  if (backup === undefined) await requireNoFollower(system);
+  else if (config.follow) return initFollower(context, given, backup);
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
@@ -122,22 +127,23 @@ ${await howToConnect(system, signal)}${listen ? `\n${await describeListening(sys
 };
 
 async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Promise<FromBackup | undefined> {
-  const { 'from-backup': path, to, force, existing } = config;
+  const { 'from-backup': path, to, force, existing, clone, follow } = config;
   if (path === '' && to === '') return undefined;
   if (path === '' || existing !== '')
     throw new PgcmError('usage', 'usage: pgcm init --from-backup KIT [--to TIME], without --existing');
-  const target = parseTarget(to || 'latest', new Date());
+  const target = firstTarget(to);
   if (target.kind === 'time') stdout.write(`The target is ${targetInWords(target)}.\n`);
   // `pgcm create` runs later, when "10 minutes ago" would be another time.
   const fixed = target.kind === 'time' ? describeTarget(target) : to;
   const kit = await sourceKit(config);
-  stdout.write(`The data comes from ${oneLine(kit.policy.location)}, and new backups go there.\n`);
-  if (config.repository !== '')
+  stdout.write(`The data comes from ${oneLine(kit.policy.location)}${clone || follow ? '' : ', and new backups go there'}.\n`);
+  if (config.repository !== '' && !clone && !follow)
     stdout.write('Afterwards, save a new recovery kit: pgcm backup kit > pgcm-kit.json\n');
   return {
     kit: kitText(kit),
     secrets: kit.secrets,
-    flags: [`--to=${fixed}`, `--force=${force}`, '--repository='],
+    isClone: clone,
+    flags: [`--to=${fixed}`, `--force=${force}`, `--clone=${clone}`, '--repository='],
   };
 }
 

@@ -17,6 +17,7 @@ import { joinVip } from './vip.js';
 import { requireVersions } from '../../setup/versions.js';
 import { unreadableEtcdFiles } from '../../setup/preconditions/files.js';
 import { refuseFor } from '../../setup/takeover/obstacles.js';
+import { requireNoFollower } from '../../setup/init/follower.js';
 
 export const run: Command<'join'> = async (context) => {
   const [{ config, signal }, stdout] = [context, textOutput(context)];
@@ -56,6 +57,7 @@ export const run: Command<'join'> = async (context) => {
       `${host.name} already belongs to a cluster. To leave this cluster, run: pgcm leave`,
     );
   }
+  await requireNoFollower(system);
   const access = { externalEtcd: externalEtcd(config), log: silentLog };
   const programs = { etcd: !app && access.externalEtcd === undefined, bouncer: !witness };
   stdout.write(await requireVersions(system, programs, 'existing'));

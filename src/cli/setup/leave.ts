@@ -16,10 +16,14 @@ import { openEtcd } from '../../daemons/parts.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { requireRoot, showPlan } from './setup.js';
 import { awaitJobs, jobWaiter, leaveInTurn } from '../../setup/await-jobs.js';
+import { isFollower, endFollower } from '../../setup/init/follower.js';
+import { FollowerFiles } from '../../operations/follower/files.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
   const system = new System(signal);
+  if (await isFollower(system)) return leaveFollower(system, config['dry-run'], stdout);
   const name = await joinedName(system, memberName(config));
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
@@ -93,4 +97,13 @@ async function handBack(
   stdout.write(
     `\nThe database is writable, and no longer needs pgcm. To remove the program: apt purge pgcm\n`,
   );
+}
+
+async function leaveFollower(system: System, isDryRun: boolean, stdout: CommandOutput): Promise<number> {
+  const record = await new FollowerFiles(places.state).record().catch(() => undefined);
+  const steps = [{ what: "end the follower, and delete the repository's keys", run: (): Promise<void> => endFollower(system) }];
+  if (isDryRun) showPlan(steps, stdout);
+  else await runSteps(steps, stdout);
+  if (record !== undefined) stdout.write(`\nThe data stays in ${await sideFolder(record, 'follow')}.\n`);
+  return 0;
 }

@@ -15,6 +15,7 @@ import { statusJson } from '../text/json.js';
 import { exists } from '../../setup/join/join-files.js';
 import { places } from '../../setup/places.js';
 import { isWell } from '../../domain/checks/verdict.js';
+import { followerStatus } from './follower.js';
 
 interface Result extends LiveContent {
   json(): string;
@@ -27,13 +28,22 @@ const WAYS_TO_A_CLUSTER = [
   'failover-api-endpoints',
 ] as const;
 
-export const run: Command<'status'> = async ({ config, log: fullLog, signal, stdout, stderr }) => {
+export const run: Command<'status'> = async ({ config, flags, log: fullLog, signal, stdout, stderr }) => {
   const { watch, verbose, json } = config;
   const { terminal } = stdout;
   if (watch && (json || terminal === undefined)) {
     const advice = 'In a script, repeat this instead: pgcm status --json';
     throw new PgcmError('usage', `--watch needs a terminal, and does not work with --json. ${advice}`);
   }
+  const show = async (look: (on: AbortSignal) => Promise<Result>): Promise<number> => {
+    if (watch && terminal !== undefined) return showLive({ terminal, look, interval: config['watch-interval'] }, signal);
+    const result = await look(signal);
+    if (json) stdout.write(`${result.json()}\n`);
+    else print(result.lines, stdout);
+    return result.exitStatus;
+  };
+  if (!config.all && !WAYS_TO_A_CLUSTER.some((name) => flags?.has(name)) && (await exists(places.follower)))
+    return show(() => followerStatus(places.state));
   // Log lines would tear the live screen, which shows the same problems.
   const log = watch ? silentLog : fullLog;
   const lost = config.all ? undefined : await lostHostText(log);
@@ -65,16 +75,12 @@ export const run: Command<'status'> = async ({ config, log: fullLog, signal, std
   const look = config.all ? lookAtAll : lookAtOne;
 
   try {
-    if (watch && terminal !== undefined)
-      return await showLive({ terminal, look, interval: config['watch-interval'] }, signal);
-    const result = await look(signal);
-    if (json) stdout.write(`${result.json()}\n`);
-    else print(result.lines, stdout);
-    if (await exists(places.recovering))
+    const exitStatus = await show(look);
+    if (!watch && await exists(places.recovering))
       stderr.write(
         '\npgcm recover has not finished on this host. Unless the lost hosts are back, run it again.\n',
       );
-    return result.exitStatus;
+    return exitStatus;
   } finally {
     reader.close();
     etcd.close();

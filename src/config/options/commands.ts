@@ -46,6 +46,7 @@ export const commandNames = [
   'hand-over',
   'hand-over-port',
   'stop-postgres',
+  'follow',
 ] as const;
 
 export const usingEtcd = commandNames.filter(
@@ -61,7 +62,7 @@ export type CommandName = (typeof commandNames)[number];
 
 export const daemons = ['supervise', 'proxy'] as const;
 export const recovering = ['recover', 'recover-data', 'salvage', 'rejoin'] as const;
-export const native = ['supervise', 'create', 'restore', ...recovering] as const;
+export const native = ['supervise', 'create', 'follow', 'restore', ...recovering] as const;
 /** The commands that request an operation, and those that also only look at operations. */
 export const requesting = [
   'config',

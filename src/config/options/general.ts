@@ -78,7 +78,7 @@ export const generalOptions = {
   'postgres-version': option({
     kind: majorVersion(),
     default: '',
-    commands: ['init'],
+    commands: ['init', 'follow'],
     explain:
       'The major version of PostgreSQL for a new database, such as 18. If not set: the newest installed server.',
   }),

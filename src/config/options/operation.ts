@@ -17,7 +17,7 @@ export const storageFlags = [
 
 export type StorageFlag = (typeof storageFlags)[number];
 
-const withStorage = ['backup', 'init', 'create', 'restore'] as const;
+const withStorage = ['backup', 'init', 'create', 'follow', 'restore'] as const;
 
 /** Operations: restarts, backups, restores and upgrades. */
 export const operationOptions = {
@@ -257,13 +257,31 @@ export const operationOptions = {
   'from-backup': option({
     kind: path('allowed'),
     default: '',
-    commands: ['init', 'create', 'restore'],
+    commands: ['init', 'create', 'follow', 'restore'],
     explain: 'A file with the output of pgcm backup kit. The data comes from the repository that it names.',
+  }),
+  clone: option({
+    kind: boolean(),
+    default: false,
+    commands: ['init', 'create', 'follow'],
+    explain: 'With from-backup: makes an independent cluster, which only reads the repository, and runs no jobs of its source.',
+  }),
+  follow: option({
+    kind: boolean(),
+    default: false,
+    commands: ['init'],
+    explain: 'With from-backup: makes this host a follower, which keeps replaying the archive. Without this flag, a follower takes over.',
+  }),
+  delay: option({
+    kind: duration('allowed'),
+    default: 0,
+    commands: ['init', 'follow'],
+    explain: 'With follow: how long the follower stays behind. It counts only as a flag. Without it, a follower keeps its delay.',
   }),
   repository: option({
     kind: text({ empty: 'allowed' }, 'LOCATION'),
     default: '',
-    commands: ['init', 'create', 'restore'],
+    commands: ['init', 'create', 'follow', 'restore'],
     explain:
       'With from-backup: uses the copy of the repository at this location, and never the original. Give its keys as for pgcm backup setup.',
   }),
@@ -276,10 +294,10 @@ export const operationOptions = {
   'discard-data': option({
     kind: boolean(),
     default: false,
-    commands: ['rebuild'],
+    commands: ['rebuild', 'init', 'follow'],
     explain:
       "Gives up the member's old data first, so that the disk needs no room for two copies. With use-backup, only the " +
-      'files that differ are restored. It counts only as a flag.',
+      'files that differ are restored. With follow, a follower begins again from a backup. It counts only as a flag.',
   }),
   'terminate-blockers': option({
     kind: duration('allowed'),

@@ -166,7 +166,7 @@ export const switchoverOptions = {
   to: option({
     kind: text({ empty: 'allowed' }, 'NODE|TIME|VERSION'),
     default: '',
-    commands: ['failover', 'restore', 'upgrade', 'init', 'create'],
+    commands: ['failover', 'restore', 'upgrade', 'init', 'create', 'follow'],
     explain: `failover: ${TO.failover} restore, init and create: ${TO.restore} upgrade: ${TO.upgrade}`,
     explainFor: TO,
     labelFor: { failover: 'NODE', restore: 'TIME', init: 'TIME', create: 'TIME', upgrade: 'VERSION' },
@@ -199,6 +199,7 @@ export const switchoverOptions = {
       'renew',
       'init',
       'create',
+      'follow',
       'recover',
       'move-back',
       'certificates',

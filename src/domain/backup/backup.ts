@@ -162,6 +162,9 @@ export interface BackupStore {
   putVerified(state: VerifyState, signal: AbortSignal): Promise<void>;
 }
 
+/** This setting in the spec marks a clone. It has the system identifier of its source, so only this tells the two apart. */
+export const CLONE_SETTING = 'pgcm.clone';
+
 /** Each member replaces STATE with its own folder. */
 export const ARCHIVE_COMMAND = 'pgbackrest --config=STATE/pgbackrest.conf --stanza=pgcm archive-push %p';
 

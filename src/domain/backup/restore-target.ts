@@ -38,3 +38,6 @@ export function describeTarget(target: Target): string {
     ? `the restore point ${JSON.stringify(target.name)}`
     : `the WAL position ${formatPosition(target.position)}`;
 }
+
+/** With this value of --to, a follower takes over without more WAL. That works after a gap, and without the repository. */
+export const AS_REPLAYED = 'replayed';

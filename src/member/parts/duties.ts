@@ -78,6 +78,7 @@ function nativeDuties(
     self,
     log,
     known: () => shared.coordination,
+    record: () => shared.trusted,
     isPrimary: () => shared.trusted?.primary === member && observer.isPrimary,
   });
   const imports =

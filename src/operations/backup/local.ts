@@ -1,7 +1,7 @@
 import { readFile, statfs, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Backup, BackupPolicy, BackupStore } from '../../domain/backup/backup.js';
-import type { Entitlement } from '../../domain/replication/entitlement.js';
+import { type Entitlement, requireRecord } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import type { ExpiryPermit } from '../../domain/permits/expiry.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -40,6 +40,7 @@ import { untilDelivered, untilLeft } from './spool-wait.js';
 import { Tasks, type TaskParts } from './tasks.js';
 import { removeVerified, verify } from './verify.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { requireNoSuccessor } from './successor.js';
 
 const FLUSH_LIMIT: Milliseconds = 20_000;
 const FILE_LIMIT: Milliseconds = 20_000;
@@ -78,8 +79,9 @@ export class LocalBackups {
   }
 
   /** After a major upgrade, or the way back from one, the repository must take the WAL of the new system. */
-  async contents({ system, formerSystems }: Entitlement, signal: AbortSignal): Promise<Contents> {
+  async contents({ system, formerSystems, timeline }: Entitlement, signal: AbortSignal): Promise<Contents> {
     const found = await this.#tool.inventory(signal);
+    await requireNoSuccessor(this.#tool, { system, timeline }, signal);
     const stored = found.database?.system ?? system;
     if (stored === system) return found;
     if (formerSystems?.includes(stored) !== true)
@@ -192,6 +194,7 @@ export class LocalBackups {
 
   /** @returns the label of the new backup */
   async backUp(isFull: boolean, onPercent: OnPercent, signal: AbortSignal): Promise<string> {
+    await requireNoSuccessor(this.#tool, requireRecord(await this.#record.read(signal)).record, signal);
     // pgBackRest refuses a new primary until its first checkpoint has ended, and PostgreSQL spreads that one.
     const outdated = `SELECT FROM pg_control_checkpoint() WHERE timeline_id <> ${WRITTEN_TIMELINE}`;
     if ((await this.#ask(outdated, signal)).length > 0)

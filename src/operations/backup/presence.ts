@@ -18,6 +18,8 @@ import {
 import { SITE_RECORD } from './site-record.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
 import { untilBeat } from '../../util/time/beat.js';
+import { requireNoSuccessor, SUCCESSOR_RECORD } from './successor.js';
+import type { Entitlement } from '../../domain/replication/entitlement.js';
 
 export interface PresenceParts {
   readonly files: HeartbeatFiles;
@@ -29,6 +31,7 @@ export interface PresenceOptions {
   readonly self: Pick<ListedMember, 'name' | 'host'>;
   /** Undefined until etcd has been read. */
   readonly known: () => Pick<Coordination, 'spec' | 'members'> | undefined;
+  readonly record?: () => Entitlement | undefined;
   readonly isPrimary: () => boolean;
   /** Whether PostgreSQL's files say that backups are on. This counts while etcd cannot say it. */
   readonly wasOn: () => Promise<boolean>;
@@ -83,12 +86,18 @@ export class Presence implements Service {
     const { files, isConfiguredFor } = await parts();
     if (repository !== undefined && !(await isConfiguredFor(repository))) return this.#pace.look;
     const found = await listRepository(files, signal);
+    await this.#requireNoSuccessor(files, found, signal);
     for (const { host } of known()?.members ?? []) this.#own.add(heartbeatName(host));
     if (repository !== undefined && this.#seen?.repository === repository)
       this.#warnOfStrangers(this.#seen.files, found);
     this.#seen = { repository, files: found };
     await files.writeText(heartbeatName(self.host), heartbeatText(self.name), signal);
     return this.#pace.beat;
+  }
+
+  async #requireNoSuccessor(files: HeartbeatFiles, found: ReadonlyMap<string, Date>, signal: AbortSignal): Promise<void> {
+    const record = this.#options.record?.();
+    if (record !== undefined && found.has(SUCCESSOR_RECORD)) await requireNoSuccessor(files, record, signal);
   }
 
   #warnOfStrangers(before: ReadonlyMap<string, Date>, now: ReadonlyMap<string, Date>): void {
@@ -115,7 +124,7 @@ export class Presence implements Service {
     const text = await readSite(spec, signal);
     const wanted = JSON.stringify([spec.backup.repository, this.#seen?.files.get(SITE_RECORD), text]);
     if (wanted === this.#recorded || !(await isConfiguredFor(spec.backup.repository))) return this.#pace.look;
-    await listRepository(files, signal);
+    await this.#requireNoSuccessor(files, await listRepository(files, signal), signal);
     // A damaged record is replaced too.
     const stored = await files.readText(SITE_RECORD, signal).catch(() => undefined);
     if (stored !== text) await files.writeText(SITE_RECORD, text, signal);

@@ -1,4 +1,4 @@
-import { NO_ARCHIVE, type BackupStore } from '../../domain/backup/backup.js';
+import { NO_ARCHIVE, type BackupStore, CLONE_SETTING } from '../../domain/backup/backup.js';
 import { requireRecord, type EntitlementStore } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { whyNoSandbox } from '../../adapters/postgres/disk/sandbox.js';
@@ -68,6 +68,9 @@ export class RepositoryProbe {
     const options = this.#options;
     if (proposal?.backup?.toolOptions !== undefined) await tool.checkOptions(signal);
     const owner = await this.#owner(tool, signal);
+    const isClone = proposal?.settings[CLONE_SETTING] !== undefined;
+    if (isClone && owner !== 'nobody' && (await tool.place()) !== (await new PgBackRest(options).place()))
+      throw new PgcmError('refused', 'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path');
     const commands = await Promise.all(
       ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
     );

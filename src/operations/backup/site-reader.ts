@@ -44,6 +44,7 @@ export class SiteReader {
       syncStandbys: spec.syncStandbys ?? (syncStandbys === 1 ? undefined : syncStandbys),
       rules: await this.#rules(paths, signal),
       settings,
+      config: spec.settings,
       bouncer: await bouncer(signal),
     });
   }

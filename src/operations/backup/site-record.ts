@@ -16,13 +16,15 @@ export const DATA_SETTINGS = [
 
 export type DataSettings = Readonly<Record<(typeof DATA_SETTINGS)[number], string>>;
 
-const siteRecord = inheritance.omit({ notes: true }).extend({
+const siteRecord = inheritance.pick({ syncMode: true, syncStandbys: true, bouncer: true }).extend({
   /** See `RuleFiles`. */
   rules: z
     .record(z.string().regex(/^(pg_hba|pg_ident|pgcm-names-\d+)\.conf$/), z.string())
     .refine((files) => 'pg_hba.conf' in files && 'pg_ident.conf' in files),
   /** The primary's values of `DATA_SETTINGS`. Releases up to 0.3.0 do not record them. */
   settings: z.record(z.string(), z.string()).optional(),
+  /** The settings of `pgcm config`, for a follower, whose backup can be years old. */
+  config: z.record(z.string().regex(/^[\w.]+$/), z.string()).optional(),
 });
 
 export type Site = z.infer<typeof siteRecord>;

@@ -29,7 +29,7 @@ export interface NeededSettings {
 
 /** Combines the settings of this member, the cluster's last ones from the repository, and those of the backup in `data`. */
 export async function neededSettings(
-  { options, tool }: { readonly options: ServerOptions; readonly tool: PgBackRest },
+  { options, tool }: { readonly options: ServerOptions; readonly tool: Pick<PgBackRest, 'readText'> },
   data: string,
   { limits }: DataControlFile,
   signal: AbortSignal,

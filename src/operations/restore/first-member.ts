@@ -9,10 +9,10 @@ import type { Milliseconds } from '../../domain/time.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { prepareRunning } from '../../adapters/postgres/data/create.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
-import { inheritance, inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import { inheritance, inheritanceFile, type Inheritance } from '../../adapters/postgres/data/inheritance.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { quoteText } from '../../adapters/postgres/settings/settings.js';
-import { rulesIn, storedSettings } from '../../adapters/postgres/settings/spec-files.js';
+import { rulesIn, storedSettings, writeSettingsFile } from '../../adapters/postgres/settings/spec-files.js';
 import { rememberNew, unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { configureFirst, type OldRules } from './first-rules.js';
@@ -30,6 +30,8 @@ import { atLeastStallLimit } from '../../util/time/advancing.js';
 import { assignments, loweredFor } from '../../domain/operations/sizing.js';
 import { describeSize, hostSize } from '../../adapters/postgres/settings/host-size.js';
 import { mayCreateData } from '../../domain/permits/old-data.js';
+import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
+import { disableSubscriptions } from './logical.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -40,91 +42,122 @@ export interface BackupSource {
   readonly target: Target;
   /** Whether the administrator vouches that the old cluster is gone. */
   readonly isForced: boolean;
+  /** A clone only reads the repository, and runs beside the old cluster. */
+  readonly isClone?: boolean;
   /** Whether the old cluster is known to have had its configuration outside the data directory. */
   readonly hadOuterFiles?: boolean;
   readonly onProgress: OnProgress;
 }
 
 /** Restores the data of a new cluster's first member. Data from an interrupted attempt is used if it is complete. */
-export async function restoreFirstMember(
-  options: ServerOptions,
-  state: ServerState,
-  source: BackupSource,
-  signal: AbortSignal,
-): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
-  const { dataDirectory, stateDirectory, binDir, local } = options;
-  const controlOf = (data: string): Promise<DataControlFile> =>
-    readControlFile(data, { binDir, timeout: atLeastStallLimit(local.timeout) }, signal);
-  if (state.kind !== 'stopped' || state.isNew !== true) {
-    const permit = mayCreateData(state.kind === 'empty', await unfinishedWork(options));
-    if (permit === undefined)
-      throw new PgcmError(
-        'refused',
-        `${dataDirectory} is not empty, so nothing was restored. Move its content away`,
-      );
-    const tool = new PgBackRest(options);
-    await tool.configure(source.repository, source.policy);
+export async function restoreFirstMember(options: ServerOptions, state: ServerState, source: BackupSource, signal: AbortSignal): Promise<void> {
+  const isRestored = state.kind === 'stopped' && state.isNew === true;
+  if (isRestored) return requireSameAttempt(options, source);
+  const permit = mayCreateData(state.kind === 'empty', await unfinishedWork(options));
+  if (permit === undefined)
+    throw new PgcmError('refused', `${options.dataDirectory} is not empty, so nothing was restored. Move its content away`);
+  const { isClone = false } = source;
+  const tool = new PgBackRest(options);
+  await tool.configure(source.repository, source.policy);
+  try {
     const route = await findRoute(tool, source.target, signal);
-    if (!source.isForced) {
+    if (!source.isForced && !isClone) {
       if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
-        throw mayStillRun(
-          options.member,
-          `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`,
-        );
+        throw mayStillRun(options.member, `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`);
       source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
       await requireSilence(tool, options.member, signal);
     }
-    const { site, rules } = await readSite(tool, source, signal);
-    const data = async (folder: string, { settings, warnings }: NeededSettings): Promise<void> => {
-      const notes = [
-        ...(await configureFirst(options, folder, rules, signal)),
-        ...(await addNeededSettings(options, folder, settings, signal)),
-        ...syncNotes(site),
-        ...(await sizeNotes(options, folder)),
-        ...warnings,
-        keepNote(source.policy),
-      ];
-      await replaceDurably(
-        inheritanceFile(stateDirectory),
-        JSON.stringify(inheritance.parse({ ...site, notes })),
-      );
-      await rememberNew(options, (await controlOf(folder)).systemIdentifier);
+    // A record that cannot be read must not keep anybody from their data.
+    const old = siteIn(await tool.readText(SITE_RECORD, signal).catch(() => ''), source);
+    signal.throwIfAborted();
+    const notes: string[] = [];
+    const server = async (running: SeparateServer): Promise<void> => {
+      await prepareRoles(options, running, signal);
+      notes.push(...(await (isClone ? detachDatabases(options, running, signal) : disableSubscriptions(running, signal))));
+      // Complete data of a clone never has the keys beside it, whenever this command is killed.
+      if (isClone) await tool.forgetKeys();
     };
-    await new MemberData(options, tool).create(
-      permit,
-      route,
-      { server: (server) => prepareRoles(options, server, signal), data },
-      source.onProgress,
-      signal,
-    );
-  } else if (!(await isConfiguredFor(options, source.repository.id))) {
-    // Nobody has checked that this repository is free, and the first WAL would go to the other one.
-    throw new PgcmError(
-      'refused',
-      `${dataDirectory} on ${options.member} has the data of an earlier attempt, which is not from this repository. ` +
-        'Repeat that command, with the same --from-backup and --repository, or move the data away',
-    );
+    const data = (folder: string, { settings, warnings }: NeededSettings): Promise<void> =>
+      configureMember(options, folder, source, { ...old, settings, warnings: [...warnings, ...notes] }, signal);
+    await new MemberData(options, tool).create(permit, route, { server, data }, source.onProgress, signal);
+  } finally {
+    if (isClone) await tool.forgetKeys();
   }
-  const stored = await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'));
-  const { syncMode, syncStandbys, notes } = inheritance.parse(JSON.parse(stored ?? '{}'));
-  const spec = { ...(await specIn(options, source.policy)), syncMode, syncStandbys };
-  return { control: await controlOf(dataDirectory), spec, notes };
 }
 
-/** A record that cannot be read must not keep anybody from their data. But the backup's rules may be looser than its. */
-async function readSite(
-  tool: PgBackRest,
-  { hadOuterFiles = false }: BackupSource,
-  signal: AbortSignal,
-): Promise<{ readonly site: Site | undefined; readonly rules: OldRules }> {
-  const text = await tool.readText(SITE_RECORD, signal).catch(() => '');
-  signal.throwIfAborted();
+/** Nobody has checked that another repository is free, and only a clone has its jobs turned off. */
+async function requireSameAttempt(options: ServerOptions, { isClone, repository }: BackupSource): Promise<void> {
+  const isSame = isClone === true ? (await readInheritance(options)).isClone === true : await isConfiguredFor(options, repository.id);
+  if (isSame) return;
+  throw new PgcmError(
+    'refused',
+    `${options.dataDirectory} on ${options.member} has the data of an earlier attempt, which is not from this repository, or differs in --clone. ` +
+      'Repeat that command, with the same --from-backup and --repository, or move the data away',
+  );
+}
+
+interface OldSite {
+  readonly site: Site | undefined;
+  readonly rules: OldRules;
+}
+
+/** With a damaged record, the backup's rules do not count, because they may be looser than its. */
+export function siteIn(text: string | undefined, { hadOuterFiles = false }: BackupSource): OldSite {
   if (text === undefined) return { site: undefined, rules: hadOuterFiles ? 'unknown' : 'backup' };
   const site = parseSite(text);
   return { site, rules: site?.rules ?? 'unknown' };
 }
 
-async function prepareRoles(
+interface RestoredFacts extends OldSite, NeededSettings, Pick<Inheritance, 'lacksRepository'> {
+  /** Replaces the backup's settings of `pgcm config`. */
+  readonly config?: Site['config'];
+}
+
+/** Gives restored data its configuration, and stores what the new cluster inherits. */
+export async function configureMember(
+  options: ServerOptions,
+  folder: string,
+  { isClone, policy }: BackupSource,
+  { site, rules, config, settings, warnings, lacksRepository }: RestoredFacts,
+  signal: AbortSignal,
+): Promise<void> {
+  const ofRules = await configureFirst(options, folder, rules, signal);
+  if (config !== undefined && options.configFile === '')
+    await writeSettingsFile({ ...options, dataDirectory: folder }, { revision: 0, settings: config, hba: [] });
+  const notes = [
+    ...ofRules,
+    ...(await addNeededSettings(options, folder, settings, signal)),
+    ...syncNotes(site),
+    ...(await sizeNotes(options, folder)),
+    ...warnings,
+    ...(isClone === true ? await detachSettings(options, folder, signal) : []),
+    ...(isClone === true || lacksRepository === true ? [] : [keepNote(policy)]),
+  ];
+  await replaceDurably(inheritanceFile(options.stateDirectory), JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, notes })));
+  await rememberNew(options, (await controlOf(options, folder, signal)).systemIdentifier);
+}
+
+/** What etcd and the administrator must know about the restored data in the data directory. */
+export async function describeFirstMember(
+  options: ServerOptions,
+  policy: BackupPolicy,
+  signal: AbortSignal,
+): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
+  const { syncMode, syncStandbys, notes, isClone, lacksRepository } = await readInheritance(options);
+  const old = { ...(await specIn(options)), syncMode, syncStandbys };
+  const backup = { ...policy, isOn: lacksRepository !== true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() };
+  const spec = isClone === true ? { ...old, settings: cloneSettings(old.settings) } : { ...old, backup };
+  return { control: await controlOf(options, options.dataDirectory, signal), spec, notes };
+}
+
+async function readInheritance({ stateDirectory }: ServerOptions): Promise<Inheritance> {
+  return inheritance.parse(JSON.parse((await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'))) ?? '{}'));
+}
+
+const controlOf = ({ binDir, local }: ServerOptions, data: string, signal: AbortSignal): Promise<DataControlFile> =>
+  readControlFile(data, { binDir, timeout: atLeastStallLimit(local.timeout) }, signal);
+
+export async function prepareRoles(
   options: ServerOptions,
   server: SeparateServer,
   signal: AbortSignal,
@@ -165,7 +198,7 @@ async function sizeNotes(options: ServerOptions, dataDirectory: string): Promise
 }
 
 /** etcd is lost, but the settings and rules of the spec are in the member's files. */
-async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spec> {
+async function specIn(options: ServerOptions): Promise<Spec> {
   const { revision = 0, settings = {} } = (await storedSettings(options)) ?? {};
   const hba = rulesIn((await ifExists(readFile(join(options.dataDirectory, 'pg_hba.conf'), 'utf8'))) ?? '');
   const own = without(settings, ['archive_mode', 'archive_command']);
@@ -174,6 +207,5 @@ async function specIn(options: ServerOptions, backup: BackupPolicy): Promise<Spe
     revision: revision + 1,
     settings: { ...own, ...loweredFor(own, await hostSize(options.dataDirectory)) },
     hba,
-    backup: { ...backup, isOn: true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() },
   };
 }

@@ -49,7 +49,7 @@ import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
-const TIMELINES_AHEAD = 16;
+export const TIMELINES_AHEAD = 16;
 
 /** In restored data, this file says that the data is complete. It has the id of the operation, and then the warnings. */
 const READY = 'pgcm-restored';
@@ -176,7 +176,7 @@ export class MemberData {
   ): Promise<void> {
     const warnings: string[] = [];
     const use: Build['use'] = async (server, on) => {
-      warnings.push(...(await closedDatabases(server, on)), ...(await disableSubscriptions(server, on)));
+      warnings.push(...(await closedDatabases(server, on)));
       await finish.server(server);
     };
     const build = async (folder: string): Promise<void> => {

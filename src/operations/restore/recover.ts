@@ -166,8 +166,8 @@ async function recoverFrom(
 }
 
 /** @returns the folders that the data has besides its directory */
-async function copyFiles(
-  { tool, ground, room, reuse, onProgress }: RestoreRecovery,
+export async function copyFiles(
+  { tool, ground, room, reuse, onProgress }: Pick<RestoreRecovery, 'tool' | 'ground' | 'room' | 'reuse' | 'onProgress'>,
   backup: Stored,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
@@ -198,7 +198,7 @@ async function copyFiles(
 }
 
 /** The position at which the new timeline begins. */
-async function endOfReplay(server: SeparateServer, signal: AbortSignal): Promise<bigint> {
+export async function endOfReplay(server: SeparateServer, signal: AbortSignal): Promise<bigint> {
   const timeline = await server.timeline(signal);
   const text = await readFile(join(server.data, WAL, historyName(timeline)), 'utf8');
   return parseTimelineHistory(text, timeline, server.data).at(-1)?.position ?? 0n;
@@ -214,7 +214,7 @@ function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint):
 }
 
 /** PostgreSQL takes the first number that has no history file. */
-async function steerTimeline(data: string, { timeline, history }: RestoreRoute, next: number): Promise<void> {
+export async function steerTimeline(data: string, { timeline, history }: Pick<RestoreRoute, 'timeline' | 'history'>, next: number): Promise<void> {
   for (let one = 2; one <= timeline; one += 1) {
     const text = one === timeline ? history : ancestorHistory(history, one);
     if (text !== undefined) await writeFile(join(data, 'pg_wal', historyName(one)), text);

@@ -10,6 +10,12 @@ import type { Milliseconds } from '../../domain/time.js';
 /** How PostgreSQL names the record at which it has failed. */
 const NEW_TABLESPACE = /FATAL: [^]*?WAL redo at \S+ for Tablespace\/CREATE: (\d+) "(.*)"$/m;
 
+/** The new tablespace at which the server's last replay has failed, if any. */
+export async function refusedTablespace(server: SeparateServer): Promise<{ readonly part: string; readonly location: string } | undefined> {
+  const [, oid = '', path] = NEW_TABLESPACE.exec(await server.log()) ?? [];
+  return path === undefined ? undefined : { part: `pg_tblspc/${oid}`, location: await resolved(path) };
+}
+
 /**
  * Starts the server, and waits for the end of its replay.
  *
@@ -29,10 +35,9 @@ export async function replay(
   for (;;) {
     const writable = [...places, ...redirects.values()];
     const isReady = await runToEnd(server, () => server.start(settings, { writable, redirects }), signal);
-    const [, oid, path] = (!isReady && NEW_TABLESPACE.exec(await server.log())) || [];
-    const location = path && (await resolved(path));
-    if (location !== undefined && !redirects.has(location)) {
-      redirects.set(location, await newPlace(`pg_tblspc/${oid ?? ''}`, location));
+    const refused = isReady ? undefined : await refusedTablespace(server);
+    if (refused !== undefined && !redirects.has(refused.location)) {
+      redirects.set(refused.location, await newPlace(refused.part, refused.location));
       continue;
     }
     for (const [part, folder] of await outerFoldersOf(server.data)) {

@@ -118,8 +118,8 @@ export class SeparateServer {
       ...Object.entries(all).flatMap(([name, value]) => ['-c', `${name}=${value}`]),
       ...args,
     ];
-    for (const left of [this.#logFile, join(data, 'postmaster.pid')]) await removeFile(left);
-    const output = await open(this.#logFile, 'a', 0o600);
+    for (const left of [this.logFile, join(data, 'postmaster.pid')]) await removeFile(left);
+    const output = await open(this.logFile, 'a', 0o600);
     try {
       const child = spawn(program, words, {
         stdio: ['ignore', output.fd, output.fd],
@@ -143,23 +143,31 @@ export class SeparateServer {
 
   /** Waits for the end of the replay, which may take days. @returns false if the server has ended instead */
   async untilReady(signal: AbortSignal): Promise<boolean> {
-    const isOver = async (): Promise<boolean> => {
-      const lines = (await readFile(join(this.data, 'postmaster.pid'), 'utf8').catch(() => '')).split('\n');
-      return !this.#runs || lines[7]?.trim() === 'ready';
-    };
+    const isOver = async (): Promise<boolean> => !this.runs || (await this.isReady());
     await this.#await('replaying the WAL', isOver, signal);
-    return this.#runs;
+    return this.runs;
+  }
+
+  /** Whether it accepts connections. */
+  async isReady(): Promise<boolean> {
+    const lines = (await readFile(join(this.data, 'postmaster.pid'), 'utf8').catch(() => '')).split('\n');
+    return lines[7]?.trim() === 'ready';
+  }
+
+  /** For a server that runs for months. It appends to the file, so it goes on at the new end. */
+  async trimLog(): Promise<void> {
+    if (((await ifExists(lstat(this.logFile)))?.size ?? 0) > 10 * LOG_BYTES) await writeFile(this.logFile, await this.log());
   }
 
   /** The end of the output since the last start. */
   async log(): Promise<string> {
-    const { size } = await lstat(this.#logFile);
-    return text(createReadStream(this.#logFile, { start: Math.max(0, size - LOG_BYTES) }));
+    const { size } = await lstat(this.logFile);
+    return text(createReadStream(this.logFile, { start: Math.max(0, size - LOG_BYTES) }));
   }
 
   /** PostgreSQL logs its version after it has preloaded the libraries, and before it begins the replay. */
   async hasLoadedLibraries(): Promise<boolean> {
-    return /LOG: +starting PostgreSQL/.test(await text(createReadStream(this.#logFile, { end: LOG_BYTES })));
+    return /LOG: +starting PostgreSQL/.test(await text(createReadStream(this.logFile, { end: LOG_BYTES })));
   }
 
   /** Why the server has ended, in its own words. */
@@ -187,7 +195,7 @@ export class SeparateServer {
   async shutDown(signal: AbortSignal): Promise<void> {
     const postmaster = await findPostmaster(this.data);
     if (postmaster !== undefined) sendSignal(postmaster.pid, 'SIGINT');
-    await this.#await('stopping the restored server', () => !this.#runs, signal);
+    await this.#await('stopping the restored server', () => !this.runs, signal);
   }
 
   /** Moves while the server works. Only processes without children count: even an idle postmaster reads its lock file. */
@@ -213,11 +221,11 @@ export class SeparateServer {
     };
   }
 
-  get #logFile(): string {
+  get logFile(): string {
     return join(this.folder, 'postgresql.log');
   }
 
-  get #runs(): boolean {
+  get runs(): boolean {
     return this.#process !== undefined && isAlive(this.#process);
   }
 }

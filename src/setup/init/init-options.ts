@@ -24,6 +24,7 @@ export interface FromBackup {
   readonly kit: string;
   /** Those of the old cluster, so that the passwords of its clients stay valid. */
   readonly secrets: ClusterSecrets | undefined;
+  readonly isClone: boolean;
   /** More flags for `pgcm create`. */
   readonly flags: readonly string[];
 }

@@ -5,7 +5,7 @@ import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitle
 import { listens } from '../../util/net/listens.js';
 import { startBouncer, waitForProxy } from '../programs/bouncer.js';
 import { newAuthority } from '../certificates/certificates.js';
-import { newSecrets, readSecrets, type ClusterSecrets } from '../certificates/cluster-secrets.js';
+import { newSecrets, readSecrets, type ClusterSecrets, newPassword } from '../certificates/cluster-secrets.js';
 import { clientUrl, etcdAccess } from '../programs/configuration.js';
 import { acceptHosts, configureDatabaseHost } from '../programs/database-host.js';
 import {
@@ -30,9 +30,12 @@ import { shellWord, type System } from '../system.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import type { Existing } from '../takeover/inspect.js';
 import type { Examined } from '../takeover/obstacles.js';
-import type { InitOptions } from './init-options.js';
+import type { InitOptions, FromBackup } from './init-options.js';
 import { requireVersions } from '../versions.js';
 import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
+import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
+import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
+import { secretsFor } from './first-secrets.js';
 
 /**
  * The steps of `pgcm init`. They create a cluster with this host as its first member.
@@ -47,12 +50,8 @@ export async function initSteps(
   const { host, system, log, signal, externalEtcd } = given;
   const existing = examined?.existing;
   const stored = await readSecrets(system);
-  const wanted = wantedPostgres(given.postgresVersion, {
-    earlierRun: stored?.postgres,
-    takeover: existing?.postgres,
-    backup: given.backup?.secrets?.postgres,
-  });
-  const secrets = stored ?? (await firstSecrets(given, existing, wanted));
+  const secrets = await secretsFor(given, existing);
+  const follows = await isFollower(system);
   const remarks = await requireVersions(
     system,
     { etcd: externalEtcd === undefined, bouncer: true, postgres: secrets.postgres },
@@ -69,7 +68,9 @@ export async function initSteps(
     !(await system.exists(`${dataDirectory}/PG_VERSION`));
   const sized = isNew ? { name: host.name, size: await sizeOfService(system, dataDirectory) } : undefined;
   if (sized !== undefined) tell?.(describeFirstSettings(sized));
+  const origin = follows ? "promote the follower's" : given.backup ? 'restore the' : 'create a';
   return [
+    ...(follows && given.backup ? [takeoverCheck(given, given.backup, secrets)] : []),
     ...(externalEtcd === undefined ? [] : [checkKeys(externalEtcd.namespace, given)]),
     {
       what: 'create the certificates of the cluster',
@@ -107,19 +108,20 @@ export async function initSteps(
         }),
     },
     {
-      what: `${existing === undefined ? (given.backup ? 'restore the' : 'create a') : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
+      what: `${existing === undefined ? origin : 'take over the'} database with PostgreSQL ${secrets.postgres}`,
       run: () =>
         withEtcd(endpoints, given, async (etcd) => {
           if (existing !== undefined) await openExisting(system, existing, signal);
           const store = new EtcdEntitlementStore(etcd, reading, log);
           if ((await store.read(signal)).kind !== 'missing') return;
           if (sized !== undefined) await storeFirstSettings(etcd, sized, signal);
-          await createDatabase(system, secrets, given.backup);
+          await whileStopped(system, () => createDatabase(system, secrets, given.backup));
         }),
     },
     {
       what: existing === undefined ? 'start PostgreSQL' : 'let pgcm run PostgreSQL',
       run: async () => {
+        if (follows) await endFollower(system);
         await startSupervise(system);
         await waitForPrimary(system, secrets.place, signal);
         await createRoles(system, secrets);
@@ -144,55 +146,3 @@ function checkKeys(namespace: string, given: InitOptions): Step {
   };
 }
 
-/**
- * The passwords and settings of the cluster, in the first run of `pgcm init`.
- * @param wanted a major version of PostgreSQL. The default is the newest installed server
- */
-async function firstSecrets(
-  { host, system, externalEtcd, backup, signal }: InitOptions,
-  existing: Existing | undefined,
-  wanted: string | undefined,
-): Promise<ClusterSecrets> {
-  const postgres = existing?.postgres ?? (await installedPostgres()).find((one) => one === (wanted ?? one));
-  const missing = [
-    ...(postgres === undefined ? [wanted === undefined ? 'postgresql' : `postgresql-${wanted}`] : []),
-    ...(backup === undefined || (await system.succeeds('sh', ['-c', 'command -v pgbackrest']))
-      ? []
-      : ['pgbackrest']),
-    ...(externalEtcd === undefined && (await installedEtcd(system)) === undefined
-      ? ['etcd-server', 'etcd-client']
-      : []),
-  ];
-  if (postgres !== undefined && missing.length === 0) {
-    if (existing !== undefined)
-      return { ...newSecrets(postgres, existing.place), takeover: existing.takeover };
-    const dataDirectory = `/var/lib/postgresql/${postgres}/pgcm`;
-    if ((await system.read(`${dataDirectory}/PG_VERSION`)) === undefined) {
-      await requireFreePort(system, host, signal);
-      const place = { dataDirectory, configFile: '', port: PORT };
-      return { ...(backup?.secrets ?? newSecrets(postgres, place)), place };
-    }
-    throw new PgcmError(
-      'refused',
-      `${dataDirectory} on ${host.name} already has a database. Move it away, or start it and take it over: pgcm init --existing ${dataDirectory}`,
-    );
-  }
-  const hint = postgres === undefined && wanted !== undefined ? `. ${IF_APT_LACKS_POSTGRES}` : '';
-  throw new PgcmError(
-    'refused',
-    `programs are missing on this host. Run: apt install ${missing.join(' ')}${hint}`,
-  );
-}
-
-const PORT = 5432;
-
-/** Whoever forgets --existing must not end up with half a cluster beside their database. */
-async function requireFreePort(system: System, { name }: Host, signal: AbortSignal): Promise<void> {
-  if (!(await listens(parseAddress('127.0.0.1'), PORT, 2_000, signal))) return;
-  const data = (await system.read(`/var/run/postgresql/.s.PGSQL.${PORT}.lock`))?.split('\n')[1];
-  const advice = `To take over its database, run: pgcm init --existing ${data === undefined ? 'DATA_DIRECTORY' : shellWord(data)}`;
-  throw new PgcmError(
-    'refused',
-    `a server already uses the port ${PORT} on ${name}. ${advice}. To create a new database instead, stop that server for good`,
-  );
-}

@@ -31,7 +31,7 @@ export async function createDatabase(
   { passwords, place, postgres, takeover }: ClusterSecrets,
   backup?: FromBackup,
 ): Promise<void> {
-  const [password, kit] = [places.standbyPassword, '/etc/pgcm/recovery-kit'];
+  const { standbyPassword: password, kit } = places;
   const files = ['--config-file', places.config, '--standby-password-file', password];
   const restore = backup === undefined ? [] : ['--from-backup', kit, ...backup.flags];
   // With an empty data directory, `pgcm create` would take the newest server.

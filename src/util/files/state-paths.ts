@@ -32,6 +32,7 @@ export type StateEntry =
   | 'proposed-repository' // the configuration of a repository that is being tried
   | 'fetched-segment' // a WAL segment from the archive, for a moment
   | 'inheritance.json' // what a cluster from a backup takes over from the old one
+  | 'follower' // the state of a follower, and the socket and the log of its server
   | 'upgrade' // how far a major upgrade has got
   | 'upgrade-work' // the work folder of a major upgrade
   | 'recovery.json' // the newest notice of a recovery

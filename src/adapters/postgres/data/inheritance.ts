@@ -20,6 +20,9 @@ export const inheritance = z.object({
   syncMode: z.enum(['async', 'strict']).optional(),
   syncStandbys: z.number().int().min(1).optional(),
   bouncer: bouncerAccess.optional(),
+  isClone: z.boolean().optional(),
+  /** A follower has taken over without its repository, so backups are off. */
+  lacksRepository: z.boolean().optional(),
   /** What the administrator must know. */
   notes: z.array(z.string()).default([]),
 });

@@ -15,6 +15,7 @@ export type SideName =
   | 'new'
   | 'old'
   | 'restore'
+  | 'follow'
   | 'verify'
   | 'upgrade'
   | 'rehearsal'

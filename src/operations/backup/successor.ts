@@ -1,0 +1,56 @@
+import { z } from 'zod';
+import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { PgcmError } from '../../domain/errors.js';
+import { MEMBER_NAME, type Entitlement } from '../../domain/replication/entitlement.js';
+
+/**
+ * A follower that takes over says so in the repository. If the old cluster returns, it then leaves the backups and the
+ * access rules there alone. It still archives its WAL, which has its own timelines, and the commits that the follower lacks.
+ */
+export const SUCCESSOR_RECORD = 'pgcm-successor.json';
+
+const FORMAT = 1;
+
+const successorRecord = z.object({
+  pgcm_successor: z.literal(FORMAT),
+  member: z.string().regex(MEMBER_NAME),
+  system: z.string(),
+  /** Its first timeline, which is well above those of the old cluster. */
+  timeline: z.number(),
+  at: z.iso.datetime(),
+});
+
+type Successor = z.infer<typeof successorRecord>;
+
+export function announceSuccessor(
+  files: Pick<PgBackRest, 'writeText'>,
+  successor: Pick<Successor, 'member' | 'system' | 'timeline'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const record: Successor = { pgcm_successor: FORMAT, ...successor, at: new Date().toISOString() };
+  return files.writeText(SUCCESSOR_RECORD, `${JSON.stringify(record)}\n`, signal);
+}
+
+/** @throws PgcmError `conflict` if a follower has taken over from this cluster */
+export async function requireNoSuccessor(
+  files: Pick<PgBackRest, 'readText'>,
+  own: Pick<Entitlement, 'system' | 'timeline'>,
+  signal: AbortSignal,
+): Promise<void> {
+  const successor = successorIn((await files.readText(SUCCESSOR_RECORD, signal)) ?? '');
+  if (successor?.system !== own.system || successor.timeline <= own.timeline) return;
+  throw new PgcmError(
+    'conflict',
+    `the follower ${successor.member} took over from this cluster at ${successor.at}, so this cluster makes no backups. ` +
+      'Keep its clients away, and run: pgcm backup off. If this cluster is to stay, run instead: pgcm backup setup NEW_LOCATION',
+  );
+}
+
+/** A damaged record is no evidence, and must not stop the backups. */
+function successorIn(text: string): Successor | undefined {
+  try {
+    return successorRecord.parse(JSON.parse(text));
+  } catch {
+    return undefined;
+  }
+}

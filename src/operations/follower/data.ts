@@ -1,0 +1,138 @@
+import { join } from 'node:path';
+import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
+import { forLongWork } from '../../adapters/postgres/data/patience.js';
+import { exists, outerFoldersOf } from '../../adapters/postgres/disk/layout.js';
+import { dropData, placeFor, relink } from '../../adapters/postgres/disk/places.js';
+import { FOR_HOST, Room } from '../../adapters/postgres/disk/room.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
+import { PgcmError } from '../../domain/errors.js';
+import type { FollowerPermit } from '../../domain/permits/follower-data.js';
+import { removeFile } from '../../util/files/folders.js';
+import { shellWord } from '../../util/text/shell-word.js';
+import { neededSettings, type NeededSettings } from '../restore/data-settings.js';
+import { endFetching, fetchCommand } from '../restore/fetching.js';
+import { memberGround } from '../restore/ground.js';
+import { copyFiles, type OnProgress } from '../restore/recover.js';
+import { backupsOn, type RestoreRoute } from '../restore/route.js';
+import { killRestored, SeparateServer } from '../restore/separate-server.js';
+import { FollowerFiles, type FollowerRecord } from './files.js';
+import { SourceArchive } from './source-archive.js';
+
+/** The data of a follower. It has the layout of a member's side folder, so that a takeover only renames it. */
+export class FollowerData {
+  readonly options: ServerOptions;
+  readonly record: FollowerRecord;
+  readonly files: FollowerFiles;
+  readonly tool: PgBackRest;
+  readonly server: SeparateServer;
+
+  private constructor(options: ServerOptions, record: FollowerRecord, folder: string) {
+    this.options = options;
+    this.record = record;
+    this.files = new FollowerFiles(options.stateDirectory);
+    this.tool = new PgBackRest(options, this.files.folder);
+    this.server = new SeparateServer(options, folder, this.files.folder);
+  }
+
+  static async of(given: ServerOptions, record: FollowerRecord): Promise<FollowerData> {
+    const options = forLongWork({ ...given, dataDirectory: record.dataDirectory });
+    return new FollowerData(options, record, await sideFolder(options, 'follow'));
+  }
+
+  /** Undefined on a host that is no follower. */
+  static async find(options: ServerOptions): Promise<FollowerData | undefined> {
+    const record = await new FollowerFiles(options.stateDirectory).record();
+    return record && FollowerData.of(options, record);
+  }
+
+  control(signal: AbortSignal): Promise<DataControlFile> {
+    const { binDir, local } = this.options;
+    return readControlFile(this.server.data, { binDir, timeout: local.timeout }, signal);
+  }
+
+  async requireReleased(): Promise<string> {
+    const released = await this.files.released();
+    if (released !== undefined) return released;
+    throw new PgcmError('refused', `${this.options.member} has no complete copy of a backup. Run: pgcm init --from-backup KIT --follow`);
+  }
+
+  /** True once a takeover has ended the replay. There is no way back from that. */
+  async isPromoted(signal: AbortSignal): Promise<boolean> {
+    return (await this.control(signal)).timeline > timelineOf(await this.requireReleased());
+  }
+
+  async drop(_permit: FollowerPermit): Promise<void> {
+    await this.#giveUp();
+    await dropData(this.options, this.server.data);
+  }
+
+  /** Restores the newest backup that is older than the delay, or else the oldest. Files that equal the backup's stay. */
+  async copy(_permit: FollowerPermit, route: RestoreRoute, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+    const { options, tool, record } = this;
+    const { data } = this.server;
+    const usable = backupsOn(route, (await tool.inventory(signal)).backups);
+    const isOldEnough = (endedAt: string): boolean => Date.parse(endedAt) <= delayedTime(record);
+    const backup = usable.findLast(({ endedAt }) => isOldEnough(endedAt)) ?? usable[0] ?? route.backups[0];
+    await this.#giveUp();
+    const hasFiles = (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
+    const reuse = hasFiles ? (): Promise<void> => removeFile(join(data, 'postmaster.pid')) : undefined;
+    const ground = await memberGround(options, data);
+    const room = new Room('the restore', options.member, FOR_HOST);
+    await room.watching(signal, (on) => copyFiles({ tool, ground, room, reuse, onProgress }, backup, on));
+    const archive = new SourceArchive(tool, route, (await this.control(signal)).segmentSize);
+    await this.files.saveReleased(archive.segmentAt(backup.end - 1n));
+  }
+
+  async #giveUp(): Promise<void> {
+    await killRestored(this.server.data);
+    await makeFolder(this.files.folder);
+    await this.files.saveReleased(undefined);
+    await this.files.saveReport({ problems: ['the copy of the backup is not complete yet'] });
+  }
+
+  /**
+   * Ends all processes on the data, and removes what an earlier start has left.
+   * @param signalFile tells PostgreSQL whether to wait at the end of the WAL. Promoted data gets none
+   * @returns the folders that the data has besides its directory
+   */
+  async prepareStart(signalFile: 'standby.signal' | 'recovery.signal' | undefined, signal: AbortSignal): Promise<readonly string[]> {
+    const { data } = this.server;
+    await killRestored(data);
+    await endFetching(data, signal);
+    for (const name of ['standby.signal', 'recovery.signal', 'postgresql.auto.conf']) await removeFile(join(data, name));
+    if (signalFile !== undefined) await replaceDurably(join(data, signalFile), '');
+    const places: string[] = [];
+    // The replay of CREATE TABLESPACE links to the source's path, on which only that server saw the real folder.
+    for (const [part, folder] of await outerFoldersOf(data)) {
+      const place = await this.placeFor(part, folder);
+      if (place !== folder) await relink(data, part, place);
+      places.push(place);
+    }
+    return places;
+  }
+
+  placeFor(part: string, location: string): Promise<string> {
+    return placeFor(this.options, this.server.data, part, location);
+  }
+
+  /** This needs no repository. */
+  async neededSettings(signal: AbortSignal): Promise<NeededSettings> {
+    const tool = { readText: (): Promise<string | undefined> => this.files.site() };
+    return neededSettings({ options: this.options, tool }, this.server.data, await this.control(signal), signal);
+  }
+
+  /** A restore_command for which the WAL ends with the released segment, on every timeline. */
+  async restoreCommand(tool: PgBackRest): Promise<string> {
+    const file = shellWord(this.files.releasedFile).replaceAll('%', '%%');
+    const isLater = '[ "${wanted#????????}" \\> "${last#????????}" ]';
+    const guard = `wanted=%f; read -r last <${file}; case %f in *.history) ;; *) ${isLater} && exit 1 ;; esac`;
+    return `${guard}; ${await fetchCommand(tool, this.server.data, undefined)}`;
+  }
+}
+
+/** A follower uses only what the source has stored by this time. Without a delay, no clocks are compared. */
+export const delayedTime = ({ delay }: FollowerRecord): number => (delay === 0 ? Infinity : Date.now() - delay);

@@ -1,0 +1,161 @@
+import { signsIn } from '../../adapters/pgbackrest/heartbeats.js';
+import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { events } from '../../domain/events.js';
+import type { Log } from '../../domain/log.js';
+import { mayReplaceFollowerData, type FollowerEvidence } from '../../domain/permits/follower-data.js';
+import { parsePosition } from '../../domain/replication/wal-position.js';
+import { formatAge } from '../../domain/spans.js';
+import type { Milliseconds } from '../../domain/time.js';
+import { periodically } from '../../util/tasks/periodically.js';
+import { monotonic } from '../../util/time/clock.js';
+import { SITE_RECORD } from '../backup/site-record.js';
+import type { RestoreRoute } from '../restore/route.js';
+import { delayedTime, type FollowerData } from './data.js';
+import type { FollowerReport } from './files.js';
+import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
+import { FollowerStandby } from './standby.js';
+
+const INTERVAL: Milliseconds = 5_000;
+
+/** Segments are archived in parallel, and a new primary delivers what the old one has left. */
+const GAP_GRACE: Milliseconds = 30_000;
+
+/** Beyond the delay. */
+const MAX_LAG: Milliseconds = 5 * 60_000;
+const MAX_SILENCE: Milliseconds = 2 * 60_000;
+
+type Observed = Omit<FollowerReport, 'at'>;
+
+/**
+ * Keeps a follower's standby running, and decides which WAL it gets. Releasing whole segments keeps it on the source's
+ * timeline. It also makes the delay: with recovery_min_apply_delay, a DROP TABLE would lock its table at once.
+ */
+export class FollowerService {
+  readonly #data: FollowerData;
+  readonly #log: Log;
+  readonly #standby: FollowerStandby;
+  readonly #signs = new Unchanged();
+  readonly #gap = new Unchanged();
+
+  constructor(data: FollowerData, log: Log) {
+    this.#data = data;
+    this.#log = log;
+    this.#standby = new FollowerStandby(data);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { files } = this.#data;
+    const onError = (error: string): void => this.#log.warn(events.backupError, { error }, 'the follower has a problem');
+    await periodically({ interval: INTERVAL, first: 'at once', onError }, signal, () => this.#iterate(signal));
+    await this.#standby.stop(new AbortController().signal);
+    const problems = ['the follower is stopped. Run: systemctl start pgcm-follow'];
+    await files.saveReport({ ...(await files.report()), behind: undefined, problems });
+  }
+
+  async #iterate(signal: AbortSignal): Promise<void> {
+    const { files, server } = this.#data;
+    const { lastCommitAt, problems: before = [] } = (await files.report()) ?? {};
+    const seen: Observed = { lastCommitAt, problems: [] };
+    const note = (error: unknown): void => {
+      signal.throwIfAborted();
+      seen.problems.push(describeError(error));
+    };
+    // Each half goes on if the other fails. So the data stays readable while the repository is away.
+    await this.#watchStandby(seen, signal).catch(note);
+    await this.#watchArchive(seen, signal).catch(note);
+    if (seen.silence === undefined) this.#signs.forget();
+    await files.saveReport(seen);
+    await server.trimLog();
+    const withoutNumbers = (text: string): string => text.replaceAll(/[\d.]+\w*/g, '');
+    for (const error of seen.problems)
+      if (!before.map(withoutNumbers).includes(withoutNumbers(error))) this.#log.warn(events.backupError, { error }, 'the follower has a problem');
+  }
+
+  async #watchStandby(seen: Observed, signal: AbortSignal): Promise<void> {
+    if (await this.#data.isPromoted(signal))
+      throw new PgcmError('conflict', 'a takeover was interrupted. To finish it, run: pgcm init --from-backup KIT');
+    await this.#standby.keepRunning(signal);
+    seen.problems.push(...this.#standby.warnings);
+    const { position, lastCommitAt = seen.lastCommitAt, isPaused } = await this.#standby.progress(signal);
+    Object.assign(seen, { position, lastCommitAt });
+    if (isPaused) seen.problems.push('the replay is paused. To go on, run there: SELECT pg_wal_replay_resume()');
+  }
+
+  async #watchArchive(seen: Observed, signal: AbortSignal): Promise<void> {
+    const data = this.#data;
+    const { files, tool, record } = data;
+    const route = await routeOfSource(tool, record.system, signal);
+    await files.saveSite(await tool.readText(SITE_RECORD, signal));
+    const signs = await signsIn(tool, signal);
+    seen.silence = { signs, span: this.#signs.spanOf(signs) };
+    if (seen.silence.span > MAX_SILENCE)
+      seen.problems.push(
+        `the source has written nothing to the repository for ${formatAge(seen.silence.span)}, not even its heartbeat. ` +
+          'Check its backups. If it is lost, take over: pgcm init --from-backup KIT',
+      );
+
+    const released = await files.released();
+    if (released === undefined) return this.#copyAgain(route, { isComplete: false }, signal);
+    if (await data.isPromoted(signal)) return;
+    const archive = new SourceArchive(tool, route, (await data.control(signal)).segmentSize);
+    const droppedBy = archive.whatDropped(released);
+    if (droppedBy !== undefined) {
+      const isArchived = (await archive.storedAt(released, signal)) !== undefined;
+      return this.#copyAgain(route, { isComplete: true, droppedBy, isArchived }, signal);
+    }
+    await this.#release(released, await archive.endOfRun(released, delayedTime(record), signal), signal);
+    await this.#measureLag(archive, seen, signal);
+  }
+
+  async #release(before: string, segment: string, signal: AbortSignal): Promise<void> {
+    if (segment === before) return;
+    // A running standby would look for the new segments on its old timeline.
+    if (timelineOf(segment) !== timelineOf(before)) await this.#standby.stop(signal);
+    await this.#data.files.saveReleased(segment);
+    await this.#standby.keepRunning(signal);
+  }
+
+  /** An idle source archives nothing, so nothing waits, and there is no lag. */
+  async #measureLag(archive: SourceArchive, seen: Observed, signal: AbortSignal): Promise<void> {
+    const { record, server } = this.#data;
+    const position = parsePosition(seen.position ?? '');
+    if (position === undefined) return;
+    const next = archive.segmentAhead(position);
+    if (await archive.isGap(next, signal)) {
+      if (this.#gap.spanOf(next) > GAP_GRACE)
+        seen.problems.push(`the archive has a gap at ${next}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`);
+      return;
+    }
+    const storedAt = await archive.storedAt(next, signal);
+    seen.behind = storedAt === undefined ? 0 : Math.max(1, Date.now() - storedAt.getTime());
+    if (seen.behind > record.delay + MAX_LAG)
+      seen.problems.push(`the replay is ${formatAge(seen.behind)} behind. If it does not catch up, end long queries here, and see ${server.logFile}`);
+  }
+
+  async #copyAgain(route: RestoreRoute, evidence: FollowerEvidence, signal: AbortSignal): Promise<void> {
+    const permit = mayReplaceFollowerData(evidence);
+    if (permit === undefined)
+      throw new PgcmError(
+        'conflict',
+        `after a ${evidence.droppedBy ?? ''} of the source, this follower has changes that the source lacks. Save what you need of them. To follow again, run: ${COPY_ANEW}`,
+      );
+    this.#log.warn(events.backupError, { error: permit.reason }, 'the follower restores a backup again');
+    await this.#standby.stop(signal);
+    await this.#data.copy(permit, route, () => undefined, signal);
+  }
+}
+
+/** Tells for how long a value has been the same. */
+class Unchanged {
+  #last: { readonly value: string; readonly since: Milliseconds } | undefined;
+
+  spanOf(value: string): Milliseconds {
+    if (this.#last?.value !== value) this.#last = { value, since: monotonic() };
+    return monotonic() - this.#last.since;
+  }
+
+  forget(): void {
+    this.#last = undefined;
+  }
+}

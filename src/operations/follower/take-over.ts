@@ -1,0 +1,232 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
+import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
+import { exists, isEmpty, namesIn, WAL } from '../../adapters/postgres/disk/layout.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import { replaceDurably } from '../../adapters/postgres/files.js';
+import type { ServerOptions } from '../../adapters/postgres/options.js';
+import { makeStandby, writeSettings } from '../../adapters/postgres/settings/settings.js';
+import { historyName } from '../../adapters/postgres/wal/timeline-history.js';
+import { beginOf, SEGMENT_NAME, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
+import { describeError, PgcmError } from '../../domain/errors.js';
+import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
+import { removeFile } from '../../util/files/folders.js';
+import { ifExists } from '../../util/files/if-exists.js';
+import { usableMemory } from '../../util/memory.js';
+import { SITE_RECORD } from '../backup/site-record.js';
+import { announceSuccessor } from '../backup/successor.js';
+import { replayBuffers } from '../restore/buffers.js';
+import { SAVED_SETTINGS, type NeededSettings } from '../restore/data-settings.js';
+import { closedDatabases } from '../restore/databases.js';
+import { endFetching } from '../restore/fetching.js';
+import { configureMember, prepareRoles, siteIn, type BackupSource } from '../restore/first-member.js';
+import { withLoadableLibraries } from '../restore/libraries.js';
+import { disableSubscriptions } from '../restore/logical.js';
+import { TIMELINES_AHEAD } from '../restore/member-data.js';
+import { endOfReplay, steerTimeline } from '../restore/recover.js';
+import { replay } from '../restore/replay.js';
+import type { RestoreRoute } from '../restore/route.js';
+import { killRestored } from '../restore/separate-server.js';
+import { FollowerData } from './data.js';
+import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
+import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
+
+const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
+
+export interface TakeoverSource extends BackupSource {
+  readonly isAsReplayed: boolean;
+}
+
+interface TakeoverPlan {
+  /** The last segment to fetch. Undefined if there is to be no more WAL. */
+  readonly last: string | undefined;
+  /** The highest timeline in the archive. Undefined if the repository does not answer. */
+  readonly highest: number | undefined;
+}
+
+/** Makes a follower's data that of a new cluster's first member. It can be repeated after an interruption. */
+export class FollowerTakeover {
+  readonly #data: FollowerData;
+  readonly #source: TakeoverSource;
+  /** With the kit of this command, which the new cluster goes on using. */
+  readonly #tool: PgBackRest;
+
+  private constructor(data: FollowerData, source: TakeoverSource) {
+    this.#data = data;
+    this.#source = source;
+    this.#tool = new PgBackRest(data.options);
+  }
+
+  /** Undefined on a host that is no follower. */
+  static async find(options: ServerOptions, source: TakeoverSource): Promise<FollowerTakeover | undefined> {
+    const data = await FollowerData.find(options);
+    if (data === undefined) return undefined;
+    const refusal = (why: string): PgcmError => new PgcmError('refused', `${options.member} is a follower, ${why}`);
+    if (source.isClone === true || source.target.kind !== 'end')
+      throw refusal(`which takes over with all WAL, or with --to ${AS_REPLAYED}. For a clone or another time, use another host`);
+    if (data.record.dataDirectory !== options.dataDirectory)
+      throw refusal(`whose data is meant for ${data.record.dataDirectory}, not for ${options.dataDirectory}. Check the kit`);
+    return new FollowerTakeover(data, source);
+  }
+
+  /** Finds all that would refuse the takeover. The follower may run meanwhile. */
+  async check(signal: AbortSignal): Promise<void> {
+    if (!(await this.#isInPlace())) await this.#plan(signal).finally(() => this.#tool.forgetKeys());
+  }
+
+  /** The follower's service must be stopped. */
+  async run(signal: AbortSignal): Promise<void> {
+    const { options, files, server } = this.#data;
+    if (!(await this.#isInPlace())) {
+      await this.#prepareData(await this.#plan(signal), signal);
+      await exchangeData(options, { aside: await sideFolder(options, 'old'), next: server.data });
+    }
+    await removeFile(join(options.dataDirectory, SAVED_SETTINGS));
+    await files.remove();
+  }
+
+  async #isInPlace(): Promise<boolean> {
+    const { options, server } = this.#data;
+    await finishExchange(options);
+    if (await isEmpty(options.dataDirectory)) return false;
+    if (!(await exists(join(server.data, 'PG_VERSION')))) return true;
+    throw new PgcmError('refused', `${options.dataDirectory} on ${options.member} is not empty. Move its content away`);
+  }
+
+  async #plan(signal: AbortSignal): Promise<TakeoverPlan> {
+    const data = this.#data;
+    const { repository, policy, isForced, isAsReplayed, onProgress } = this.#source;
+    const isPromoted = await data.isPromoted(signal);
+    await requireExchangeable(data.options, data.server.data);
+    await this.#tool.configure(repository, policy);
+    const route = await routeOfSource(this.#tool, data.record.system, signal).catch((error: unknown) => {
+        signal.throwIfAborted();
+        if (isAsReplayed && isForced) return undefined;
+        throw new PgcmError('refused', `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`);
+      });
+    if (route === undefined) return { last: undefined, highest: undefined };
+    if (!isForced) {
+      onProgress('watching the repository, in case the source lives', 0);
+      await requireSilence(this.#tool, data.options.member, signal, { seen: (await data.files.report())?.silence });
+    }
+    await data.files.saveSite(await this.#tool.readText(SITE_RECORD, signal).catch(() => undefined));
+    return { last: isAsReplayed || isPromoted ? undefined : await this.#lastSegment(route, signal), highest: route.highest };
+  }
+
+  /** A promotion cannot be undone, so this makes sure first that the rest of the WAL is there. */
+  async #lastSegment(route: RestoreRoute, signal: AbortSignal): Promise<string> {
+    const { segmentSize, redo } = await this.#data.control(signal);
+    const archive = new SourceArchive(this.#tool, route, segmentSize);
+    const refusal = (why: string): PgcmError =>
+      new PgcmError('refused', `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`);
+    const released = await this.#data.requireReleased();
+    const droppedBy = archive.whatDropped(released);
+    if (droppedBy !== undefined) throw refusal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
+    const position = parsePosition((await this.#data.files.report())?.position ?? '') ?? redo;
+    const last = await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal);
+    const next = archive.segmentAfter(last);
+    if (await archive.isGap(next, signal)) throw refusal(`the archive has a gap at ${next}`);
+    return last;
+  }
+
+  async #prepareData(plan: TakeoverPlan, signal: AbortSignal): Promise<void> {
+    const { options, files, server } = this.#data;
+    const { settings, warnings } = await this.#promote(plan, signal);
+    await this.#requireAllReplayed(signal);
+    const notes = [await this.#describeLastCommit(), ...warnings, ...(await closedDatabases(server, signal)), ...(await disableSubscriptions(server, signal))];
+    await prepareRoles(options, server, signal);
+    const timeline = await server.timeline(signal);
+    await server.shutDown(signal);
+    const whyNoBackups = await this.#claimRepository(plan, timeline, signal);
+    if (whyNoBackups !== undefined) notes.push(`Backups are off, because ${whyNoBackups}. Run: pgcm backup setup NEW_LOCATION`);
+
+    // The saved file stays until the end, because a second attempt must start without these settings too.
+    await replaceDurably(join(server.data, 'postgresql.auto.conf'), await readFile(join(server.data, SAVED_SETTINGS)));
+    await writeSettings(server.data, { restore_command: undefined, recovery_target_timeline: undefined });
+    const old = siteIn(await files.site(), this.#source);
+    const found = { ...old, settings, warnings: notes, config: old.site?.config, lacksRepository: whyNoBackups !== undefined };
+    await configureMember(options, server.data, this.#source, found, signal);
+    await makeStandby(options, undefined, server.data);
+  }
+
+  /** Replays the rest, and leaves the server running on a new timeline. */
+  async #promote({ last, highest = 0 }: TakeoverPlan, signal: AbortSignal): Promise<NeededSettings> {
+    const data = this.#data;
+    const { server } = data;
+    this.#source.onProgress('replaying the rest of the WAL', 0);
+    await killRestored(server.data);
+    const isPromoted = await data.isPromoted(signal);
+    const places = await data.prepareStart(isPromoted ? undefined : 'recovery.signal', signal);
+    if (last !== undefined) await data.files.saveReleased(last);
+    const released = timelineOf(await data.requireReleased());
+    const timeline = last === undefined ? await this.#lastLocalTimeline(released) : released;
+    if (!isPromoted) await this.#steer(timeline, Math.max(highest, released) + TIMELINES_AHEAD, signal);
+    const needed = await data.neededSettings(signal);
+    const settings = {
+      ...replayBuffers(Infinity, await usableMemory()),
+      ...needed.settings,
+      restore_command: last === undefined ? 'false' : await data.restoreCommand(this.#tool),
+      recovery_target_timeline: String(timeline),
+      archive_mode: 'on',
+    };
+    const { isReady, libraries, warnings } = await withLoadableLibraries(server, needed.settings.shared_preload_libraries, (list) =>
+      replay(server, { ...settings, shared_preload_libraries: list }, places, (part, location) => data.placeFor(part, location), signal),
+    );
+    await endFetching(server.data, signal);
+    if (!isReady)
+      throw new PgcmError('unavailable', `the replay has failed on ${data.options.member}: ${await server.failure()}. Remove the cause, and run the command again`);
+    return { settings: { ...needed.settings, shared_preload_libraries: libraries }, warnings };
+  }
+
+  async #lastLocalTimeline(released: number): Promise<number> {
+    const segments = (await namesIn(join(this.#data.server.data, WAL))).filter((name) => SEGMENT_NAME.test(name));
+    return Math.max(1, ...segments.map(timelineOf).filter((one) => one <= released));
+  }
+
+  /** An interrupted attempt may have left history files for later timelines. */
+  async #steer(timeline: number, next: number, signal: AbortSignal): Promise<void> {
+    const { data } = this.#data.server;
+    for (const name of await namesIn(join(data, WAL)))
+      if (name.endsWith('.history') && timelineOf(name) > timeline) await removeFile(join(data, WAL, name));
+    const file = join(data, WAL, historyName(timeline));
+    if (timeline > 1 && !this.#source.isAsReplayed) await this.#tool.fetch(historyName(timeline), file, data, signal);
+    await steerTimeline(data, { timeline, history: (await ifExists(readFile(file, 'utf8'))) ?? '' }, next);
+  }
+
+  /** PostgreSQL takes a damaged record for the end of the WAL. */
+  async #requireAllReplayed(signal: AbortSignal): Promise<void> {
+    const data = this.#data;
+    const reached = await endOfReplay(data.server, signal);
+    const released = await data.requireReleased();
+    if (this.#source.isAsReplayed || reached > beginOf(released, (await data.control(signal)).segmentSize)) return;
+    await data.server.shutDown(signal);
+    throw new PgcmError('refused', `the replay has ended at ${formatPosition(reached)}, but the archive goes on to ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`);
+  }
+
+  /** The log names it only if this start has replayed a commit. */
+  async #describeLastCommit(): Promise<string> {
+    const { files, server } = this.#data;
+    const report = await files.report();
+    const [, logged] = /last completed transaction was at log time (.*)/.exec(await server.log()) ?? [];
+    const lastCommitAt = logged === undefined ? report?.lastCommitAt : new Date(logged).toISOString();
+    await files.saveReport({ problems: [], ...report, lastCommitAt });
+    return lastCommitAt === undefined
+      ? 'The archive has no commit after the backup'
+      : `The last commit is from ${lastCommitAt}. Any later commit of the source is missing`;
+  }
+
+  /** @returns why the new cluster must not use the repository, if so */
+  async #claimRepository({ highest }: TakeoverPlan, timeline: number, signal: AbortSignal): Promise<string | undefined> {
+    if (highest === undefined) return 'the repository of the source cannot be used';
+    const { options, record } = this.#data;
+    try {
+      await announceSuccessor(this.#tool, { member: options.member, system: record.system, timeline }, signal);
+      return undefined;
+    } catch (error) {
+      signal.throwIfAborted();
+      return describeError(error);
+    }
+  }
+}

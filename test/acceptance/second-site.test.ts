@@ -68,7 +68,8 @@ describe('a clone and a second site', () => {
     await fails('far1', `${INIT} --follow`, /Permission denied/);
     await run('far1', `umount ${REPOSITORY} && mount -t tmpfs -o size=10m none /var/lib/postgresql`);
     await fails('far1', `${INIT} --follow`, /has only .* free/);
-    assert.match(await run('far1', `umount /var/lib/postgresql && ${INIT} --follow`), /All is well/);
+    await run('far1', `umount /var/lib/postgresql && ${INIT} --follow`);
+ await untilStatus('far1', /All is well/);
     await fails('far1', 'pgcm init', /is a follower/);
     await fails('far1', INIT, /may still run/);
   });
@@ -111,6 +112,7 @@ describe('a clone and a second site', () => {
     await untilStatus('pg02', /far1 took over/);
     await run('pg02', 'pgcm config set work_mem=9MB --force');
     await fails('pg02', 'pgcm backup now --full', /far1 took over/);
+    await fails('pg02', 'pgcm restore --to latest --yes --force', /far1 took over/);
     assert.equal(await stored(), before);
     await Promise.all(old.map((host) => hosts.kill(host)));
   });

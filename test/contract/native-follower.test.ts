@@ -108,7 +108,7 @@ describe('a follower', () => {
     renameSync(repository, `${repository}-away`);
     follower.start('follow', 'run');
     await says(/^1: .*Is it mounted/s);
-    assert.equal(await read(ROWS), await primary.ask(ROWS));
+    await eventually(async () => (await read(ROWS)) === (await primary.ask(ROWS)), { every: 300 });
     renameSync(`${repository}-away`, repository);
     await catchesUp();
   });

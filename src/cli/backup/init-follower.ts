@@ -34,7 +34,7 @@ export async function initFollower(context: CommandContext<'init'>, given: InitO
     const startedAt = Date.now();
     const hasReported = async (): Promise<boolean> => ((await new FollowerFiles(places.state).report())?.at ?? 0) > startedAt;
     await until(hasReported, { what: 'waiting for the follower', every: 200, limit: 60_000 }, signal);
-    stdout.write(`\n${host.name} is a follower. Keep the kit: to take over, run here: pgcm init --from-backup KIT\n\n`);
+    stdout.write(`\n${host.name} is a follower, and now catches up from the backup. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`);
     await showFollower(places.state, stdout);
   }
   printResult(context, { result: config['dry-run'] ? 'planned' : 'done', ...host, kind: 'database' }, steps);

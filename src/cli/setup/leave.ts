@@ -19,6 +19,8 @@ import { awaitJobs, jobWaiter, leaveInTurn } from '../../setup/await-jobs.js';
 import { isFollower, endFollower } from '../../setup/init/follower.js';
 import { FollowerFiles } from '../../operations/follower/files.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import { removeConfig } from '../../adapters/pgbackrest/pgbackrest-config.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
@@ -101,7 +103,12 @@ async function handBack(
 
 async function leaveFollower(system: System, isDryRun: boolean, stdout: CommandOutput): Promise<number> {
   const record = await new FollowerFiles(places.state).record().catch(() => undefined);
-  const steps = [{ what: "end the follower, and delete the repository's keys", run: (): Promise<void> => endFollower(system) }];
+  const end = async (): Promise<void> => {
+    await endFollower(system);
+    // A takeover that has failed leaves them there too.
+    await removeConfig(statePath(places.state, 'pgbackrest.conf'));
+  };
+  const steps = [{ what: "end the follower, and delete the repository's keys", run: end }];
   if (isDryRun) showPlan(steps, stdout);
   else await runSteps(steps, stdout);
   if (record !== undefined) stdout.write(`\nThe data stays in ${await sideFolder(record, 'follow')}.\n`);

@@ -70,13 +70,14 @@ export class FollowerData {
     await dropData(this.options, this.server.data);
   }
 
-  /** Restores the newest backup that is older than the delay, or else the oldest. Files that equal the backup's stay. */
-  async copy(_permit: FollowerPermit, route: RestoreRoute, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+  /** Prefers a backup that is older than the delay. But an administrator who begins again needs the newest, after any gap. */
+  async copy(permit: FollowerPermit, route: RestoreRoute, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
     const { options, tool, record } = this;
     const { data } = this.server;
     const usable = backupsOn(route, (await tool.inventory(signal)).backups);
     const isOldEnough = (endedAt: string): boolean => Date.parse(endedAt) <= delayedTime(record);
-    const backup = usable.findLast(({ endedAt }) => isOldEnough(endedAt)) ?? usable[0] ?? route.backups[0];
+    const delayed = usable.findLast(({ endedAt }) => isOldEnough(endedAt)) ?? usable[0];
+    const backup = (permit.ground === 'given-up' ? undefined : delayed) ?? route.backups[0];
     await this.#giveUp();
     const hasFiles = (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
     const reuse = hasFiles ? (): Promise<void> => removeFile(join(data, 'postmaster.pid')) : undefined;
@@ -84,7 +85,7 @@ export class FollowerData {
     const room = new Room('the restore', options.member, FOR_HOST);
     await room.watching(signal, (on) => copyFiles({ tool, ground, room, reuse, onProgress }, backup, on));
     const archive = new SourceArchive(tool, route, (await this.control(signal)).segmentSize);
-    await this.files.saveReleased(archive.segmentAt(backup.end - 1n));
+    await this.files.saveReleased(archive.segmentAt(backup.end - 1n), archive.forks);
   }
 
   async #giveUp(): Promise<void> {
@@ -125,12 +126,19 @@ export class FollowerData {
     return neededSettings({ options: this.options, tool }, this.server.data, await this.control(signal), signal);
   }
 
-  /** A restore_command for which the WAL ends with the released segment, on every timeline. */
+  /**
+   * A restore_command for which the WAL ends with the released segment. If a segment cannot be fetched, PostgreSQL asks
+   * for it on older timelines too. At a fork, that would be WAL which the source has left out.
+   */
   async restoreCommand(tool: PgBackRest): Promise<string> {
     const file = shellWord(this.files.releasedFile).replaceAll('%', '%%');
     const isLater = '[ "${wanted#????????}" \\> "${last#????????}" ]';
-    const guard = `wanted=%f; read -r last <${file}; case %f in *.history) ;; *) ${isLater} && exit 1 ;; esac`;
-    return `${guard}; ${await fetchCommand(tool, this.server.data, undefined)}`;
+    const guard = [
+      `wanted=%f; read -r last forks <${file}`,
+      `case $forks in *%f*) exit 1 ;; esac`,
+      `case %f in *.history) ;; *) ${isLater} && exit 1 ;; esac`,
+    ];
+    return [...guard, await fetchCommand(tool, this.server.data, undefined)].join('; ');
   }
 }
 

@@ -59,11 +59,12 @@ export class FollowerFiles {
   }
 
   async released(): Promise<string | undefined> {
-    return (await this.#read('released'))?.trim();
+    return (await this.#read('released'))?.slice(0, 24);
   }
 
-  saveReleased(segment: string | undefined): Promise<void> {
-    return segment === undefined ? removeDurably(this.releasedFile) : this.#write('released', `${segment}\n`);
+  /** @param forks earlier segments that PostgreSQL must not get */
+  saveReleased(segment: string | undefined, forks: readonly string[] = []): Promise<void> {
+    return segment === undefined ? removeDurably(this.releasedFile) : this.#write('released', `${[segment, ...forks].join(' ')}\n`);
   }
 
   async report(): Promise<FollowerReport | undefined> {

@@ -104,15 +104,16 @@ export class FollowerService {
       const isArchived = (await archive.storedAt(released, signal)) !== undefined;
       return this.#copyAgain(route, { isComplete: true, droppedBy, isArchived }, signal);
     }
-    await this.#release(released, await archive.endOfRun(released, delayedTime(record), signal), signal);
+    await this.#release(archive, released, signal);
     await this.#measureLag(archive, seen, signal);
   }
 
-  async #release(before: string, segment: string, signal: AbortSignal): Promise<void> {
+  async #release(archive: SourceArchive, before: string, signal: AbortSignal): Promise<void> {
+    const segment = await archive.endOfRun(before, delayedTime(this.#data.record), signal);
     if (segment === before) return;
     // A running standby would look for the new segments on its old timeline.
     if (timelineOf(segment) !== timelineOf(before)) await this.#standby.stop(signal);
-    await this.#data.files.saveReleased(segment);
+    await this.#data.files.saveReleased(segment, archive.forks);
     await this.#standby.keepRunning(signal);
   }
 
@@ -122,10 +123,12 @@ export class FollowerService {
     const position = parsePosition(seen.position ?? '');
     if (position === undefined) return;
     const next = archive.segmentAhead(position);
-    if (await archive.isGap(next, signal)) {
-      if (this.#gap.spanOf(next) > GAP_GRACE)
-        seen.problems.push(`the archive has a gap at ${next}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`);
-      return;
+    // A gap that a delay has not reached yet would refuse a takeover too.
+    const missing = archive.segmentAfter(await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal));
+    if (await archive.isGap(missing, signal)) {
+      if (this.#gap.spanOf(missing) > GAP_GRACE)
+        seen.problems.push(`the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`);
+      if (missing === next) return;
     }
     const storedAt = await archive.storedAt(next, signal);
     seen.behind = storedAt === undefined ? 0 : Math.max(1, Date.now() - storedAt.getTime());

@@ -34,6 +34,11 @@ export class SourceArchive {
     this.#size = BigInt(segmentSize);
   }
 
+  /** For each earlier timeline, the segment in which the source has left it. */
+  get forks(): readonly string[] {
+    return this.route.switches.map(({ timeline, position }) => walFileName(timeline, position, this.#size));
+  }
+
   segmentAt(position: bigint): string {
     const begin = position - (position % this.#size);
     return walFileName(timelineOfSegment(this.route, begin, this.#size), begin, this.#size);

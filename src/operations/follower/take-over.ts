@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
-import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { PgBackRest, despiteOutages } from '../../adapters/pgbackrest/pgbackrest.js';
 import { exchangeData, finishExchange, requireExchangeable } from '../../adapters/postgres/disk/exchange.js';
 import { exists, isEmpty, namesIn, WAL } from '../../adapters/postgres/disk/layout.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
@@ -32,6 +32,7 @@ import { killRestored } from '../restore/separate-server.js';
 import { FollowerData } from './data.js';
 import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
 import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
+import { UNDECRYPTABLE } from '../../adapters/pgbackrest/reasons.js';
 
 const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
 
@@ -68,6 +69,9 @@ export class FollowerTakeover {
       throw refusal(`which takes over with all WAL, or with --to ${AS_REPLAYED}. For a clone or another time, use another host`);
     if (data.record.dataDirectory !== options.dataDirectory)
       throw refusal(`whose data is meant for ${data.record.dataDirectory}, not for ${options.dataDirectory}. Check the kit`);
+    // With an outdated kit, the source would seem silent. With that of another cluster, its passwords would be wrong.
+    if (data.record.location !== source.policy.location)
+      throw refusal(`whose repository is ${data.record.location}, not ${source.policy.location}. Check the kit and --repository. To change the repository, add --follow`);
     return new FollowerTakeover(data, source);
   }
 
@@ -103,6 +107,7 @@ export class FollowerTakeover {
     await this.#tool.configure(repository, policy);
     const route = await routeOfSource(this.#tool, data.record.system, signal).catch((error: unknown) => {
         signal.throwIfAborted();
+        if (describeError(error).includes(UNDECRYPTABLE)) throw error;
         if (isAsReplayed && isForced) return undefined;
         throw new PgcmError('refused', `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`);
       });
@@ -127,7 +132,7 @@ export class FollowerTakeover {
     const position = parsePosition((await this.#data.files.report())?.position ?? '') ?? redo;
     const last = await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal);
     const next = archive.segmentAfter(last);
-    if (await archive.isGap(next, signal)) throw refusal(`the archive has a gap at ${next}`);
+    if (await archive.isGap(next, signal)) throw refusal(`the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`);
     return last;
   }
 
@@ -222,7 +227,8 @@ export class FollowerTakeover {
     if (highest === undefined) return 'the repository of the source cannot be used';
     const { options, record } = this.#data;
     try {
-      await announceSuccessor(this.#tool, { member: options.member, system: record.system, timeline }, signal);
+      const successor = { member: options.member, system: record.system, timeline };
+      await despiteOutages(() => announceSuccessor(this.#tool, successor, signal), signal);
       return undefined;
     } catch (error) {
       signal.throwIfAborted();

@@ -47,6 +47,7 @@ import { mayDropEarly, type CreatePermit, type EarlyPermit } from '../../domain/
 import { mustKeep } from '../../domain/permits/kept-data.js';
 import { FailedCopy } from '../../domain/replication/failed-copy.js';
 import { unfinishedWork } from '../../adapters/postgres/data/state-files.js';
+import { requireNoSuccessor } from '../backup/successor.js';
 
 /** Failovers can use up timelines while a restore is prepared. */
 export const TIMELINES_AHEAD = 16;
@@ -197,6 +198,8 @@ export class MemberData {
     await requireMovable(options);
     await requireSandbox(options, signal);
     const route = await findRoute(this.#tool, target, signal, record);
+    // The restored data would get a timeline above those of the successor.
+    await requireNoSuccessor(this.#tool, record, signal);
     const [{ label, size }] = route.backups;
     const ground = await memberGround(options, await sideFolder(options, 'restore'));
     const needs = await needsOf(ground, size, await this.#tool.tablespaces(label, signal));

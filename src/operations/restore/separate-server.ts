@@ -118,7 +118,7 @@ export class SeparateServer {
       ...Object.entries(all).flatMap(([name, value]) => ['-c', `${name}=${value}`]),
       ...args,
     ];
-    for (const left of [this.logFile, join(data, 'postmaster.pid')]) await removeFile(left);
+    for (const left of [this.logFile, join(data, 'postmaster.pid'), join(folder, `.s.PGSQL.${PORT}.lock`)]) await removeFile(left);
     const output = await open(this.logFile, 'a', 0o600);
     try {
       const child = spawn(program, words, {

@@ -18,14 +18,17 @@ interface Figures {
   readonly lost_ms: Spread;
 }
 
-const MEGABYTES = [100, 1_000];
+const MEGABYTES = [100, 1_000] as const;
 const ARCHIVE_TIMEOUT = 60_000;
-const APP = "psql -XAtq -v ON_ERROR_STOP=1 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass'";
+const APP =
+  "psql -XAtq -v ON_ERROR_STOP=1 'host=localhost port=6432 dbname=app user=app passfile=/etc/pgcm/app.pgpass'";
 const INIT = 'pgcm init --from-backup /mnt/shared/kit.json';
 const SOURCE = 'pg02';
 const FOLLOWER = 'pg03';
 
-export async function benchTakeover(options: TakeoverOptions): Promise<{ readonly bench: 'takeover'; readonly results: readonly Figures[] }> {
+export async function benchTakeover(
+  options: TakeoverOptions,
+): Promise<{ readonly bench: 'takeover'; readonly results: readonly Figures[] }> {
   const { runs, print, signal } = options;
   const hosts = await bootReadmeHosts({ name: 'bench-takeover', isInstalled: true, log: print, signal });
   try {
@@ -33,13 +36,24 @@ export async function benchTakeover(options: TakeoverOptions): Promise<{ readonl
     for (const number of runNumbers(runs))
       for (const megabytes of MEGABYTES) {
         // The loss depends on when the source dies between two archived files, so the runs cover that interval evenly.
-        const { takeover, lost } = await measure(hosts, megabytes, (ARCHIVE_TIMEOUT * (number - 0.5)) / runs, signal);
-        print(`${megabytes} MB, run ${number}: the takeover took ${takeover} ms, and ${lost} ms of commits are lost`);
+        const { takeover, lost } = await measure(
+          hosts,
+          megabytes,
+          (ARCHIVE_TIMEOUT * (number - 0.5)) / runs,
+          signal,
+        );
+        print(
+          `${megabytes} MB, run ${number}: the takeover took ${takeover} ms, and ${lost} ms of commits are lost`,
+        );
         measured.push({ megabytes, takeover, lost });
       }
     const results = MEGABYTES.map((megabytes) => {
       const own = measured.filter((one) => one.megabytes === megabytes);
-      return { megabytes, takeover_ms: spread(own.map(({ takeover }) => takeover)), lost_ms: spread(own.map(({ lost }) => lost)) };
+      return {
+        megabytes,
+        takeover_ms: spread(own.map(({ takeover }) => takeover)),
+        lost_ms: spread(own.map(({ lost }) => lost)),
+      };
     });
     return { bench: 'takeover', results };
   } finally {
@@ -48,8 +62,14 @@ export async function benchTakeover(options: TakeoverOptions): Promise<{ readonl
 }
 
 /** @param lifetime how long the source lives after it has archived a file */
-async function measure(hosts: Hosts, megabytes: number, lifetime: number, signal: AbortSignal): Promise<{ takeover: number; lost: number }> {
-  const run = (host: string, command: string, input = ''): Promise<string> => hosts.check(host, command, { input, timeoutMs: 900_000, signal });
+async function measure(
+  hosts: Hosts,
+  megabytes: (typeof MEGABYTES)[number],
+  lifetime: number,
+  signal: AbortSignal,
+): Promise<{ takeover: number; lost: number }> {
+  const run = (host: string, command: string, input = ''): Promise<string> =>
+    hosts.check(host, command, { input, timeoutMs: 900_000, signal });
   await run(SOURCE, 'pgcm init');
   await run(SOURCE, APP, `${statements({ tables: 10, megabytes })} create table ticks (at timestamptz)`);
   await run(
@@ -66,7 +86,9 @@ async function measure(hosts: Hosts, megabytes: number, lifetime: number, signal
   // --force skips only the wait for the source's first minute of silence.
   await run(FOLLOWER, `${INIT} --force && ${APP}`, 'insert into ticks values (null)');
   const takeover = Date.now() - lostAt;
-  const lastCommit = Number(await run(FOLLOWER, APP, 'select (1000 * extract(epoch from max(at)))::int8 from ticks'));
+  const lastCommit = Number(
+    await run(FOLLOWER, APP, 'select (1000 * extract(epoch from max(at)))::int8 from ticks'),
+  );
   await hosts.kill(FOLLOWER);
   await run('pg01', 'rm -r /mnt/shared/backups');
   for (const host of [SOURCE, FOLLOWER] as const) {

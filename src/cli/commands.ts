@@ -22,7 +22,9 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
   },
   follow: {
     summary: 'replay the archive of another cluster',
-    about: ['`pgcm init --from-backup KIT --follow` and its service run this command as the owner of the data. Do not run it yourself.'],
+    about: [
+      '`pgcm init --from-backup KIT --follow` and its service run this command as the owner of the data. Do not run it yourself.',
+    ],
     statuses: usual,
   },
   join: {

@@ -144,7 +144,11 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   follow: { examples: ['runuser -u postgres -- pgcm follow run'], options: [] },
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
-    examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run', 'pgcm init --from-backup pgcm-kit.json --follow --delay 1h'],
+    examples: [
+      'pgcm init',
+      'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
+      'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
+    ],
     options: [
       'existing',
       'postgres-version',

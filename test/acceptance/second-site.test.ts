@@ -14,7 +14,8 @@ describe('a clone and a second site', () => {
   let hosts: Hosts;
   let writers: Writers;
   const patient = { timeoutMs: 300_000 };
-  const run = (host: string, command: string, input = '') => hosts.check(host, `cd / && ${command}`, { ...patient, input });
+  const run = (host: string, command: string, input = '') =>
+    hosts.check(host, `cd / && ${command}`, { ...patient, input });
   const asPostgres = async (host: string, input: string, socket = '/var/run/postgresql') =>
     (await run(host, `runuser -u postgres -- psql -XAtq -v ON_ERROR_STOP=1 -h ${socket} app`, input)).trim();
   const asApp = (host: string, query: string) => sql(hosts, host as ReadmeHost, query);
@@ -39,7 +40,10 @@ describe('a clone and a second site', () => {
       `create extension postgres_fdw; create server billing foreign data wrapper postgres_fdw;
        create subscription orders connection 'host=/nonexistent' publication orders with (connect = false); alter subscription orders enable`,
     );
-    await run('pg01', `install -d -o postgres ${REPOSITORY} && pgcm backup setup ${REPOSITORY} --encrypt --verify-every 0`);
+    await run(
+      'pg01',
+      `install -d -o postgres ${REPOSITORY} && pgcm backup setup ${REPOSITORY} --encrypt --verify-every 0`,
+    );
     await run('pg01', 'pgcm backup now && pgcm backup kit >/mnt/shared/kit.json');
   });
   after(() => hosts.end());
@@ -49,14 +53,28 @@ describe('a clone and a second site', () => {
     await run('stage1', `mount --bind -o ro ${REPOSITORY} ${REPOSITORY} && ! touch ${REPOSITORY}/test`);
     await fails('stage1', INIT, /may still run.*--clone/);
     const said = await run('stage1', `${INIT} --clone`);
-    for (const note of [/subscriptions.*: orders in app/, /foreign servers.*: billing in app/, /these roles: app$/m]) assert.match(said, note);
+    for (const note of [
+      /subscriptions.*: orders in app/,
+      /foreign servers.*: billing in app/,
+      /these roles: app$/m,
+    ])
+      assert.match(said, note);
     assert.equal(await asApp('stage1', 'select count(*) > 0 from written_on_app1'), 't');
     assert.equal(await asPostgres('stage1', 'select subenabled, subslotname from pg_subscription'), 'f|');
     assert.doesNotMatch(await asPostgres('stage1', 'show archive_command'), /pgbackrest/);
-    const secrets = await run('pg01', `sed -nE 's/.*"(cipher-pass|standby|proxy)": "(.*)".*/\\2/p' /mnt/shared/kit.json; sed -n 3p /etc/pgcm/join/ca.key`);
+    const secrets = await run(
+      'pg01',
+      `sed -nE 's/.*"(cipher-pass|standby|proxy)": "(.*)".*/\\2/p' /mnt/shared/kit.json; sed -n 3p /etc/pgcm/join/ca.key`,
+    );
     assert.equal(secrets.trim().split('\n').length, 4);
-    assert.equal(await run('stage1', 'grep -rlFf - /etc/pgcm /etc/pgbouncer /var/lib/pgcm* || [ $? = 1 ]', secrets), '');
-    await run('stage1', 'install -d -o postgres /var/tmp/own && pgcm backup setup /var/tmp/own --verify-every 0 && pgcm backup now');
+    assert.equal(
+      await run('stage1', 'grep -rlFf - /etc/pgcm /etc/pgbouncer /var/lib/pgcm* || [ $? = 1 ]', secrets),
+      '',
+    );
+    await run(
+      'stage1',
+      'install -d -o postgres /var/tmp/own && pgcm backup setup /var/tmp/own --verify-every 0 && pgcm backup now',
+    );
     await run('stage1', 'cp -a /var/tmp/own /var/tmp/other && pgcm backup setup --keep-backups 3');
     await fails('stage1', 'pgcm backup setup /var/tmp/other', /is a clone/);
     await hosts.kill('stage1');
@@ -69,7 +87,7 @@ describe('a clone and a second site', () => {
     await run('far1', `umount ${REPOSITORY} && mount -t tmpfs -o size=10m none /var/lib/postgresql`);
     await fails('far1', `${INIT} --follow`, /has only .* free/);
     await run('far1', `umount /var/lib/postgresql && ${INIT} --follow`);
- await untilStatus('far1', /All is well/);
+    await untilStatus('far1', /All is well/);
     await fails('far1', 'pgcm init', /is a follower/);
     await fails('far1', INIT, /may still run/);
   });
@@ -77,10 +95,14 @@ describe('a clone and a second site', () => {
   it('it survives its reboot, and a failover of the source', async () => {
     await hosts.kill('pg01');
     await hosts.reboot('far1');
-    await eventually(async () => (await primaryOf(hosts).catch(() => 'pg01')) !== 'pg01', { limit: 60_000, every: 500 });
+    await eventually(async () => (await primaryOf(hosts).catch(() => 'pg01')) !== 'pg01', {
+      limit: 60_000,
+      every: 500,
+    });
     await writers.untilAllWrite();
     await asPostgres(await primaryOf(hosts), 'create table later (); select pg_switch_wal()');
-    const hasIt = async () => (await asPostgres('far1', 'table later', '/var/lib/pgcm/follower').catch(String)) === '';
+    const hasIt = async () =>
+      (await asPostgres('far1', 'table later', '/var/lib/pgcm/follower').catch(String)) === '';
     await eventually(hasIt, { limit: 90_000, every: 1_000 });
     await untilStatus('far1', /All is well/);
   });
@@ -92,13 +114,19 @@ describe('a clone and a second site', () => {
     await Promise.all(['pg02', 'pg03', 'app1'].map((host) => hosts.kill(host)));
     await addInstalledHost(hosts, 'far2', '10.0.0.6');
     await addInstalledHost(hosts, 'app2', '10.0.0.7');
-    await run('app2', 'systemd-run --scope pgcm restore --to latest --into /var/tmp/all --from-backup /mnt/shared/kit.json');
+    await run(
+      'app2',
+      'systemd-run --scope pgcm restore --to latest --into /var/tmp/all --from-backup /mnt/shared/kit.json',
+    );
     const archived = await asPostgres('app2', ROWS, '/var/tmp/all');
     assert.notEqual(archived, replayed);
     const said = await run('far1', INIT);
     assert.match(said, /The last commit is from 20/);
     const { database, app } = tokensIn(said);
-    await Promise.all([run('far2', `pgcm join 10.0.0.5 --token ${database}`), run('app2', `pgcm join 10.0.0.5 --app --token ${app}`)]);
+    await Promise.all([
+      run('far2', `pgcm join 10.0.0.5 --token ${database}`),
+      run('app2', `pgcm join 10.0.0.5 --app --token ${app}`),
+    ]);
     assert.equal(await asApp('app2', ROWS), archived);
     await run('far1', 'pgcm backup now && pgcm backup verify');
     await hosts.kill('app2');
@@ -124,7 +152,12 @@ describe('a clone and a second site', () => {
     await asApp('far1', 'insert into written_on_app1 values (-1, 0)');
     const rows = await asApp('far1', ROWS);
     const position = await asPostgres('far1', 'select pg_switch_wal()');
-    const hasArrived = async () => (await asPostgres('back1', `select pg_last_wal_replay_lsn() >= '${position}'`, '/var/lib/pgcm/follower').catch(String)) === 't';
+    const hasArrived = async () =>
+      (await asPostgres(
+        'back1',
+        `select pg_last_wal_replay_lsn() >= '${position}'`,
+        '/var/lib/pgcm/follower',
+      ).catch(String)) === 't';
     await eventually(hasArrived, { limit: 60_000, every: 1_000 });
     await run('far1', 'pgcm backup off');
     await run('back1', `${INIT} --force`);

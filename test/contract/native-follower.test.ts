@@ -56,9 +56,13 @@ describe('a follower', () => {
   }
 
   async function read(sql: string) {
-    const client = new Client({ host: join(follower.state, 'follower'), user: 'postgres' }).on('error', () => undefined);
+    const client = new Client({ host: join(follower.state, 'follower'), user: 'postgres' }).on(
+      'error',
+      () => undefined,
+    );
     await client.connect();
-    return (await client.query<unknown[]>({ text: sql, rowMode: 'array' }).finally(() => client.end())).rows[0]?.[0];
+    return (await client.query<unknown[]>({ text: sql, rowMode: 'array' }).finally(() => client.end()))
+      .rows[0]?.[0];
   }
 
   async function says(pattern: RegExp) {
@@ -70,13 +74,15 @@ describe('a follower', () => {
     await eventually(matches, { limit: 70_000, every: 2_000 }).catch(() => assert.fail(said + logOfServer()));
   }
 
-  const logOfServer = () => readFileSync(join(follower.state, 'follower/postgresql.log'), 'utf8').slice(-1_500);
+  const logOfServer = () =>
+    readFileSync(join(follower.state, 'follower/postgresql.log'), 'utf8').slice(-1_500);
 
   /** Commits a row, and archives it. @returns the path of its segment */
   async function archiveRow() {
     await primary.ask('INSERT INTO t VALUES (1)');
     const name = String(await primary.ask('SELECT pg_walfile_name(pg_switch_wal())'));
-    const find = () => execFileSync('find', [repository, '-name', `${name}-*.zst`], { encoding: 'utf8' }).trim();
+    const find = () =>
+      execFileSync('find', [repository, '-name', `${name}-*.zst`], { encoding: 'utf8' }).trim();
     await eventually(() => find() !== '', { limit: 60_000, every: 200 });
     return find();
   }
@@ -84,9 +90,10 @@ describe('a follower', () => {
   async function catchesUp() {
     await archiveRow();
     const expected = await primary.ask(ROWS);
-    await eventually(async () => (await read(ROWS).catch(String)) === expected, { limit: 60_000, every: 300 }).catch(() =>
-      assert.fail(follower.lastLines() + logOfServer()),
-    );
+    await eventually(async () => (await read(ROWS).catch(String)) === expected, {
+      limit: 60_000,
+      every: 300,
+    }).catch(() => assert.fail(follower.lastLines() + logOfServer()));
   }
 
   it('replays the archive, and has no lag behind an idle source', async () => {
@@ -98,7 +105,10 @@ describe('a follower', () => {
   it('is unchanged by a wrong kit, and by a takeover while the source lives', async () => {
     const wrong = join(folder, 'wrong.json');
     writeFileSync(wrong, readFileSync(kit, 'utf8').replace(/("cipher-pass": ")/, '$1x'));
-    assert.match(await pgcm(follower, 1, 'follow', 'begin', '--from-backup', wrong, '--discard-data'), /passphrase/);
+    assert.match(
+      await pgcm(follower, 1, 'follow', 'begin', '--from-backup', wrong, '--discard-data'),
+      /passphrase/,
+    );
     assert.match(await pgcm(follower, 3, 'create', '--from-backup', kit), /may still run/);
     await catchesUp();
   });
@@ -141,7 +151,10 @@ describe('a follower', () => {
     await primary.ask('CHECKPOINT');
     await primary.stop();
     rmSync(lost);
-    assert.match(await pgcm(follower, 3, 'create', '--from-backup', kit, '--force'), /has a gap.*--to replayed/);
+    assert.match(
+      await pgcm(follower, 3, 'create', '--from-backup', kit, '--force'),
+      /has a gap.*--to replayed/,
+    );
     await follow('--delay', '0');
     await says(/^1: .*has a gap.*--discard-data/s);
     primary.start();
@@ -161,7 +174,10 @@ describe('a follower', () => {
     await standby.crash();
     await primary.ask('SET synchronous_commit = local; CREATE TABLE unconfirmed AS SELECT 1');
     await primary.ask('SELECT pg_switch_wal()');
-    await eventually(async () => (await read('TABLE unconfirmed').catch(String)) === 1, { limit: 60_000, every: 300 });
+    await eventually(async () => (await read('TABLE unconfirmed').catch(String)) === 1, {
+      limit: 60_000,
+      every: 300,
+    });
     await primary.crash();
     standby.start();
     primary = await source.primary(primary);

@@ -9,7 +9,7 @@ import { EMPTY_SPEC } from '../../src/domain/operations/spec.js';
 import { SiteReader } from '../../src/operations/backup/site-reader.js';
 import { SITE_RECORD } from '../../src/operations/backup/site-record.js';
 import { startCopy } from '../../src/operations/restore/copies.js';
-import { restoreFirstMember } from '../../src/operations/restore/first-member.js';
+import { restoreFirstMember, describeFirstMember } from '../../src/operations/restore/first-member.js';
 import { MemberData } from '../../src/operations/restore/member-data.js';
 import { findRoute } from '../../src/operations/restore/route.js';
 import { killRestored } from '../../src/operations/restore/separate-server.js';
@@ -80,7 +80,8 @@ describe('the settings that restored data depends on', () => {
 
   async function createOnStranger(): Promise<void> {
     const source = { repository, policy, target, isForced: true, onProgress };
-    const { spec, notes } = await restoreFirstMember(stranger.options, { kind: 'empty' }, source, signal);
+    await restoreFirstMember(stranger.options, { kind: 'empty' }, source, signal);
+    const { spec, notes } = await describeFirstMember(stranger.options, policy, signal);
     assert.equal(spec.settings['shared_preload_libraries'], 'pg_stat_statements');
     assert.match(notes.join('\n'), /has added .*pg_stat_statements/);
     await stranger.start();

@@ -111,7 +111,6 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     yes: 'true',
     'from-backup': '/root/kit',
     clone: 'true',
-    follow: 'true',
     delay: '1h',
     'use-backup': 'true',
     'discard-data': 'true',

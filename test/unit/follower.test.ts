@@ -8,12 +8,16 @@ import type { RestoreRoute } from '../../src/operations/restore/route.js';
 
 const SIZE = 2 ** 24;
 const never = new AbortController().signal;
-const segment = (timeline: number, number: number) => walFileName(timeline, BigInt(number * SIZE), BigInt(SIZE));
+const segment = (timeline: number, number: number) =>
+  walFileName(timeline, BigInt(number * SIZE), BigInt(SIZE));
 
 /** Timeline 1 ends within segment 256. The time of a segment is its place in the list. */
 function archiveWith(timeline: number, ...stored: string[]) {
   const list = (path: string) => {
-    const entries = stored.map((name, at) => [path === 'wal' ? name.slice(0, 16) : `${name}-${'0'.repeat(40)}.zst`, new Date(at)] as const);
+    const entries = stored.map(
+      (name, at) =>
+        [path === 'wal' ? name.slice(0, 16) : `${name}-${'0'.repeat(40)}.zst`, new Date(at)] as const,
+    );
     return Promise.resolve(new Map(entries.filter(([name]) => `wal/${name}`.startsWith(path))));
   };
   const route = { timeline, archives: ['wal'], switches: [{ timeline: 1, position: BigInt(256.5 * SIZE) }] };
@@ -26,7 +30,10 @@ describe('the WAL that a follower may replay', () => {
   it("changes to the new timeline at a failover, and never has the old primary's later segments", async () => {
     const old = [segment(1, 255), segment(1, 256), segment(1, 257)];
     assert.equal(await archiveWith(2, ...old).endOfRun(from, Infinity, never), segment(1, 255));
-    assert.equal(await archiveWith(2, ...old, segment(2, 256)).endOfRun(from, Infinity, never), segment(2, 256));
+    assert.equal(
+      await archiveWith(2, ...old, segment(2, 256)).endOfRun(from, Infinity, never),
+      segment(2, 256),
+    );
   });
 
   it('ends at the delay, and at a gap, which the end of the archive is not', async () => {
@@ -52,7 +59,10 @@ describe('the WAL that a follower may replay', () => {
 
 it('a takeover stops the backups of the old cluster, but not those of the new one, even after its upgrade', async () => {
   let text = 'damaged';
-  const files = { readText: () => Promise.resolve(text), writeText: (_: string, now: string) => Promise.resolve(void (text = now)) };
+  const files = {
+    readText: () => Promise.resolve(text),
+    writeText: (_: string, now: string) => Promise.resolve(void (text = now)),
+  };
   const old = { system: '1', timeline: 3 };
   await requireNoSuccessor(files, old, never);
   await announceSuccessor(files, { member: 'far1', system: '1', timeline: 18 }, never);

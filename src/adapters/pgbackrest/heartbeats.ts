@@ -59,7 +59,7 @@ export async function requireSilence(
   const first = await signsIn(files, signal);
   const hasChanged = async (): Promise<boolean> => (await signsIn(files, signal)) !== first;
   const rest = limit - (seen?.signs === first ? seen.span : 0);
-  if (rest > 0 && await until(hasChanged, { what: 'watching the repository', limit: rest, every }, signal))
+  if (rest > 0 && (await until(hasChanged, { what: 'watching the repository', limit: rest, every }, signal)))
     throw mayStillRun(member, 'has just written to the repository');
 }
 

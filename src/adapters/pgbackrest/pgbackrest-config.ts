@@ -97,7 +97,8 @@ export async function writeConfig(
 /** Deletes what `writeConfig` has written. */
 export async function removeConfig(file: string): Promise<void> {
   const folder = join(file, '..');
-  for (const path of [file, statePath(folder, 'pgbackrest-key.json'), join(folder, 'pgbackrest-ca.crt')]) await removeFile(path);
+  for (const path of [file, statePath(folder, 'pgbackrest-key.json'), join(folder, 'pgbackrest-ca.crt')])
+    await removeFile(path);
 }
 
 function section(name: string, options: Readonly<Record<string, string>>): readonly string[] {

@@ -12,7 +12,13 @@ import { shellWord } from '../../util/text/shell-word.js';
 import { decrypt, encrypt } from './cipher.js';
 import { contentsIn, type Contents } from './contents.js';
 import { knownBugs } from './known-bugs.js';
-import { readRepositorySettings, usesInstanceRole, writeConfig, type ToolPolicy, removeConfig } from './pgbackrest-config.js';
+import {
+  readRepositorySettings,
+  usesInstanceRole,
+  writeConfig,
+  type ToolPolicy,
+  removeConfig,
+} from './pgbackrest-config.js';
 import { reasonIn, UNDECRYPTABLE } from './reasons.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { SESSION_OPTIONS } from '../../domain/routing/session-settings.js';
@@ -95,7 +101,14 @@ export class PgBackRest {
   /** Is equal for two configurations of one repository. Undefined if there is no configuration. */
   async place(): Promise<string | undefined> {
     const settings = await ifExists(readRepositorySettings(this.#file));
-    return settings && JSON.stringify(Object.entries(settings).filter(([name]) => /^path$|-(bucket|container|account|endpoint)$/.test(name)).sort());
+    return (
+      settings &&
+      JSON.stringify(
+        Object.entries(settings)
+          .filter(([name]) => /^path$|-(bucket|container|account|endpoint)$/.test(name))
+          .sort(),
+      )
+    );
   }
 
   /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */

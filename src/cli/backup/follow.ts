@@ -11,7 +11,10 @@ import { backupSource } from './create.js';
 /** `pgcm follow`: the work of a follower that needs the owner of the data. */
 export const run: Command<'follow'> = async ({ config, flags, words = [], log, signal, stdout }) => {
   // An existing follower knows its data directory.
-  const options = serverOptions({ ...config, 'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent' });
+  const options = serverOptions({
+    ...config,
+    'postgres-data-dir': config['postgres-data-dir'] || '/nonexistent',
+  });
   const say = (text: string): unknown => stdout.write(`${text}\n`);
   switch (words.join(' ')) {
     case 'begin': {
@@ -35,6 +38,9 @@ export const run: Command<'follow'> = async ({ config, flags, words = [], log, s
     case 'status':
       return showFollower(options.stateDirectory, stdout);
     default:
-      throw new PgcmError('usage', 'usage: pgcm follow begin | run | check | status. To make a follower, run: pgcm init --from-backup KIT --follow');
+      throw new PgcmError(
+        'usage',
+        'usage: pgcm follow begin | run | check | status. To make a follower, run: pgcm init --from-backup KIT --follow',
+      );
   }
 };

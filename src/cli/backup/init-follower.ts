@@ -14,14 +14,30 @@ import { showPlan } from '../setup/setup.js';
 import { showFollower } from '../status/follower.js';
 
 /** `pgcm init --from-backup KIT --follow`. It asks for all that a takeover needs, so that nothing is missing on that day. */
-export async function initFollower(context: CommandContext<'init'>, given: InitOptions, backup: FromBackup): Promise<number> {
+export async function initFollower(
+  context: CommandContext<'init'>,
+  given: InitOptions,
+  backup: FromBackup,
+): Promise<number> {
   const { config, flags, signal } = context;
   const { host, system } = given;
   const stdout = textOutput(context);
-  if ((await system.exists(places.witness)) || (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-proxy'])))
-    throw new PgcmError('refused', `${host.name} belongs to a cluster. Choose another host for the follower, or first run: pgcm leave`);
+  if (
+    (await system.exists(places.witness)) ||
+    (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-proxy']))
+  )
+    throw new PgcmError(
+      'refused',
+      `${host.name} belongs to a cluster. Choose another host for the follower, or first run: pgcm leave`,
+    );
   const secrets = await secretsFor(given, undefined);
-  stdout.write(await requireVersions(system, { etcd: given.externalEtcd === undefined, bouncer: true, postgres: secrets.postgres }, 'existing'));
+  stdout.write(
+    await requireVersions(
+      system,
+      { etcd: given.externalEtcd === undefined, bouncer: true, postgres: secrets.postgres },
+      'existing',
+    ),
+  );
   const steps = [
     followStep(given, backup, secrets, [
       ...(flags?.has('delay') === true ? [`--delay=${formatDuration(config.delay)}`] : []),
@@ -32,9 +48,12 @@ export async function initFollower(context: CommandContext<'init'>, given: InitO
   else {
     await runSteps(steps, stdout);
     const startedAt = Date.now();
-    const hasReported = async (): Promise<boolean> => ((await new FollowerFiles(places.state).report())?.at ?? 0) > startedAt;
+    const hasReported = async (): Promise<boolean> =>
+      ((await new FollowerFiles(places.state).report())?.at ?? 0) > startedAt;
     await until(hasReported, { what: 'waiting for the follower', every: 200, limit: 60_000 }, signal);
-    stdout.write(`\n${host.name} is a follower, and now catches up from the backup. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`);
+    stdout.write(
+      `\n${host.name} is a follower, and now catches up from the backup. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`,
+    );
     await showFollower(places.state, stdout);
   }
   printResult(context, { result: config['dry-run'] ? 'planned' : 'done', ...host, kind: 'database' }, steps);
@@ -45,5 +64,6 @@ export async function initFollower(context: CommandContext<'init'>, given: InitO
 export function requireFittingFlags(follows: boolean, flags: ReadonlySet<string> | undefined): void {
   const unfit = follows ? ['clone', 'to', 'vip', 'listen', 'member-address'] : ['delay', 'discard-data'];
   const name = unfit.find((one) => flags?.has(one));
-  if (name !== undefined) throw new PgcmError('usage', `--${name} ${follows ? 'does not go with' : 'needs'} --follow`);
+  if (name !== undefined)
+    throw new PgcmError('usage', `--${name} ${follows ? 'does not go with' : 'needs'} --follow`);
 }

@@ -12,7 +12,8 @@ export function requireWholeSource(config: SourceConfig, flags: ReadonlySet<stri
   if (config.repository !== '' && config['from-backup'] === '')
     throw new PgcmError('usage', '--repository needs --from-backup KIT');
   const lone = ['clone', 'follow'].find((name) => flags?.has(name));
-  if (lone !== undefined && config['from-backup'] === '') throw new PgcmError('usage', `--${lone} needs --from-backup KIT`);
+  if (lone !== undefined && config['from-backup'] === '')
+    throw new PgcmError('usage', `--${lone} needs --from-backup KIT`);
   const stray = storageFlags.find((name) => flags?.has(name));
   if (config.repository === '' && stray !== undefined)
     throw new PgcmError('usage', `--${stray} needs --from-backup KIT and --repository LOCATION`);

@@ -21,7 +21,8 @@ export function parseTarget(given: string, now: Date): Target {
 }
 
 /** The target for the first member of a new cluster. */
-export const firstTarget = (to: string): Target => (to === '' || to === AS_REPLAYED ? { kind: 'end' } : parseTarget(to, new Date()));
+export const firstTarget = (to: string): Target =>
+  to === '' || to === AS_REPLAYED ? { kind: 'end' } : parseTarget(to, new Date());
 
 function instantIn(text: string, now: Date): Instant {
   const typed = parseTime(text, now);

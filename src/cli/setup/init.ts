@@ -37,20 +37,21 @@ import { initFollower, requireFittingFlags } from '../backup/init-follower.js';
 
 export const run: Command<'init'> = async (context) => {
   const [{ config, flags, signal }, stdout] = [context, textOutput(context)];
-  requireFittingFlags(config.follow, flags);
+  const follows = config.follow && flags?.has('follow') === true;
+  requireFittingFlags(follows, flags);
   requireRoot('init');
   const system = new System(signal);
   await requirePackage(system, 'init');
   const found = await thisHost(config);
   const { host, warning } =
-    config['member-address'] === '' && !config.follow
+    config['member-address'] === '' && !follows
       ? await chooseAddress(found, (question) => askBriefly(question, context))
       : { host: found, warning: '' };
   context.stderr.write(warning);
   const isFlag = flags?.has('vip') === true;
   const last = await vipSteps(config.vip, { isFlag, host, system }, signal);
   requireWholeSource(config, flags);
-  const backup = await fromBackup(config, stdout);
+  const backup = await fromBackup({ ...config, follow: follows }, stdout);
   const addresses =
     config.listen.length > 0 && config.vip !== ''
       ? [...config.listen, host.address, config.vip]
@@ -68,7 +69,7 @@ export const run: Command<'init'> = async (context) => {
     postgresVersion,
   };
   if (backup === undefined) await requireNoFollower(system);
-  else if (config.follow) return initFollower(context, given, backup);
+  else if (follows) return initFollower(context, given, backup);
   if (flags?.has('cluster') === true) await requireNoOtherCluster(system, config['etcd-namespace'], signal);
   const mayReplaceCertificate = config['replace-certificate'];
   const data = config.existing || (backup === undefined ? await unfinishedTakeover(system) : '');
@@ -136,7 +137,9 @@ async function fromBackup(config: ConfigOf<'init'>, stdout: CommandOutput): Prom
   // `pgcm create` runs later, when "10 minutes ago" would be another time.
   const fixed = target.kind === 'time' ? describeTarget(target) : to;
   const kit = await sourceKit(config);
-  stdout.write(`The data comes from ${oneLine(kit.policy.location)}${clone || follow ? '' : ', and new backups go there'}.\n`);
+  stdout.write(
+    `The data comes from ${oneLine(kit.policy.location)}${clone || follow ? '' : ', and new backups go there'}.\n`,
+  );
   if (config.repository !== '' && !clone && !follow)
     stdout.write('Afterwards, save a new recovery kit: pgcm backup kit > pgcm-kit.json\n');
   return {

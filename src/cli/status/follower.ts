@@ -16,18 +16,30 @@ const MAX_REPORT_AGE: Milliseconds = 2 * 60_000;
 export async function followerStatus(stateDirectory: string): Promise<LiveContent & { json(): string }> {
   const files = new FollowerFiles(stateDirectory);
   const record = await files.record().catch((error: unknown) => {
-    throw error instanceof PgcmError ? error : new PgcmError('refused', `${describeError(error)}. Run this as root, or as postgres`);
+    throw error instanceof PgcmError
+      ? error
+      : new PgcmError('refused', `${describeError(error)}. Run this as root, or as postgres`);
   });
   if (record === undefined)
-    throw new PgcmError('refused', `pgcm init has not finished on ${hostname()}. Run it again, or run: pgcm leave`);
+    throw new PgcmError(
+      'refused',
+      `pgcm init has not finished on ${hostname()}. Run it again, or run: pgcm leave`,
+    );
   const { location, delay, dataDirectory } = record;
   const report = await files.report();
   const { position, lastCommitAt, behind } = report ?? {};
   // On a full disk, the service cannot say so.
-  const lack = await new Room('the follower', hostname(), FOR_HOST).lack([[dataDirectory, 0], [stateDirectory, 0]]);
-  const wrong = [lack, ...(report?.problems ?? []), whyStale(report)].filter((text) => text !== undefined).map(oneLine);
+  const lack = await new Room('the follower', hostname(), FOR_HOST).lack([
+    [dataDirectory, 0],
+    [stateDirectory, 0],
+  ]);
+  const wrong = [lack, ...(report?.problems ?? []), whyStale(report)]
+    .filter((text) => text !== undefined)
+    .map(oneLine);
   const verdict: readonly Line[] =
-    wrong.length === 0 ? [{ text: 'All is well.', tone: 'good' }] : wrong.map((text) => ({ text: `Problem: ${text}`, tone: 'bad' }));
+    wrong.length === 0
+      ? [{ text: 'All is well.', tone: 'good' }]
+      : wrong.map((text) => ({ text: `Problem: ${text}`, tone: 'bad' }));
   const facts = [
     `Follows      ${location}${delay > 0 ? `, with a delay of ${spanText(delay)}` : ''}`,
     `Behind       ${describeLag(behind)}`,
@@ -38,7 +50,10 @@ export async function followerStatus(stateDirectory: string): Promise<LiveConten
   const follower = { location, delay_ms: delay, behind_ms: behind, position, last_commit_at: lastCommitAt };
   return {
     exitStatus: wrong.length === 0 ? 0 : 1,
-    lines: paragraphs(verdict, facts.map((text) => ({ text }))),
+    lines: paragraphs(
+      verdict,
+      facts.map((text) => ({ text })),
+    ),
     json: () => JSON.stringify({ well: wrong.length === 0, wrong, follower }),
   };
 }

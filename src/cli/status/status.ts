@@ -36,7 +36,8 @@ export const run: Command<'status'> = async ({ config, flags, log: fullLog, sign
     throw new PgcmError('usage', `--watch needs a terminal, and does not work with --json. ${advice}`);
   }
   const show = async (look: (on: AbortSignal) => Promise<Result>): Promise<number> => {
-    if (watch && terminal !== undefined) return showLive({ terminal, look, interval: config['watch-interval'] }, signal);
+    if (watch && terminal !== undefined)
+      return showLive({ terminal, look, interval: config['watch-interval'] }, signal);
     const result = await look(signal);
     if (json) stdout.write(`${result.json()}\n`);
     else print(result.lines, stdout);
@@ -76,7 +77,7 @@ export const run: Command<'status'> = async ({ config, flags, log: fullLog, sign
 
   try {
     const exitStatus = await show(look);
-    if (!watch && await exists(places.recovering))
+    if (!watch && (await exists(places.recovering)))
       stderr.write(
         '\npgcm recover has not finished on this host. Unless the lost hosts are back, run it again.\n',
       );

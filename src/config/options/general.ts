@@ -93,9 +93,10 @@ export const generalOptions = {
   follow: option({
     kind: boolean(),
     default: false,
-    commands: ['move-back'],
+    commands: ['init', 'move-back'],
     explain:
-      'Takes this host back only if the way back begins on another one. `pgcm move-in` runs this in the background until ' +
+      'For init with from-backup: makes this host a follower, which keeps replaying the archive. It counts only as a flag. ' +
+      'For move-back: takes this host back only if the way back begins on another one. `pgcm move-in` runs this in the background until ' +
       'a standby has joined.',
   }),
   listen: option({

@@ -264,19 +264,15 @@ export const operationOptions = {
     kind: boolean(),
     default: false,
     commands: ['init', 'create', 'follow'],
-    explain: 'With from-backup: makes an independent cluster, which only reads the repository, and runs no jobs of its source.',
-  }),
-  follow: option({
-    kind: boolean(),
-    default: false,
-    commands: ['init'],
-    explain: 'With from-backup: makes this host a follower, which keeps replaying the archive. Without this flag, a follower takes over.',
+    explain:
+      'With from-backup: makes an independent cluster, which only reads the repository, and runs no jobs of its source.',
   }),
   delay: option({
     kind: duration('allowed'),
     default: 0,
     commands: ['init', 'follow'],
-    explain: 'With follow: how long the follower stays behind. It counts only as a flag. Without it, a follower keeps its delay.',
+    explain:
+      'With follow: how long the follower stays behind. It counts only as a flag. Without it, a follower keeps its delay.',
   }),
   repository: option({
     kind: text({ empty: 'allowed' }, 'LOCATION'),

@@ -21,7 +21,14 @@ import { statePath } from '../../util/files/state-paths.js';
 export function serverOptions(
   config: Omit<
     ConfigOf<'create'>,
-    'standby-password' | 'standby-password-file' | 'force' | 'clone' | 'from-backup' | 'repository' | StorageFlag | 'to'
+    | 'standby-password'
+    | 'standby-password-file'
+    | 'force'
+    | 'clone'
+    | 'from-backup'
+    | 'repository'
+    | StorageFlag
+    | 'to'
   > & {
     readonly 'standby-password'?: string;
   },

@@ -14,11 +14,20 @@ export interface FollowerEvidence {
 }
 
 /** After a restore of the source, the follower may be where the administrator looks for what that has taken back. */
-export function mayReplaceFollowerData({ isComplete, isGivenUp, droppedBy, isArchived }: FollowerEvidence): FollowerPermit | undefined {
+export function mayReplaceFollowerData({
+  isComplete,
+  isGivenUp,
+  droppedBy,
+  isArchived,
+}: FollowerEvidence): FollowerPermit | undefined {
   const act = 'replace-follower-data';
   if (isGivenUp === true) return grant(act, 'given-up', 'an administrator has given up the data');
   if (!isComplete) return grant(act, 'exists-elsewhere', 'the copy of the backup is not complete');
   if (droppedBy === 'failover' && isArchived === true)
-    return grant(act, 'exists-elsewhere', 'a failover of the source has left out WAL, which stays in the archive');
+    return grant(
+      act,
+      'exists-elsewhere',
+      'a failover of the source has left out WAL, which stays in the archive',
+    );
   return undefined;
 }

@@ -95,7 +95,11 @@ export class Presence implements Service {
     return this.#pace.beat;
   }
 
-  async #requireNoSuccessor(files: HeartbeatFiles, found: ReadonlyMap<string, Date>, signal: AbortSignal): Promise<void> {
+  async #requireNoSuccessor(
+    files: HeartbeatFiles,
+    found: ReadonlyMap<string, Date>,
+    signal: AbortSignal,
+  ): Promise<void> {
     const record = this.#options.record?.();
     if (record !== undefined && found.has(SUCCESSOR_RECORD)) await requireNoSuccessor(files, record, signal);
   }

@@ -25,10 +25,17 @@ export interface FollowerWish extends Pick<BackupSource, 'repository' | 'policy'
 }
 
 /** Makes this host a follower, or gives a follower other keys or another delay. Its service must be stopped. */
-export async function beginFollowing(options: ServerOptions, wish: FollowerWish, signal: AbortSignal): Promise<void> {
+export async function beginFollowing(
+  options: ServerOptions,
+  wish: FollowerWish,
+  signal: AbortSignal,
+): Promise<void> {
   const { dataDirectory, member } = options;
   if (!(await isEmpty(dataDirectory)))
-    throw new PgcmError('refused', `${dataDirectory} on ${member} has a database. A follower needs a host without one`);
+    throw new PgcmError(
+      'refused',
+      `${dataDirectory} on ${member} has a database. A follower needs a host without one`,
+    );
   await makeFolder(dirname(dataDirectory));
   await requireMovable(options);
   await requireSandbox(options, signal);
@@ -45,7 +52,10 @@ export async function beginFollowing(options: ServerOptions, wish: FollowerWish,
   const isLeftOver = follower.server.data !== former?.server.data && (await exists(follower.server.data));
   const permit = mayReplaceFollowerData({ isComplete: hasCopy || isLeftOver, isGivenUp: wish.discards });
   if (isLeftOver && permit === undefined)
-    throw new PgcmError('refused', `${follower.server.data} on ${member} has the data of an earlier follower. To replace it, run: ${COPY_ANEW}`);
+    throw new PgcmError(
+      'refused',
+      `${follower.server.data} on ${member} has the data of an earlier follower. To replace it, run: ${COPY_ANEW}`,
+    );
   // Most files of the same database equal the backup's.
   if (permit !== undefined && former?.record.system !== system) await (former ?? follower).drop(permit);
   await follower.tool.configure(wish.repository, wish.policy);
@@ -65,7 +75,9 @@ async function examine(
   const tool = new PgBackRest(options, folder);
   try {
     await tool.configure(repository, policy);
-    const route = await (system === undefined ? findRoute(tool, { kind: 'end' }, signal) : routeOfSource(tool, system, signal));
+    const route = await (system === undefined
+      ? findRoute(tool, { kind: 'end' }, signal)
+      : routeOfSource(tool, system, signal));
     const { database } = await tool.inventory(signal);
     if (database === undefined || (version ?? database.version) !== database.version)
       throw new PgcmError(

@@ -57,7 +57,10 @@ export class FollowerData {
   async requireReleased(): Promise<string> {
     const released = await this.files.released();
     if (released !== undefined) return released;
-    throw new PgcmError('refused', `${this.options.member} has no complete copy of a backup. Run: pgcm init --from-backup KIT --follow`);
+    throw new PgcmError(
+      'refused',
+      `${this.options.member} has no complete copy of a backup. Run: pgcm init --from-backup KIT --follow`,
+    );
   }
 
   /** True once a takeover has ended the replay. There is no way back from that. */
@@ -71,7 +74,12 @@ export class FollowerData {
   }
 
   /** Prefers a backup that is older than the delay. But an administrator who begins again needs the newest, after any gap. */
-  async copy(permit: FollowerPermit, route: RestoreRoute, onProgress: OnProgress, signal: AbortSignal): Promise<void> {
+  async copy(
+    permit: FollowerPermit,
+    route: RestoreRoute,
+    onProgress: OnProgress,
+    signal: AbortSignal,
+  ): Promise<void> {
     const { options, tool, record } = this;
     const { data } = this.server;
     const usable = backupsOn(route, (await tool.inventory(signal)).backups);
@@ -79,7 +87,8 @@ export class FollowerData {
     const delayed = usable.findLast(({ endedAt }) => isOldEnough(endedAt)) ?? usable[0];
     const backup = (permit.ground === 'given-up' ? undefined : delayed) ?? route.backups[0];
     await this.#giveUp();
-    const hasFiles = (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
+    const hasFiles =
+      (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
     const reuse = hasFiles ? (): Promise<void> => removeFile(join(data, 'postmaster.pid')) : undefined;
     const ground = await memberGround(options, data);
     const room = new Room('the restore', options.member, FOR_HOST);
@@ -100,11 +109,15 @@ export class FollowerData {
    * @param signalFile tells PostgreSQL whether to wait at the end of the WAL. Promoted data gets none
    * @returns the folders that the data has besides its directory
    */
-  async prepareStart(signalFile: 'standby.signal' | 'recovery.signal' | undefined, signal: AbortSignal): Promise<readonly string[]> {
+  async prepareStart(
+    signalFile: 'standby.signal' | 'recovery.signal' | undefined,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
     const { data } = this.server;
     await killRestored(data);
     await endFetching(data, signal);
-    for (const name of ['standby.signal', 'recovery.signal', 'postgresql.auto.conf']) await removeFile(join(data, name));
+    for (const name of ['standby.signal', 'recovery.signal', 'postgresql.auto.conf'])
+      await removeFile(join(data, name));
     if (signalFile !== undefined) await replaceDurably(join(data, signalFile), '');
     const places: string[] = [];
     // The replay of CREATE TABLESPACE links to the source's path, on which only that server saw the real folder.
@@ -123,7 +136,12 @@ export class FollowerData {
   /** This needs no repository. */
   async neededSettings(signal: AbortSignal): Promise<NeededSettings> {
     const tool = { readText: (): Promise<string | undefined> => this.files.site() };
-    return neededSettings({ options: this.options, tool }, this.server.data, await this.control(signal), signal);
+    return neededSettings(
+      { options: this.options, tool },
+      this.server.data,
+      await this.control(signal),
+      signal,
+    );
   }
 
   /**
@@ -143,4 +161,5 @@ export class FollowerData {
 }
 
 /** A follower uses only what the source has stored by this time. Without a delay, no clocks are compared. */
-export const delayedTime = ({ delay }: FollowerRecord): number => (delay === 0 ? Infinity : Date.now() - delay);
+export const delayedTime = ({ delay }: FollowerRecord): number =>
+  delay === 0 ? Infinity : Date.now() - delay;

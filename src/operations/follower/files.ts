@@ -51,7 +51,10 @@ export class FollowerFiles {
     if (text === undefined) return undefined;
     const record = parsed(followerRecord, text);
     if (record !== undefined) return record;
-    throw new PgcmError('unsupported', `${this.folder}/record.json is damaged, or a newer pgcm has written it. Upgrade pgcm, or run: pgcm leave`);
+    throw new PgcmError(
+      'unsupported',
+      `${this.folder}/record.json is damaged, or a newer pgcm has written it. Upgrade pgcm, or run: pgcm leave`,
+    );
   }
 
   saveRecord(record: FollowerRecord): Promise<void> {
@@ -64,7 +67,9 @@ export class FollowerFiles {
 
   /** @param forks earlier segments that PostgreSQL must not get */
   saveReleased(segment: string | undefined, forks: readonly string[] = []): Promise<void> {
-    return segment === undefined ? removeDurably(this.releasedFile) : this.#write('released', `${[segment, ...forks].join(' ')}\n`);
+    return segment === undefined
+      ? removeDurably(this.releasedFile)
+      : this.#write('released', `${[segment, ...forks].join(' ')}\n`);
   }
 
   async report(): Promise<FollowerReport | undefined> {

@@ -46,8 +46,11 @@ export class FollowerService {
 
   async run(signal: AbortSignal): Promise<void> {
     const { files } = this.#data;
-    const onError = (error: string): void => this.#log.warn(events.backupError, { error }, 'the follower has a problem');
-    await periodically({ interval: INTERVAL, first: 'at once', onError }, signal, () => this.#iterate(signal));
+    const onError = (error: string): void =>
+      this.#log.warn(events.backupError, { error }, 'the follower has a problem');
+    await periodically({ interval: INTERVAL, first: 'at once', onError }, signal, () =>
+      this.#iterate(signal),
+    );
     await this.#standby.stop(new AbortController().signal);
     const problems = ['the follower is stopped. Run: systemctl start pgcm-follow'];
     await files.saveReport({ ...(await files.report()), behind: undefined, problems });
@@ -69,17 +72,22 @@ export class FollowerService {
     await server.trimLog();
     const withoutNumbers = (text: string): string => text.replaceAll(/[\d.]+\w*/g, '');
     for (const error of seen.problems)
-      if (!before.map(withoutNumbers).includes(withoutNumbers(error))) this.#log.warn(events.backupError, { error }, 'the follower has a problem');
+      if (!before.map(withoutNumbers).includes(withoutNumbers(error)))
+        this.#log.warn(events.backupError, { error }, 'the follower has a problem');
   }
 
   async #watchStandby(seen: Observed, signal: AbortSignal): Promise<void> {
     if (await this.#data.isPromoted(signal))
-      throw new PgcmError('conflict', 'a takeover was interrupted. To finish it, run: pgcm init --from-backup KIT');
+      throw new PgcmError(
+        'conflict',
+        'a takeover was interrupted. To finish it, run: pgcm init --from-backup KIT',
+      );
     await this.#standby.keepRunning(signal);
     seen.problems.push(...this.#standby.warnings);
     const { position, lastCommitAt = seen.lastCommitAt, isPaused } = await this.#standby.progress(signal);
     Object.assign(seen, { position, lastCommitAt });
-    if (isPaused) seen.problems.push('the replay is paused. To go on, run there: SELECT pg_wal_replay_resume()');
+    if (isPaused)
+      seen.problems.push('the replay is paused. To go on, run there: SELECT pg_wal_replay_resume()');
   }
 
   async #watchArchive(seen: Observed, signal: AbortSignal): Promise<void> {
@@ -124,16 +132,22 @@ export class FollowerService {
     if (position === undefined) return;
     const next = archive.segmentAhead(position);
     // A gap that a delay has not reached yet would refuse a takeover too.
-    const missing = archive.segmentAfter(await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal));
+    const missing = archive.segmentAfter(
+      await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal),
+    );
     if (await archive.isGap(missing, signal)) {
       if (this.#gap.spanOf(missing) > GAP_GRACE)
-        seen.problems.push(`the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`);
+        seen.problems.push(
+          `the archive has a gap at ${missing}. On the source, run: pgcm backup now. Then run here: ${COPY_ANEW}`,
+        );
       if (missing === next) return;
     }
     const storedAt = await archive.storedAt(next, signal);
     seen.behind = storedAt === undefined ? 0 : Math.max(1, Date.now() - storedAt.getTime());
     if (seen.behind > record.delay + MAX_LAG)
-      seen.problems.push(`the replay is ${formatAge(seen.behind)} behind. If it does not catch up, end long queries here, and see ${server.logFile}`);
+      seen.problems.push(
+        `the replay is ${formatAge(seen.behind)} behind. If it does not catch up, end long queries here, and see ${server.logFile}`,
+      );
   }
 
   async #copyAgain(route: RestoreRoute, evidence: FollowerEvidence, signal: AbortSignal): Promise<void> {

@@ -10,7 +10,11 @@ import { findRoute, type RestoreRoute } from '../restore/route.js';
 export const COPY_ANEW = 'pgcm init --from-backup KIT --follow --discard-data';
 
 /** @throws PgcmError `refused` unless the repository serves this database */
-export async function routeOfSource(tool: PgBackRest, system: string, signal: AbortSignal): Promise<RestoreRoute> {
+export async function routeOfSource(
+  tool: PgBackRest,
+  system: string,
+  signal: AbortSignal,
+): Promise<RestoreRoute> {
   const { database } = await tool.inventory(signal);
   if (database === undefined) throw new PgcmError('refused', 'the repository is empty. Is it mounted?');
   if (database.system === system) return findRoute(tool, { kind: 'end' }, signal);

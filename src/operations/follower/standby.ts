@@ -44,7 +44,11 @@ export class FollowerStandby {
     const timeline = timelineOf(await data.requireReleased());
     for (const [name, limit] of Object.entries((await data.control(signal)).limits))
       this.#limits.set(name, Math.max(limit, this.#limits.get(name) ?? 0));
-    const wanted = JSON.stringify([timeline, [...this.#limits], parseSite((await data.files.site()) ?? '')?.settings]);
+    const wanted = JSON.stringify([
+      timeline,
+      [...this.#limits],
+      parseSite((await data.files.site()) ?? '')?.settings,
+    ]);
     if (data.server.runs && wanted === this.#startedFor) return;
     await this.stop(signal);
     const refused = this.#startedFor && (await refusedTablespace(data.server));
@@ -72,18 +76,24 @@ export class FollowerStandby {
       recovery_target_timeline: String(timeline),
     };
     const isOver = async (): Promise<boolean> => !server.runs || (await server.isReady());
-    const { warnings } = await withLoadableLibraries(server, needed.settings.shared_preload_libraries, async (list) => {
-      await server.start({ ...settings, shared_preload_libraries: list }, sandbox);
-      await until(isOver, { what: 'starting the follower', every: 100, limit: USUAL_START }, signal);
-      return server.runs;
-    });
+    const { warnings } = await withLoadableLibraries(
+      server,
+      needed.settings.shared_preload_libraries,
+      async (list) => {
+        await server.start({ ...settings, shared_preload_libraries: list }, sandbox);
+        await until(isOver, { what: 'starting the follower', every: 100, limit: USUAL_START }, signal);
+        return server.runs;
+      },
+    );
     this.warnings = warnings.map((text) => `${text} Afterwards, run: systemctl restart pgcm-follow`);
   }
 
   async progress(signal: AbortSignal): Promise<ReplayProgress> {
     const { server } = this.#data;
     const [row = {}] = await server.query(PROGRESS, signal).catch(async (error: unknown) => {
-      const what = server.runs ? `does not answer: ${describeError(error)}` : `has ended: ${await server.failure()}`;
+      const what = server.runs
+        ? `does not answer: ${describeError(error)}`
+        : `has ended: ${await server.failure()}`;
       throw new PgcmError('unavailable', `PostgreSQL ${what}. See ${server.logFile}`);
     });
     const committed = row['committed'];

@@ -64,14 +64,21 @@ export class FollowerTakeover {
   static async find(options: ServerOptions, source: TakeoverSource): Promise<FollowerTakeover | undefined> {
     const data = await FollowerData.find(options);
     if (data === undefined) return undefined;
-    const refusal = (why: string): PgcmError => new PgcmError('refused', `${options.member} is a follower, ${why}`);
+    const refusal = (why: string): PgcmError =>
+      new PgcmError('refused', `${options.member} is a follower, ${why}`);
     if (source.isClone === true || source.target.kind !== 'end')
-      throw refusal(`which takes over with all WAL, or with --to ${AS_REPLAYED}. For a clone or another time, use another host`);
+      throw refusal(
+        `which takes over with all WAL, or with --to ${AS_REPLAYED}. For a clone or another time, use another host`,
+      );
     if (data.record.dataDirectory !== options.dataDirectory)
-      throw refusal(`whose data is meant for ${data.record.dataDirectory}, not for ${options.dataDirectory}. Check the kit`);
+      throw refusal(
+        `whose data is meant for ${data.record.dataDirectory}, not for ${options.dataDirectory}. Check the kit`,
+      );
     // With an outdated kit, the source would seem silent. With that of another cluster, its passwords would be wrong.
     if (data.record.location !== source.policy.location)
-      throw refusal(`whose repository is ${data.record.location}, not ${source.policy.location}. Check the kit and --repository. To change the repository, add --follow`);
+      throw refusal(
+        `whose repository is ${data.record.location}, not ${source.policy.location}. Check the kit and --repository. To change the repository, add --follow`,
+      );
     return new FollowerTakeover(data, source);
   }
 
@@ -96,7 +103,10 @@ export class FollowerTakeover {
     await finishExchange(options);
     if (await isEmpty(options.dataDirectory)) return false;
     if (!(await exists(join(server.data, 'PG_VERSION')))) return true;
-    throw new PgcmError('refused', `${options.dataDirectory} on ${options.member} is not empty. Move its content away`);
+    throw new PgcmError(
+      'refused',
+      `${options.dataDirectory} on ${options.member} is not empty. Move its content away`,
+    );
   }
 
   async #plan(signal: AbortSignal): Promise<TakeoverPlan> {
@@ -106,18 +116,26 @@ export class FollowerTakeover {
     await requireExchangeable(data.options, data.server.data);
     await this.#tool.configure(repository, policy);
     const route = await routeOfSource(this.#tool, data.record.system, signal).catch((error: unknown) => {
-        signal.throwIfAborted();
-        if (describeError(error).includes(UNDECRYPTABLE)) throw error;
-        if (isAsReplayed && isForced) return undefined;
-        throw new PgcmError('refused', `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`);
-      });
+      signal.throwIfAborted();
+      if (describeError(error).includes(UNDECRYPTABLE)) throw error;
+      if (isAsReplayed && isForced) return undefined;
+      throw new PgcmError(
+        'refused',
+        `${describeError(error)}. If the source is lost with its repository, add: --to ${AS_REPLAYED} --force`,
+      );
+    });
     if (route === undefined) return { last: undefined, highest: undefined };
     if (!isForced) {
       onProgress('watching the repository, in case the source lives', 0);
-      await requireSilence(this.#tool, data.options.member, signal, { seen: (await data.files.report())?.silence });
+      await requireSilence(this.#tool, data.options.member, signal, {
+        seen: (await data.files.report())?.silence,
+      });
     }
     await data.files.saveSite(await this.#tool.readText(SITE_RECORD, signal).catch(() => undefined));
-    return { last: isAsReplayed || isPromoted ? undefined : await this.#lastSegment(route, signal), highest: route.highest };
+    return {
+      last: isAsReplayed || isPromoted ? undefined : await this.#lastSegment(route, signal),
+      highest: route.highest,
+    };
   }
 
   /** A promotion cannot be undone, so this makes sure first that the rest of the WAL is there. */
@@ -125,14 +143,21 @@ export class FollowerTakeover {
     const { segmentSize, redo } = await this.#data.control(signal);
     const archive = new SourceArchive(this.#tool, route, segmentSize);
     const refusal = (why: string): PgcmError =>
-      new PgcmError('refused', `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`);
+      new PgcmError(
+        'refused',
+        `${why}. ${TAKE_AS_IT_IS}. To begin again with the newest backup, first run: ${COPY_ANEW}`,
+      );
     const released = await this.#data.requireReleased();
     const droppedBy = archive.whatDropped(released);
-    if (droppedBy !== undefined) throw refusal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
+    if (droppedBy !== undefined)
+      throw refusal(`after a ${droppedBy} of the source, this follower cannot replay its WAL`);
     const position = parsePosition((await this.#data.files.report())?.position ?? '') ?? redo;
     const last = await archive.endOfRun(archive.segmentAt(position - 1n), Infinity, signal);
     const next = archive.segmentAfter(last);
-    if (await archive.isGap(next, signal)) throw refusal(`the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`);
+    if (await archive.isGap(next, signal))
+      throw refusal(
+        `the archive has a gap at ${next}. To replay all before it, run this command with --follow --delay 0, and wait until its position stands still`,
+      );
     return last;
   }
 
@@ -140,18 +165,33 @@ export class FollowerTakeover {
     const { options, files, server } = this.#data;
     const { settings, warnings } = await this.#promote(plan, signal);
     await this.#requireAllReplayed(signal);
-    const notes = [await this.#describeLastCommit(), ...warnings, ...(await closedDatabases(server, signal)), ...(await disableSubscriptions(server, signal))];
+    const notes = [
+      await this.#describeLastCommit(),
+      ...warnings,
+      ...(await closedDatabases(server, signal)),
+      ...(await disableSubscriptions(server, signal)),
+    ];
     await prepareRoles(options, server, signal);
     const timeline = await server.timeline(signal);
     await server.shutDown(signal);
     const whyNoBackups = await this.#claimRepository(plan, timeline, signal);
-    if (whyNoBackups !== undefined) notes.push(`Backups are off, because ${whyNoBackups}. Run: pgcm backup setup NEW_LOCATION`);
+    if (whyNoBackups !== undefined)
+      notes.push(`Backups are off, because ${whyNoBackups}. Run: pgcm backup setup NEW_LOCATION`);
 
     // The saved file stays until the end, because a second attempt must start without these settings too.
-    await replaceDurably(join(server.data, 'postgresql.auto.conf'), await readFile(join(server.data, SAVED_SETTINGS)));
+    await replaceDurably(
+      join(server.data, 'postgresql.auto.conf'),
+      await readFile(join(server.data, SAVED_SETTINGS)),
+    );
     await writeSettings(server.data, { restore_command: undefined, recovery_target_timeline: undefined });
     const old = siteIn(await files.site(), this.#source);
-    const found = { ...old, settings, warnings: notes, config: old.site?.config, lacksRepository: whyNoBackups !== undefined };
+    const found = {
+      ...old,
+      settings,
+      warnings: notes,
+      config: old.site?.config,
+      lacksRepository: whyNoBackups !== undefined,
+    };
     await configureMember(options, server.data, this.#source, found, signal);
     await makeStandby(options, undefined, server.data);
   }
@@ -176,17 +216,31 @@ export class FollowerTakeover {
       recovery_target_timeline: String(timeline),
       archive_mode: 'on',
     };
-    const { isReady, libraries, warnings } = await withLoadableLibraries(server, needed.settings.shared_preload_libraries, (list) =>
-      replay(server, { ...settings, shared_preload_libraries: list }, places, (part, location) => data.placeFor(part, location), signal),
+    const { isReady, libraries, warnings } = await withLoadableLibraries(
+      server,
+      needed.settings.shared_preload_libraries,
+      (list) =>
+        replay(
+          server,
+          { ...settings, shared_preload_libraries: list },
+          places,
+          (part, location) => data.placeFor(part, location),
+          signal,
+        ),
     );
     await endFetching(server.data, signal);
     if (!isReady)
-      throw new PgcmError('unavailable', `the replay has failed on ${data.options.member}: ${await server.failure()}. Remove the cause, and run the command again`);
+      throw new PgcmError(
+        'unavailable',
+        `the replay has failed on ${data.options.member}: ${await server.failure()}. Remove the cause, and run the command again`,
+      );
     return { settings: { ...needed.settings, shared_preload_libraries: libraries }, warnings };
   }
 
   async #lastLocalTimeline(released: number): Promise<number> {
-    const segments = (await namesIn(join(this.#data.server.data, WAL))).filter((name) => SEGMENT_NAME.test(name));
+    const segments = (await namesIn(join(this.#data.server.data, WAL))).filter((name) =>
+      SEGMENT_NAME.test(name),
+    );
     return Math.max(1, ...segments.map(timelineOf).filter((one) => one <= released));
   }
 
@@ -196,7 +250,8 @@ export class FollowerTakeover {
     for (const name of await namesIn(join(data, WAL)))
       if (name.endsWith('.history') && timelineOf(name) > timeline) await removeFile(join(data, WAL, name));
     const file = join(data, WAL, historyName(timeline));
-    if (timeline > 1 && !this.#source.isAsReplayed) await this.#tool.fetch(historyName(timeline), file, data, signal);
+    if (timeline > 1 && !this.#source.isAsReplayed)
+      await this.#tool.fetch(historyName(timeline), file, data, signal);
     await steerTimeline(data, { timeline, history: (await ifExists(readFile(file, 'utf8'))) ?? '' }, next);
   }
 
@@ -205,9 +260,13 @@ export class FollowerTakeover {
     const data = this.#data;
     const reached = await endOfReplay(data.server, signal);
     const released = await data.requireReleased();
-    if (this.#source.isAsReplayed || reached > beginOf(released, (await data.control(signal)).segmentSize)) return;
+    if (this.#source.isAsReplayed || reached > beginOf(released, (await data.control(signal)).segmentSize))
+      return;
     await data.server.shutDown(signal);
-    throw new PgcmError('refused', `the replay has ended at ${formatPosition(reached)}, but the archive goes on to ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`);
+    throw new PgcmError(
+      'refused',
+      `the replay has ended at ${formatPosition(reached)}, but the archive goes on to ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`,
+    );
   }
 
   /** The log names it only if this start has replayed a commit. */
@@ -223,7 +282,11 @@ export class FollowerTakeover {
   }
 
   /** @returns why the new cluster must not use the repository, if so */
-  async #claimRepository({ highest }: TakeoverPlan, timeline: number, signal: AbortSignal): Promise<string | undefined> {
+  async #claimRepository(
+    { highest }: TakeoverPlan,
+    timeline: number,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
     if (highest === undefined) return 'the repository of the source cannot be used';
     const { options, record } = this.#data;
     try {

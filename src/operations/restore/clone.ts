@@ -20,12 +20,17 @@ const SCHEDULES = `
 const SUBSCRIPTIONS = `SELECT format('ALTER SUBSCRIPTION %I DISABLE; ALTER SUBSCRIPTION %1$I SET (slot_name = NONE)', subname) AS statement,
   subname::text AS name FROM pg_subscription JOIN pg_database d ON d.oid = subdbid WHERE datname = current_database()`;
 
-const DATABASES = 'SELECT datname::text AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1';
+const DATABASES =
+  'SELECT datname::text AS name FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1';
 
 /** `pgcm init` gives pgcm_proxy a new password later. */
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
 
-export async function detachDatabases({ standbyUser, standbyPassword }: ServerOptions, server: SeparateServer, signal: AbortSignal): Promise<readonly string[]> {
+export async function detachDatabases(
+  { standbyUser, standbyPassword }: ServerOptions,
+  server: SeparateServer,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
   const names = async (sql: string, database?: string): Promise<readonly string[]> =>
     (await server.query(sql, signal, database)).map((row) => textOf(row['name']));
   const subscriptions: string[] = [];
@@ -40,42 +45,71 @@ export async function detachDatabases({ standbyUser, standbyPassword }: ServerOp
       await server.query(writing(textOf(statement)), signal, database);
       schedules.push(`${textOf(name)} in ${database}`);
     }
-    for (const name of await names('SELECT srvname::text AS name FROM pg_foreign_server ORDER BY 1', database))
+    for (const name of await names(
+      'SELECT srvname::text AS name FROM pg_foreign_server ORDER BY 1',
+      database,
+    ))
       foreignServers.push(`${name} in ${database}`);
   }
-  for (const role of await names(OWN_ROLES)) await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
+  for (const role of await names(OWN_ROLES))
+    await server.query(writing(`ALTER ROLE ${role} PASSWORD NULL`), signal);
   const renewed = quoteText(standbyPassword === undefined ? '' : standbyUser);
-  const roles = await names(`SELECT rolname::text AS name FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL AND rolname <> ${renewed} ORDER BY 1`);
+  const roles = await names(
+    `SELECT rolname::text AS name FROM pg_authid WHERE rolcanlogin AND rolpassword IS NOT NULL AND rolname <> ${renewed} ORDER BY 1`,
+  );
   return [
     ...listing('pgcm has disabled these subscriptions, and detached them from their slots', subscriptions),
     ...listing('pgcm has turned off the scheduled jobs of', schedules),
-    ...listing('These foreign servers still reach what production reaches, with its passwords', foreignServers),
+    ...listing(
+      'These foreign servers still reach what production reaches, with its passwords',
+      foreignServers,
+    ),
     ...listing("Production's passwords still work for these roles", roles),
   ];
 }
 
 /** No trigger of the application fires. */
-const writing = (statement: string): string => `BEGIN READ WRITE; SET LOCAL session_replication_role = replica; ${statement}; COMMIT`;
+const writing = (statement: string): string =>
+  `BEGIN READ WRITE; SET LOCAL session_replication_role = replica; ${statement}; COMMIT`;
 
 /** These reach production's archive, or run its jobs. */
-const OUTWARD_SETTINGS = ['archive_library', 'restore_command', 'archive_cleanup_command', 'recovery_end_command', 'pg_partman_bgw.dbname'];
+const OUTWARD_SETTINGS = [
+  'archive_library',
+  'restore_command',
+  'archive_cleanup_command',
+  'recovery_end_command',
+  'pg_partman_bgw.dbname',
+];
 
 /** The settings of a clone's spec. They override an archive_command in postgresql.conf. */
 export function cloneSettings(old: Settings): Settings {
-  return { ...without(old, OUTWARD_SETTINGS), archive_mode: 'on', archive_command: NO_ARCHIVE, [CLONE_SETTING]: 'on' };
+  return {
+    ...without(old, OUTWARD_SETTINGS),
+    archive_mode: 'on',
+    archive_command: NO_ARCHIVE,
+    [CLONE_SETTING]: 'on',
+  };
 }
 
 /** The clone's spec sets archive_command, which a value from ALTER SYSTEM would override. */
-export async function detachSettings(options: ServerOptions, folder: string, signal: AbortSignal): Promise<readonly string[]> {
+export async function detachSettings(
+  options: ServerOptions,
+  folder: string,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
   await Pauses.endAll(folder);
   const emptied: string[] = [];
   for (const name of OUTWARD_SETTINGS)
     if (await configuredValue({ ...options, dataDirectory: folder }, name, signal)) emptied.push(name);
-  await writeSettings(folder, { archive_command: undefined, ...Object.fromEntries(emptied.map((name) => [name, ''])) });
+  await writeSettings(folder, {
+    archive_command: undefined,
+    ...Object.fromEntries(emptied.map((name) => [name, ''])),
+  });
   return [
     "This is a clone. Its backups and notifications are off, and pgcm has kept none of the repository's keys. Delete the kit from this host",
     ...listing('pgcm has emptied these settings with ALTER SYSTEM', emptied),
   ];
 }
 
-const listing = (text: string, names: readonly string[]): readonly string[] => (names.length === 0 ? [] : [`${text}: ${names.join(', ')}`]);
+const listing = (text: string, names: readonly string[]): readonly string[] =>
+  names.length === 0 ? [] : [`${text}: ${names.join(', ')}`];

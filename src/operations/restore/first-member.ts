@@ -50,12 +50,20 @@ export interface BackupSource {
 }
 
 /** Restores the data of a new cluster's first member. Data from an interrupted attempt is used if it is complete. */
-export async function restoreFirstMember(options: ServerOptions, state: ServerState, source: BackupSource, signal: AbortSignal): Promise<void> {
+export async function restoreFirstMember(
+  options: ServerOptions,
+  state: ServerState,
+  source: BackupSource,
+  signal: AbortSignal,
+): Promise<void> {
   const isRestored = state.kind === 'stopped' && state.isNew === true;
   if (isRestored) return requireSameAttempt(options, source);
   const permit = mayCreateData(state.kind === 'empty', await unfinishedWork(options));
   if (permit === undefined)
-    throw new PgcmError('refused', `${options.dataDirectory} is not empty, so nothing was restored. Move its content away`);
+    throw new PgcmError(
+      'refused',
+      `${options.dataDirectory} is not empty, so nothing was restored. Move its content away`,
+    );
   const { isClone = false } = source;
   const tool = new PgBackRest(options);
   await tool.configure(source.repository, source.policy);
@@ -63,7 +71,10 @@ export async function restoreFirstMember(options: ServerOptions, state: ServerSt
     const route = await findRoute(tool, source.target, signal);
     if (!source.isForced && !isClone) {
       if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
-        throw mayStillRun(options.member, `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`);
+        throw mayStillRun(
+          options.member,
+          `has archived WAL at ${route.lastAt.toISOString()} (unless the repository was copied then)`,
+        );
       source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
       await requireSilence(tool, options.member, signal);
     }
@@ -73,12 +84,22 @@ export async function restoreFirstMember(options: ServerOptions, state: ServerSt
     const notes: string[] = [];
     const server = async (running: SeparateServer): Promise<void> => {
       await prepareRoles(options, running, signal);
-      notes.push(...(await (isClone ? detachDatabases(options, running, signal) : disableSubscriptions(running, signal))));
+      notes.push(
+        ...(await (isClone
+          ? detachDatabases(options, running, signal)
+          : disableSubscriptions(running, signal))),
+      );
       // Complete data of a clone never has the keys beside it, whenever this command is killed.
       if (isClone) await tool.forgetKeys();
     };
     const data = (folder: string, { settings, warnings }: NeededSettings): Promise<void> =>
-      configureMember(options, folder, source, { ...old, settings, warnings: [...warnings, ...notes] }, signal);
+      configureMember(
+        options,
+        folder,
+        source,
+        { ...old, settings, warnings: [...warnings, ...notes] },
+        signal,
+      );
     await new MemberData(options, tool).create(permit, route, { server, data }, source.onProgress, signal);
   } finally {
     if (isClone) await tool.forgetKeys();
@@ -86,8 +107,14 @@ export async function restoreFirstMember(options: ServerOptions, state: ServerSt
 }
 
 /** Nobody has checked that another repository is free, and only a clone has its jobs turned off. */
-async function requireSameAttempt(options: ServerOptions, { isClone, repository }: BackupSource): Promise<void> {
-  const isSame = isClone === true ? (await readInheritance(options)).isClone === true : await isConfiguredFor(options, repository.id);
+async function requireSameAttempt(
+  options: ServerOptions,
+  { isClone, repository }: BackupSource,
+): Promise<void> {
+  const isSame =
+    isClone === true
+      ? (await readInheritance(options)).isClone === true
+      : await isConfiguredFor(options, repository.id);
   if (isSame) return;
   throw new PgcmError(
     'refused',
@@ -123,7 +150,10 @@ export async function configureMember(
 ): Promise<void> {
   const ofRules = await configureFirst(options, folder, rules, signal);
   if (config !== undefined && options.configFile === '')
-    await writeSettingsFile({ ...options, dataDirectory: folder }, { revision: 0, settings: config, hba: [] });
+    await writeSettingsFile(
+      { ...options, dataDirectory: folder },
+      { revision: 0, settings: config, hba: [] },
+    );
   const notes = [
     ...ofRules,
     ...(await addNeededSettings(options, folder, settings, signal)),
@@ -133,7 +163,10 @@ export async function configureMember(
     ...(isClone === true ? await detachSettings(options, folder, signal) : []),
     ...(isClone === true || lacksRepository === true ? [] : [keepNote(policy)]),
   ];
-  await replaceDurably(inheritanceFile(options.stateDirectory), JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, notes })));
+  await replaceDurably(
+    inheritanceFile(options.stateDirectory),
+    JSON.stringify(inheritance.parse({ ...site, isClone, lacksRepository, notes })),
+  );
   await rememberNew(options, (await controlOf(options, folder, signal)).systemIdentifier);
 }
 
@@ -145,16 +178,27 @@ export async function describeFirstMember(
 ): Promise<{ readonly control: DataControlFile; readonly spec: Spec; readonly notes: readonly string[] }> {
   const { syncMode, syncStandbys, notes, isClone, lacksRepository } = await readInheritance(options);
   const old = { ...(await specIn(options)), syncMode, syncStandbys };
-  const backup = { ...policy, isOn: lacksRepository !== true, isKeepUnconfirmed: true, fullAfter: new Date().toISOString() };
+  const backup = {
+    ...policy,
+    isOn: lacksRepository !== true,
+    isKeepUnconfirmed: true,
+    fullAfter: new Date().toISOString(),
+  };
   const spec = isClone === true ? { ...old, settings: cloneSettings(old.settings) } : { ...old, backup };
   return { control: await controlOf(options, options.dataDirectory, signal), spec, notes };
 }
 
 async function readInheritance({ stateDirectory }: ServerOptions): Promise<Inheritance> {
-  return inheritance.parse(JSON.parse((await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'))) ?? '{}'));
+  return inheritance.parse(
+    JSON.parse((await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'))) ?? '{}'),
+  );
 }
 
-const controlOf = ({ binDir, local }: ServerOptions, data: string, signal: AbortSignal): Promise<DataControlFile> =>
+const controlOf = (
+  { binDir, local }: ServerOptions,
+  data: string,
+  signal: AbortSignal,
+): Promise<DataControlFile> =>
   readControlFile(data, { binDir, timeout: atLeastStallLimit(local.timeout) }, signal);
 
 export async function prepareRoles(

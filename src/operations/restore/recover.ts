@@ -167,7 +167,13 @@ async function recoverFrom(
 
 /** @returns the folders that the data has besides its directory */
 export async function copyFiles(
-  { tool, ground, room, reuse, onProgress }: Pick<RestoreRecovery, 'tool' | 'ground' | 'room' | 'reuse' | 'onProgress'>,
+  {
+    tool,
+    ground,
+    room,
+    reuse,
+    onProgress,
+  }: Pick<RestoreRecovery, 'tool' | 'ground' | 'room' | 'reuse' | 'onProgress'>,
   backup: Stored,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
@@ -214,7 +220,11 @@ function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint):
 }
 
 /** PostgreSQL takes the first number that has no history file. */
-export async function steerTimeline(data: string, { timeline, history }: Pick<RestoreRoute, 'timeline' | 'history'>, next: number): Promise<void> {
+export async function steerTimeline(
+  data: string,
+  { timeline, history }: Pick<RestoreRoute, 'timeline' | 'history'>,
+  next: number,
+): Promise<void> {
   for (let one = 2; one <= timeline; one += 1) {
     const text = one === timeline ? history : ancestorHistory(history, one);
     if (text !== undefined) await writeFile(join(data, 'pg_wal', historyName(one)), text);

@@ -11,7 +11,9 @@ import type { Milliseconds } from '../../domain/time.js';
 const NEW_TABLESPACE = /FATAL: [^]*?WAL redo at \S+ for Tablespace\/CREATE: (\d+) "(.*)"$/m;
 
 /** The new tablespace at which the server's last replay has failed, if any. */
-export async function refusedTablespace(server: SeparateServer): Promise<{ readonly part: string; readonly location: string } | undefined> {
+export async function refusedTablespace(
+  server: SeparateServer,
+): Promise<{ readonly part: string; readonly location: string } | undefined> {
   const [, oid = '', path] = NEW_TABLESPACE.exec(await server.log()) ?? [];
   return path === undefined ? undefined : { part: `pg_tblspc/${oid}`, location: await resolved(path) };
 }

@@ -98,7 +98,10 @@ export async function findRoute(
 }
 
 /** Those of these backups from which a replay gets to the route's target. */
-export function backupsOn({ target, timeline, switches }: RestoreRoute, backups: readonly Stored[]): readonly Stored[] {
+export function backupsOn(
+  { target, timeline, switches }: RestoreRoute,
+  backups: readonly Stored[],
+): readonly Stored[] {
   return backups.filter((one) => leadsTo(one, target, timeline, switches));
 }
 

@@ -118,7 +118,8 @@ export class SeparateServer {
       ...Object.entries(all).flatMap(([name, value]) => ['-c', `${name}=${value}`]),
       ...args,
     ];
-    for (const left of [this.logFile, join(data, 'postmaster.pid'), join(folder, `.s.PGSQL.${PORT}.lock`)]) await removeFile(left);
+    for (const left of [this.logFile, join(data, 'postmaster.pid'), join(folder, `.s.PGSQL.${PORT}.lock`)])
+      await removeFile(left);
     const output = await open(this.logFile, 'a', 0o600);
     try {
       const child = spawn(program, words, {
@@ -156,7 +157,8 @@ export class SeparateServer {
 
   /** For a server that runs for months. It appends to the file, so it goes on at the new end. */
   async trimLog(): Promise<void> {
-    if (((await ifExists(lstat(this.logFile)))?.size ?? 0) > 10 * LOG_BYTES) await writeFile(this.logFile, await this.log());
+    if (((await ifExists(lstat(this.logFile)))?.size ?? 0) > 10 * LOG_BYTES)
+      await writeFile(this.logFile, await this.log());
   }
 
   /** The end of the output since the last start. */

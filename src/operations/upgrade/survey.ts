@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import { NO_ARCHIVE } from '../../domain/backup/backup.js';
 import { howToUpdate, IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import type { UpgradeFindings } from '../../domain/operations/upgrade-state.js';
-import { textOf } from '../../adapters/postgres/client/connection.js';
+import { textOf, WRITTEN_TIMELINE } from '../../adapters/postgres/client/connection.js';
 import { allLimits } from '../../adapters/postgres/disk/limits.js';
 import { SANDBOX_SETTINGS } from '../../adapters/postgres/disk/sandbox.js';
 import { makeFolder } from '../../adapters/postgres/files.js';
@@ -15,6 +15,8 @@ import { readOuterFiles } from './outer-files.js';
 import { carryOver } from './own-files.js';
 import { tablespacesOf } from './tablespaces.js';
 import type { Tools } from './tools.js';
+import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { requireNoSuccessor } from '../backup/successor.js';
 
 /** Finds the obstacles to an upgrade on one member. Each says what to do. */
 
@@ -43,7 +45,8 @@ export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<Upgra
   return tools.rehearsing(async (confined) => {
     await confined.initdb(wanted.version, rehearsal);
     const ofBackups = wanted.hasBackups ? await backupObstacles(confined, wanted.version) : [];
-    const lines = [...ofData, ...ofBackups, ...(await startObstacles(confined, wanted.version))];
+    const ofSuccessor = wanted.hasBackups && wanted.isPrimary ? await successorObstacles(tools) : [];
+    const lines = [...ofData, ...ofBackups, ...ofSuccessor, ...(await startObstacles(confined, wanted.version))];
     // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
     const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
     const { configFile } = tools.options;
@@ -205,6 +208,16 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
   return [
     `PostgreSQL ${version} rejects the configuration: ${said.replaceAll(rehearsal, tools.folders.data)}`,
   ];
+}
+
+/** The repository would then take only this cluster's WAL, and no longer that of a follower that has taken over. */
+async function successorObstacles(tools: Tools): Promise<readonly string[]> {
+  const [row] = await tools.ask(`SELECT system_identifier::text AS system, ${WRITTEN_TIMELINE} AS timeline FROM pg_control_system()`);
+  const own = { system: textOf(row?.['system']), timeline: Number(row?.['timeline']) };
+  return requireNoSuccessor(new PgBackRest(tools.options), own, tools.signal).then(
+    () => [],
+    (error: unknown) => (hasCode(error, 'conflict') ? [describeError(error)] : []),
+  );
 }
 
 /** Only pgBackRest itself knows which versions it supports. */

@@ -1,43 +1,26 @@
 import { parseAddress } from '../../domain/address.js';
 import { IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
 import { PgcmError } from '../../domain/errors.js';
-import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
 import { listens } from '../../util/net/listens.js';
-import { startBouncer, waitForProxy } from '../programs/bouncer.js';
-import { newAuthority } from '../certificates/certificates.js';
-import { newSecrets, readSecrets, type ClusterSecrets, newPassword } from '../certificates/cluster-secrets.js';
-import { clientUrl, etcdAccess } from '../programs/configuration.js';
-import { acceptHosts, configureDatabaseHost } from '../programs/database-host.js';
 import {
-  answers,
-  createUsers,
-  reading,
-  startFirstMember,
-  stopDebiansEtcd,
-  withEtcd,
-} from '../programs/etcd.js';
-import { keepCopies, openExisting } from './existing.js';
+  newSecrets,
+  readSecrets,
+  type ClusterSecrets,
+  newPassword,
+} from '../certificates/cluster-secrets.js';
 import { installedEtcd, installedPostgres, type Host } from '../host.js';
-import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
-import { openOwnFolders } from '../installation.js';
 import { places } from '../places.js';
-import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
 import { wantedPostgres } from './postgres-version.js';
-import { inheritAccess } from './restored.js';
-import { requireOwnKeys } from '../join/shared-etcd.js';
-import type { Step } from '../steps.js';
 import { shellWord, type System } from '../system.js';
-import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import type { Existing } from '../takeover/inspect.js';
-import type { Examined } from '../takeover/obstacles.js';
 import type { InitOptions, FromBackup } from './init-options.js';
-import { requireVersions } from '../versions.js';
-import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
-import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
 import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
 
 /** The passwords and settings that an earlier `pgcm init` has stored, or new ones. */
-export async function secretsFor(given: InitOptions, existing: Existing | undefined): Promise<ClusterSecrets> {
+export async function secretsFor(
+  given: InitOptions,
+  existing: Existing | undefined,
+): Promise<ClusterSecrets> {
   const { host, system, backup } = given;
   const stored = await readSecrets(system);
   const wanted = wantedPostgres(given.postgresVersion, {
@@ -48,16 +31,23 @@ export async function secretsFor(given: InitOptions, existing: Existing | undefi
   if (stored === undefined) return firstSecrets(given, existing, wanted);
   if (backup?.secrets === undefined) return stored;
   // An attempt that has restored nothing may have had another kit, or no --clone.
-  const hadData = (await system.exists(inheritanceFile(places.state))) || (await system.exists(places.hostId));
+  const hadData =
+    (await system.exists(inheritanceFile(places.state))) || (await system.exists(places.hostId));
   if (!hadData) return { ...stored, ...inherited(backup), postgres: stored.postgres, place: stored.place };
   if (!backup.isClone || stored.passwords.standby !== backup.secrets.passwords.standby) return stored;
-  throw new PgcmError('refused', `${host.name} belongs to the cluster of this kit. Make the clone on a new host`);
+  throw new PgcmError(
+    'refused',
+    `${host.name} belongs to the cluster of this kit. Make the clone on a new host`,
+  );
 }
 
 /** A clone keeps only the password of the role `app`, which applications use. */
 function inherited({ secrets, isClone }: FromBackup): ClusterSecrets | undefined {
   if (secrets === undefined || !isClone) return secrets;
-  return { ...secrets, passwords: { app: secrets.passwords.app, standby: newPassword(), proxy: newPassword() } };
+  return {
+    ...secrets,
+    passwords: { app: secrets.passwords.app, standby: newPassword(), proxy: newPassword() },
+  };
 }
 
 /**

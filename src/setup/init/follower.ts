@@ -20,17 +20,27 @@ export const isFollower = async (system: System): Promise<boolean> =>
 /** @throws PgcmError `refused` */
 export async function requireNoFollower(system: System): Promise<void> {
   if (await isFollower(system))
-    throw new PgcmError('refused', 'this host is a follower. To take over, run: pgcm init --from-backup KIT. To end the follower, run: pgcm leave');
+    throw new PgcmError(
+      'refused',
+      'this host is a follower. To take over, run: pgcm init --from-backup KIT. To end the follower, run: pgcm leave',
+    );
 }
 
 /** The step of `pgcm init --follow`. @param flags more flags for `pgcm follow begin` */
-export function followStep(given: InitOptions, backup: FromBackup, secrets: ClusterSecrets, flags: readonly string[]): Step {
+export function followStep(
+  given: InitOptions,
+  backup: FromBackup,
+  secrets: ClusterSecrets,
+  flags: readonly string[],
+): Step {
   const { system } = given;
   return {
     what: `restore a backup with PostgreSQL ${secrets.postgres}, and start the service ${UNIT}`,
     async run() {
       await system.folder(places.state, { owner: 'postgres:postgres', mode: 0o700 });
-      await whileStopped(system, () => runFollow(given, backup, secrets, ['begin', `--postgres-version=${secrets.postgres}`, ...flags]));
+      await whileStopped(system, () =>
+        runFollow(given, backup, secrets, ['begin', `--postgres-version=${secrets.postgres}`, ...flags]),
+      );
       await system.write(places.follower, 'This host is a follower. See: pgcm status\n', worldReadable);
       await system.enable(UNIT);
     },
@@ -65,13 +75,26 @@ export async function endFollower(system: System): Promise<void> {
   await system.removeFile(places.follower);
 }
 
-async function runFollow({ system, host }: InitOptions, { kit }: FromBackup, { place }: ClusterSecrets, args: readonly string[]): Promise<void> {
-  const own = [`--from-backup=${places.kit}`, `--postgres-data-dir=${place.dataDirectory}`, `--member-name=${host.name}`];
+async function runFollow(
+  { system, host }: InitOptions,
+  { kit }: FromBackup,
+  { place }: ClusterSecrets,
+  args: readonly string[],
+): Promise<void> {
+  const own = [
+    `--from-backup=${places.kit}`,
+    `--postgres-data-dir=${place.dataDirectory}`,
+    `--member-name=${host.name}`,
+  ];
   await system.write(places.kit, kit, onlyPostgres);
   await openOwnFolders(system);
   try {
     // The command itself ends work that stands still.
-    await system.run(execPath, [programFile(), 'follow', ...args, ...own], { as: 'postgres', timeout: Infinity, what: 'pgcm follow' });
+    await system.run(execPath, [programFile(), 'follow', ...args, ...own], {
+      as: 'postgres',
+      timeout: Infinity,
+      what: 'pgcm follow',
+    });
   } finally {
     await system.removeFile(places.kit);
   }

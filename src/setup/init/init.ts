@@ -1,11 +1,7 @@
-import { parseAddress } from '../../domain/address.js';
-import { IF_APT_LACKS_POSTGRES } from '../../domain/checks/versions.js';
-import { PgcmError } from '../../domain/errors.js';
 import { EtcdEntitlementStore } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
-import { listens } from '../../util/net/listens.js';
 import { startBouncer, waitForProxy } from '../programs/bouncer.js';
 import { newAuthority } from '../certificates/certificates.js';
-import { newSecrets, readSecrets, type ClusterSecrets, newPassword } from '../certificates/cluster-secrets.js';
+import { readSecrets } from '../certificates/cluster-secrets.js';
 import { clientUrl, etcdAccess } from '../programs/configuration.js';
 import { acceptHosts, configureDatabaseHost } from '../programs/database-host.js';
 import {
@@ -17,24 +13,19 @@ import {
   withEtcd,
 } from '../programs/etcd.js';
 import { keepCopies, openExisting } from './existing.js';
-import { installedEtcd, installedPostgres, type Host } from '../host.js';
 import { readAuthority, signOwnCertificate } from '../certificates/identity.js';
 import { openOwnFolders } from '../installation.js';
 import { places } from '../places.js';
 import { createDatabase, createRoles, startSupervise, waitForPrimary } from '../programs/postgres.js';
-import { wantedPostgres } from './postgres-version.js';
 import { inheritAccess } from './restored.js';
 import { requireOwnKeys } from '../join/shared-etcd.js';
 import type { Step } from '../steps.js';
-import { shellWord, type System } from '../system.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
-import type { Existing } from '../takeover/inspect.js';
 import type { Examined } from '../takeover/obstacles.js';
-import type { InitOptions, FromBackup } from './init-options.js';
+import type { InitOptions } from './init-options.js';
 import { requireVersions } from '../versions.js';
 import { describeFirstSettings, sizeOfService, storeFirstSettings } from '../programs/postgres-size.js';
 import { endFollower, isFollower, takeoverCheck, whileStopped } from './follower.js';
-import { inheritanceFile } from '../../adapters/postgres/data/inheritance.js';
 import { secretsFor } from './first-secrets.js';
 
 /**
@@ -145,4 +136,3 @@ function checkKeys(namespace: string, given: InitOptions): Step {
     run: () => withEtcd([], given, (etcd) => requireOwnKeys(etcd, namespace, given)),
   };
 }
-

@@ -30,8 +30,10 @@ export interface Contents extends Inventory {
 
 /** Reads the output of `pgbackrest info`, which has the status 0 even if the repository has failed. */
 export function contentsIn(stdout: string, errorFor: (failure: string) => Error): Contents {
+  // With a wrong passphrase, pgBackRest quotes the garbage that it has decrypted, and does not escape it.
+  const json = stdout.replaceAll(/\p{Cc}/gu, ' ');
   // The system identifier has more digits than a number can hold.
-  const [info] = infoSchema.parse(JSON.parse(stdout.replace(/("system-id":)(\d+)/g, '$1"$2"')));
+  const [info] = infoSchema.parse(JSON.parse(json.replace(/("system-id":)(\d+)/g, '$1"$2"')));
   const failure = info.repo.find(({ status }) => status.code === 99)?.status.message;
   if (failure !== undefined) throw errorFor(failure);
   const database = info.db.at(-1);

@@ -110,6 +110,8 @@ const samples: Record<Exclude<keyof Config, 'config-file' | 'output'>, string> =
     discard: 'true',
     yes: 'true',
     'from-backup': '/root/kit',
+    clone: 'true',
+    delay: '1h',
     'use-backup': 'true',
     'discard-data': 'true',
   },

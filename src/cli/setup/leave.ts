@@ -16,10 +16,16 @@ import { openEtcd } from '../../daemons/parts.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { requireRoot, showPlan } from './setup.js';
 import { awaitJobs, jobWaiter, leaveInTurn } from '../../setup/await-jobs.js';
+import { isFollower, endFollower } from '../../setup/init/follower.js';
+import { FollowerFiles } from '../../operations/follower/files.js';
+import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
+import { removeConfig } from '../../adapters/pgbackrest/pgbackrest-config.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
   const system = new System(signal);
+  if (await isFollower(system)) return leaveFollower(system, config['dry-run'], stdout);
   const name = await joinedName(system, memberName(config));
   const etcd = await openEtcd(config, silentLog);
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
@@ -93,4 +99,18 @@ async function handBack(
   stdout.write(
     `\nThe database is writable, and no longer needs pgcm. To remove the program: apt purge pgcm\n`,
   );
+}
+
+async function leaveFollower(system: System, isDryRun: boolean, stdout: CommandOutput): Promise<number> {
+  const record = await new FollowerFiles(places.state).record().catch(() => undefined);
+  const end = async (): Promise<void> => {
+    await endFollower(system);
+    // A takeover that has failed leaves them there too.
+    await removeConfig(statePath(places.state, 'pgbackrest.conf'));
+  };
+  const steps = [{ what: "end the follower, and delete the repository's keys", run: end }];
+  if (isDryRun) showPlan(steps, stdout);
+  else await runSteps(steps, stdout);
+  if (record !== undefined) stdout.write(`\nThe data stays in ${await sideFolder(record, 'follow')}.\n`);
+  return 0;
 }

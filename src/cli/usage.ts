@@ -142,7 +142,11 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   'repair-etcd': { examples: ['pgcm repair-etcd'], options: ['member-address', 'dry-run'] },
   'recover-data': { examples: ['runuser -u postgres -- pgcm recover-data look'], options: [] },
   init: {
-    examples: ['pgcm init', 'pgcm init --existing /var/lib/postgresql/17/main --dry-run'],
+    examples: [
+      'pgcm init',
+      'pgcm init --postgres-version 18',
+      'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
+    ],
     options: [
       'existing',
       'postgres-version',

@@ -147,16 +147,7 @@ export const usages: Readonly<Record<Topic, Usage>> = {
       'pgcm init --postgres-version 18',
       'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
     ],
-    options: [
-      'existing',
-      'postgres-version',
-      'listen',
-      'vip',
-      'cluster',
-      'member-name',
-      'member-address',
-      'dry-run',
-    ],
+    options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
   join: {

@@ -146,19 +146,10 @@ export const usages: Readonly<Record<Topic, Usage>> = {
   init: {
     examples: [
       'pgcm init',
-      'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
-      'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
+      'pgcm init --postgres-version 18',
+      'pgcm init --existing /var/lib/postgresql/17/main --dry-run', 'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
     ],
-    options: [
-      'existing',
-      'postgres-version',
-      'listen',
-      'vip',
-      'cluster',
-      'member-name',
-      'member-address',
-      'dry-run',
-    ],
+    options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
   },
   token: { examples: ['pgcm token', 'pgcm token --app --hosts 20'], options: ['app', 'hosts', 'json'] },
   join: {

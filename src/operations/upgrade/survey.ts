@@ -155,6 +155,13 @@ async function dataObstacles(tools: Tools): Promise<readonly string[]> {
 
 const LIBRARIES = `SELECT DISTINCT probin FROM pg_proc WHERE oid >= 16384 AND prolang = (SELECT oid FROM pg_language WHERE lanname = 'c')`;
 
+/** TimescaleDB has its version in the name of its library, so that is also missing if another version is installed. */
+function libraryAdvice(missing: readonly string[]): string {
+  return missing.some((name) => name.includes('timescaledb-'))
+    ? 'Install your extensions for the new version. TimescaleDB needs the same version on both sides, so you may have to update it first'
+    : 'Install that extension for the new version. If there is none, run DROP EXTENSION';
+}
+
 /** Starts the new version with this member's own configuration, and loads the library of each extension. */
 async function startObstacles(tools: Tools, version: number): Promise<readonly string[]> {
   const { rehearsal } = tools.folders;
@@ -192,9 +199,7 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
         ]),
     ...(missing.length === 0
       ? []
-      : [
-          `PostgreSQL ${version} cannot load ${some(missing)}. Install that extension for the new version. If there is none, run DROP EXTENSION`,
-        ]),
+      : [`PostgreSQL ${version} cannot load ${some(missing)}. ${libraryAdvice(missing)}`]),
   ];
   if (lines.length > 0 || status === 0) return lines;
   const said = [...outer].reduce(

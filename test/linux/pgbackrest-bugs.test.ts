@@ -46,22 +46,6 @@ it('a backup that only spins is ended a day after its last file', async (t) => {
   assert.match(await backup, /make a backup: killed by pgcm: no progress/);
 });
 
-it('a version is warned of only with a repository that meets its bug', async ({ signal }) => {
-  for (const [version, options, expected] of [
-    ['2.57.0', { type: 's3' }, /^$/],
-    ['2.58.0', { type: 's3' }, /can hang in an upload.*2\.59\.1/],
-    ['2.59.0', { type: 'azure' }, /can hang in an upload/],
-    ['2.59.0', { type: 'posix' }, /^$/],
-    ['2.59.1', { type: 'gcs' }, /^$/],
-    ['2.50', { type: 's3' }, /^$/],
-    ['2.50', { block: 'y' }, /repo1-block.*2\.51/],
-  ] as const) {
-    fakePgBackRest(`echo pgBackRest ${version}`);
-    await tool.configure({ id: 'r', options, authority: '' }, { keep: '1' });
-    assert.match((await tool.knownBugs(signal)).join(), expected);
-  }
-});
-
 it("a failed deletion names Azure's hierarchical namespace", async ({ signal }) => {
   const error = 'HTTP request failed with 409 (This operation is not permitted on a non-empty directory.):';
   fakePgBackRest(`echo 'ERROR: [039]: repo1: ${error}' >&2; exit 39`);

@@ -11,7 +11,6 @@ import { exec, type ExecOptions, type ExecResult, WHILE_ADVANCING } from '../../
 import { shellWord } from '../../util/text/shell-word.js';
 import { decrypt, encrypt } from './cipher.js';
 import { contentsIn, type Contents } from './contents.js';
-import { knownBugs } from './known-bugs.js';
 import {
   readRepositorySettings,
   usesInstanceRole,
@@ -142,12 +141,6 @@ export class PgBackRest {
       const warning = /WARN: (configuration file contains .*)/.exec(stderr + stdout)?.[1];
       if (warning !== undefined) throw this.#error(what, `${warning}. Does it need a newer pgBackRest?`);
     }
-  }
-
-  /** Warnings about the installed version, for this repository. */
-  async knownBugs(signal: AbortSignal): Promise<readonly string[]> {
-    const { stdout } = await exec('pgbackrest', ['version'], { signal, timeout: SHORT });
-    return knownBugs(/\d[\d.]+/.exec(stdout)?.[0] ?? '', await readRepositorySettings(this.#file));
   }
 
   /** The entries of a folder in the repository, with the times at which they were stored. */

@@ -35,16 +35,15 @@ export class RepositoryProbe {
     const tool = new PgBackRest(this.#options, folder);
     try {
       await tool.configure(await this.#parts.store.repository(repository, signal), { keep, toolOptions });
-      if (kind === 'write-probe') {
-        await this.#writeProbe(tool, operation, signal);
-        return await hostWarnings(tool, signal);
-      }
-      if (kind === 'read-probes') await this.#readProbes(tool, operation, signal);
+      if (kind === 'write-probe') await this.#writeProbe(tool, operation, signal);
+      else if (kind === 'read-probes') await this.#readProbes(tool, operation, signal);
       else await this.#endProbe(tool, operation, signal);
-      return [];
     } finally {
       await removeTree(folder);
     }
+    // No refusal: backups that only another host can restore are better than none.
+    const why = kind === 'write-probe' ? await whyNoSandbox(signal) : undefined;
+    return why === undefined ? [] : [`no backup can be verified or restored there, because ${why}`];
   }
 
   /** Whose backups the repository has. `former` is this cluster before a major upgrade. */
@@ -70,10 +69,7 @@ export class RepositoryProbe {
     const owner = await this.#owner(tool, signal);
     const isClone = proposal?.settings[CLONE_SETTING] !== undefined;
     if (isClone && owner !== 'nobody' && (await tool.place()) !== (await new PgBackRest(options).place()))
-      throw new PgcmError(
-        'refused',
-        'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path',
-      );
+      throw new PgcmError('refused', 'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path');
     const commands = await Promise.all(
       ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
     );
@@ -119,13 +115,6 @@ export class RepositoryProbe {
     if ((await this.#owner(tool, signal)) === 'former') await tool.upgradeStanza(signal);
     else await tool.createStanza(signal);
   }
-}
-
-/** None of these is a refusal: backups that may fail, or that only another host can restore, are better than none. */
-async function hostWarnings(tool: PgBackRest, signal: AbortSignal): Promise<readonly string[]> {
-  const bugs = await tool.knownBugs(signal);
-  const why = await whyNoSandbox(signal);
-  return why === undefined ? bugs : [`no backup can be verified or restored there, because ${why}`, ...bugs];
 }
 
 const probeName = (operation: string, member: string): OwnFileName => `pgcm-probe-${operation}-${member}`;

@@ -147,7 +147,8 @@ export const usages: Readonly<Record<Topic, Usage>> = {
     examples: [
       'pgcm init',
       'pgcm init --postgres-version 18',
-      'pgcm init --existing /var/lib/postgresql/17/main --dry-run', 'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
+      'pgcm init --existing /var/lib/postgresql/17/main --dry-run',
+      'pgcm init --from-backup pgcm-kit.json --follow --delay 1h',
     ],
     options: ['existing', 'listen', 'vip', 'cluster', 'member-name', 'member-address', 'dry-run'],
   },

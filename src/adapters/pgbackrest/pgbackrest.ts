@@ -73,6 +73,8 @@ const NOT_DELIVERED = 82;
 
 const UNKNOWN_COMMAND = 48;
 
+const PLACE_OPTION = /^path$|-(bucket|container|account|endpoint)$/;
+
 /** A file of pgcm's own, such as a test file. Nothing else is deleted without a permit. */
 export type OwnFileName = `pgcm-${string}`;
 
@@ -100,14 +102,8 @@ export class PgBackRest {
   /** Is equal for two configurations of one repository. Undefined if there is no configuration. */
   async place(): Promise<string | undefined> {
     const settings = await ifExists(readRepositorySettings(this.#file));
-    return (
-      settings &&
-      JSON.stringify(
-        Object.entries(settings)
-          .filter(([name]) => /^path$|-(bucket|container|account|endpoint)$/.test(name))
-          .sort(),
-      )
-    );
+    const names = Object.keys(settings ?? {}).filter((name) => PLACE_OPTION.test(name));
+    return settings && JSON.stringify(settings, names.sort());
   }
 
   /** If the repository fails, PostgreSQL must stop. It would take any other status for the end of the archive. */

@@ -15,7 +15,8 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 
 /** The first lines say it all. Those after them can have the headers of a request, or undecrypted bytes. */
 export function reasonIn(output: string): string {
-  if (/found outside of section|ini section should end|cipher header invalid|unable to flush/.test(output)) return UNDECRYPTABLE;
+  if (/found outside of section|ini section should end|cipher header invalid|unable to flush/.test(output))
+    return UNDECRYPTABLE;
   const [first = ''] = output.trim().split('\n');
   const [, advice = ''] = ADVICE.find(([pattern]) => pattern.test(first)) ?? [];
   const code = /<Code>(\w+)<\/Code>/.exec(output)?.[1];

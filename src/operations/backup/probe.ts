@@ -69,7 +69,10 @@ export class RepositoryProbe {
     const owner = await this.#owner(tool, signal);
     const isClone = proposal?.settings[CLONE_SETTING] !== undefined;
     if (isClone && owner !== 'nobody' && (await tool.place()) !== (await new PgBackRest(options).place()))
-      throw new PgcmError('refused', 'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path');
+      throw new PgcmError(
+        'refused',
+        'this cluster is a clone, and the backups there may be those of its source. Choose an empty folder or path',
+      );
     const commands = await Promise.all(
       ['archive_command', 'archive_library'].map((name) => configuredValue(options, name, signal)),
     );

@@ -27,7 +27,8 @@ const DATABASES =
 const OWN_ROLES = `SELECT rolname::text AS name FROM pg_authid WHERE rolname IN ('pgcm_proxy', 'pgcm_import')`;
 
 export async function detachDatabases(
-  { standbyUser, standbyPassword }: Pick<ServerOptions, 'standbyUser' | 'standbyPassword'>, server: Pick<SeparateServer, 'query'>,
+  { standbyUser, standbyPassword }: Pick<ServerOptions, 'standbyUser' | 'standbyPassword'>,
+  server: Pick<SeparateServer, 'query'>,
   signal: AbortSignal,
 ): Promise<readonly string[]> {
   const names = async (sql: string, database?: string): Promise<readonly string[]> =>

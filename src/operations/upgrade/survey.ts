@@ -46,7 +46,12 @@ export async function survey(tools: Tools, wanted: UpgradeSurvey): Promise<Upgra
     await confined.initdb(wanted.version, rehearsal);
     const ofBackups = wanted.hasBackups ? await backupObstacles(confined, wanted.version) : [];
     const ofSuccessor = wanted.hasBackups && wanted.isPrimary ? await successorObstacles(tools) : [];
-    const lines = [...ofData, ...ofBackups, ...ofSuccessor, ...(await startObstacles(confined, wanted.version))];
+    const lines = [
+      ...ofData,
+      ...ofBackups,
+      ...ofSuccessor,
+      ...(await startObstacles(confined, wanted.version)),
+    ];
     // pg_upgrade would stop at prepared transactions, and only repeat that obstacle.
     const isPrepared = wanted.isPrimary && (await tools.ask('SELECT FROM pg_prepared_xacts')).length > 0;
     const { configFile } = tools.options;
@@ -217,7 +222,9 @@ async function startObstacles(tools: Tools, version: number): Promise<readonly s
 
 /** The repository would then take only this cluster's WAL, and no longer that of a follower that has taken over. */
 async function successorObstacles(tools: Tools): Promise<readonly string[]> {
-  const [row] = await tools.ask(`SELECT system_identifier::text AS system, ${WRITTEN_TIMELINE} AS timeline FROM pg_control_system()`);
+  const [row] = await tools.ask(
+    `SELECT system_identifier::text AS system, ${WRITTEN_TIMELINE} AS timeline FROM pg_control_system()`,
+  );
   const own = { system: textOf(row?.['system']), timeline: Number(row?.['timeline']) };
   return requireNoSuccessor(new PgBackRest(tools.options), own, tools.signal).then(
     () => [],

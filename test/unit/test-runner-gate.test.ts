@@ -45,6 +45,8 @@ describe('the subjects', () => {
       'acceptance: azure',
       'acceptance: backups',
       'acceptance: disk-layouts',
+      'acceptance: extensions',
+      'acceptance: second-site',
     ]);
   });
 

@@ -20,13 +20,6 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     ],
     statuses: usual,
   },
-  follow: {
-    summary: 'replay the archive of another cluster',
-    about: [
-      '`pgcm init --from-backup KIT --follow` and its service run this command as the owner of the data. Do not run it yourself.',
-    ],
-    statuses: usual,
-  },
   join: {
     summary: 'add this host to a cluster',
     about: [
@@ -166,6 +159,13 @@ export const commandTexts: Readonly<Record<Topic, CommandText>> = {
     about: [
       'systemd runs this command as the user postgres at a shutdown, after `pgcm supervise` has stopped. If supervise ' +
         'still runs, it takes the stop for a failure of PostgreSQL.',
+    ],
+    statuses: usual,
+  },
+  follow: {
+    summary: 'replay the archive of another cluster',
+    about: [
+      '`pgcm init --from-backup KIT --follow` and its service run this command as the owner of the data. Do not run it yourself.',
     ],
     statuses: usual,
   },

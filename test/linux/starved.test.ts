@@ -5,6 +5,8 @@ import { isStarved } from '../../src/adapters/postgres/process/waits.js';
 import { statOf } from '../../src/util/effort.js';
 import { eventually } from '../support/eventually.js';
 
+export const needsRealTime = 'the test watches real processes';
+
 it('a sleeping process is starved by the processes of its own server, and not by other programs', async (t) => {
   const start = (script: string) => {
     const child = spawn('sh', ['-c', script]);

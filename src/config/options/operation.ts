@@ -272,7 +272,7 @@ export const operationOptions = {
     default: 0,
     commands: ['init', 'follow'],
     explain:
-      'With follow: how long the follower stays behind. It counts only as a flag. Without it, a follower keeps its delay.',
+      'With follow: how long the follower stays behind. Clients wait longer for its takeover. It counts only as a flag. Without it, a follower keeps its delay.',
   }),
   repository: option({
     kind: text({ empty: 'allowed' }, 'LOCATION'),

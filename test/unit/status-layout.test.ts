@@ -11,6 +11,7 @@ import { reportOf } from '../fakes/history.js';
 import { proxyOf } from '../fakes/proxies.js';
 import { judge } from '../../src/domain/checks/verdict.js';
 import { finding, notice, type Finding } from '../../src/domain/checks/finding.js';
+import type { SwitchoverReport } from '../../src/domain/cluster/switchover.js';
 
 const standby = { role: 'standby', online: true, streaming: true, lag: 0, timeline: 4 } as const;
 const at = (number: number): Pick<MemberStatus, 'name' | 'address' | 'api'> => ({
@@ -301,4 +302,14 @@ Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
     assert.doesNotMatch(text, /^All is well/m);
     assert.ok(!text.includes('\x1b'));
   });
+});
+
+it('a switchover that has waited for a restart is later than the switchover of that restart', () => {
+  const report = (startedAt: string, ms: number, pause: number) =>
+    ({ startedAt, pause, outcome: 'done', steps: [{ name: 'check', ms }] }) as unknown as SwitchoverReport;
+  const events = eventsOf(
+    [report('2026-01-01T00:00:00Z', 40_000, 900), report('2026-01-01T00:00:20Z', 1_000, 0)],
+    [],
+  );
+  assert.match(events?.[0]?.text ?? '', /paused for/);
 });

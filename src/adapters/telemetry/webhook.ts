@@ -75,7 +75,7 @@ function connectionError(code: string): PgcmError {
   if (/SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code))
     return new PgcmError(
       'invalid-answer',
-      `this host does not trust the receiver's certificate (${code}). On each database host, save its CA as /usr/local/share/ca-certificates/NAME.crt, and run: update-ca-certificates`,
+      `this host does not trust the receiver's certificate (${code}). On each database host, install the package ca-certificates, save its CA as /usr/local/share/ca-certificates/NAME.crt, and run: update-ca-certificates`,
     );
   if (code.includes('CERT'))
     return new PgcmError(

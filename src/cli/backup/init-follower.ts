@@ -52,7 +52,7 @@ export async function initFollower(
       ((await new FollowerFiles(places.state).report())?.at ?? 0) > startedAt;
     await until(hasReported, { what: 'waiting for the follower', every: 200, limit: 60_000 }, signal);
     stdout.write(
-      `\n${host.name} is a follower, and now catches up from the backup. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`,
+      `\n${host.name} is a follower. A new one first has to catch up. Keep the kit.\nTo take over, repeat this command without --follow and --delay.\n\n`,
     );
     await showFollower(places.state, stdout);
   }

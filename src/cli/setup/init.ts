@@ -92,6 +92,11 @@ export const run: Command<'init'> = async (context) => {
     printResult(context, { result: 'planned', ...host, kind: 'database' }, steps);
     return 0;
   }
+  if (
+    backup !== undefined &&
+    (await system.succeeds('systemctl', ['is-enabled', '--quiet', 'pgcm-supervise']))
+  )
+    warnings += `\nWarning: nothing was restored now, because ${host.name} had its data already. For other data, use a new host.\n`;
   await runSteps(steps, stdout);
   for (const note of await restoreNotes(system)) warnings += `\nNote: ${oneLine(note)}\n`;
   const inviteOne = (kind: TokenKind): Promise<Invitation> =>

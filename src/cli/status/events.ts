@@ -17,12 +17,18 @@ export function eventsOf(
 ): readonly ClusterEvent[] | undefined {
   if (reports === undefined && entries === undefined) return undefined;
   return [
-    ...(reports ?? []).map((report) => ({ at: report.startedAt, text: switchoverText(report) })),
+    ...(reports ?? []).map((report) => ({ at: endOfCheck(report), text: switchoverText(report) })),
     ...(entries ?? []).map(({ at, text, outcome }) => ({
       at,
       text: outcome === undefined ? text : `${text}: ${outcome.result}`,
     })),
   ].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+}
+
+/** In its check, a switchover may wait for a restart, whose own switchover then comes first. */
+function endOfCheck({ startedAt, steps }: SwitchoverReport): string {
+  const end = new Date(Date.parse(startedAt) + (steps.find(({ name }) => name === 'check')?.ms ?? 0));
+  return Number.isNaN(end.getTime()) ? startedAt : end.toISOString();
 }
 
 function switchoverText({ from, to, outcome, pause }: SwitchoverReport): string {

@@ -84,7 +84,9 @@ async function test(
   const call = (what: string, url: string, body?: string): Promise<void> =>
     callWebhook(url, body, signal).catch((error: unknown) => {
       signal.throwIfAborted();
-      const first = hasCode(error, 'invalid-answer') ? 'Then' : 'Check the URL and the firewall, and';
+      const first = hasCode(error, 'invalid-answer')
+        ? 'Correct that, and'
+        : 'Check the URL and the firewall, and';
       const advice = `${outcome}${first} run the command again`;
       throw new PgcmError(
         'unavailable',

@@ -144,7 +144,7 @@ function problemsOf(
   const all = [
     [
       state?.problem && `the backup repository has a problem: ${state.problem}`,
-      'repair it, and then run: pgcm backup now',
+      'remove that cause. If backups are to go on, then run: pgcm backup now',
     ],
     [
       gap && `the WAL archive has a gap at ${gap}, so the present data cannot be restored`,

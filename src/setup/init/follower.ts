@@ -35,7 +35,7 @@ export function followStep(
 ): Step {
   const { system } = given;
   return {
-    what: `restore a backup with PostgreSQL ${secrets.postgres}, and start the service ${UNIT}`,
+    what: `restore a backup with PostgreSQL ${secrets.postgres} if one is needed, and start the service ${UNIT}`,
     async run() {
       await system.folder(places.state, { owner: 'postgres:postgres', mode: 0o700 });
       await whileStopped(system, () =>

@@ -74,8 +74,8 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     plain('simulation'),
     // A major upgrade needs a second version, and pgvector needs Debian 13.
     environment['PGCM_POSTGRESQL']
-      ? { ...plain('contract'), files: /^(?!import-extensions)/ }
-      : { ...plain('contract'), files: /^(?!native-upgrade|import-extensions)/ },
+      ? { ...plain('contract'), files: /^(?!import-extensions|clone-jobs)/ }
+      : { ...plain('contract'), files: /^(?!native-upgrade|import-extensions|clone-jobs)/ },
     plain('acceptance'),
     ...others.flatMap(({ name }) => [
       repeated(`contract on ${name}`, 'contract', dependsOnVersion, { PGCM_RELEASE: name }),
@@ -94,7 +94,9 @@ export function stagesFor(environment: NodeJS.ProcessEnv, nodeVersion: string): 
     repeated('import from 14', 'contract', oneOf('native-import'), {
       PGCM_POSTGRESQL: `${newestPostgresql},14`,
     }),
-    repeated('import with extensions', 'contract', oneOf('import-extensions'), { PGCM_RELEASE: 'trixie' }),
+    repeated('import with extensions', 'contract', oneOf('import-extensions', 'clone-jobs'), {
+      PGCM_RELEASE: 'trixie',
+    }),
     repeated('upgrade to 18', 'contract', oneOf('native-upgrade-data'), upgrade('17,18')),
     repeated(
       `PostgreSQL ${newestPostgresql}`,

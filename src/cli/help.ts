@@ -54,7 +54,10 @@ function commandHelp(topic: Topic): string {
     ['Exit status:', ...statuses.flatMap(([status, meaning]) => indent(`${status}: ${meaning}`, 2))],
     ...(others.length === 0
       ? []
-      : [['Other options:', ...others.map((name) => optionLine(name, topic))], wrap(ABOUT_OPTIONS, WIDTH)]),
+      : [
+          ['Other options:', ...others.flatMap((name) => otherOptionHelp(name, topic))],
+          wrap(ABOUT_OPTIONS, WIDTH),
+        ]),
   ]);
 }
 
@@ -72,6 +75,11 @@ function argumentOf(topic: Topic): string {
 function optionHelp(name: OptionName, topic: Topic): readonly string[] {
   const { explain, explainFor } = declaration(name);
   return [optionLine(name, topic), ...indent(explainFor?.[topic] ?? explain, 6)];
+}
+
+/** The name `--force` does not say what it puts at risk, so that option is always explained. */
+function otherOptionHelp(name: OptionName, topic: Topic): readonly string[] {
+  return name === 'force' ? optionHelp(name, topic) : [optionLine(name, topic)];
 }
 
 function optionLine(name: OptionName, topic: Topic): string {

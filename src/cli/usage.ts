@@ -4,6 +4,7 @@ import type { Topic } from './commands.js';
 
 /** The commands by task, in the order of `pgcm --help`. */
 export const commandGroups: readonly { readonly task: string; readonly topics: readonly Topic[] }[] = [
+  { task: 'Create a cluster, and add hosts', topics: ['init', 'token', 'join'] },
   { task: 'Run the daemons', topics: ['supervise', 'proxy'] },
   {
     task: 'Look at the cluster',
@@ -16,8 +17,8 @@ export const commandGroups: readonly { readonly task: string; readonly topics: r
   { task: 'Back it up and repair it', topics: ['backup', 'restore', 'rebuild', 'cleanup', 'adopt'] },
   { task: 'Recover from lost hosts', topics: ['recover', 'salvage', 'rejoin', 'repair-etcd'] },
   {
-    task: 'Add, update and remove hosts',
-    topics: ['init', 'token', 'join', 'listen', 'update-setup', 'certificates', 'leave', 'remove'],
+    task: 'Update and remove hosts',
+    topics: ['listen', 'update-setup', 'certificates', 'leave', 'remove'],
   },
   { task: 'Come from another server or cluster manager', topics: ['import', 'move-in', 'move-back'] },
   { task: 'Set up a cluster by hand', topics: ['create', 'cluster-config'] },

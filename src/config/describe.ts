@@ -3,8 +3,9 @@ import { commandNames } from './options/commands.js';
 
 /** Formats the default of an option for help texts, for example `5s`, `none`, `the value of pause-expiry`. */
 export function defaultText(name: OptionName): string {
-  const { kind, default: value, follows } = declaration(name);
+  const { kind, default: value, follows, atFirst } = declaration(name);
   if (follows !== undefined) return `the value of ${follows}`;
+  if (atFirst !== undefined) return `as last set, at first ${atFirst}`;
   return kind.toText(value) || 'none';
 }
 

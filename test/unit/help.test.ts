@@ -12,6 +12,10 @@ describe('pgcm --help', () => {
     assert.match(help(undefined), /\n\nOperate it:\n {2}failover .*\n {2}switchover /);
   });
 
+  it('begins with the command that a new user needs first', () => {
+    assert.equal(/^ {2}(\S+)/m.exec(help(undefined))?.[1], 'init');
+  });
+
   it('gives the daemons their own group', () => {
     assert.match(help(undefined), /daemons:\n {2}supervise .*\n {2}proxy .*\n\n/);
   });
@@ -49,6 +53,18 @@ describe('the help of a command', () => {
     assert.doesNotMatch(help('token'), /joins as/i);
     assert.doesNotMatch(help('certificates'), /virtual address/);
     assert.doesNotMatch(help('reload'), /pgcm failover|init, join/);
+  });
+
+  it('says what --force does in this command', () => {
+    const { commands, explainFor } = declaration('force');
+    for (const command of commands) {
+      const text = explainFor?.[command] ?? assert.fail(command);
+      assert.ok(help(command).replace(/\s+/g, ' ').includes(`--force (default: false) ${text}`), command);
+    }
+  });
+
+  it('gives the first value of a stored setting as its default', () => {
+    assert.match(help('backup'), /--backup-every SPAN {2}\(default: as last set, at first 1d\)/);
   });
 
   it('has its examples in the manual page, too', () => {

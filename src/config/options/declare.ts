@@ -10,6 +10,8 @@ export interface Option<T, C extends CommandName = CommandName> {
    * option. Exception: if that value is 0, pgcm uses `default`.
    */
   readonly follows?: string;
+  /** Only for an option that changes a stored setting: the value of that setting until somebody changes it. */
+  readonly atFirst?: string;
   /** Only for a timeout: pgcm may wait longer for a slow host or disk, unless the administrator has set the option. */
   readonly adaptsUnlessSet?: true;
   readonly commands: readonly C[];

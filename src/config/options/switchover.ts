@@ -23,6 +23,23 @@ const FORCE = byCommand({
   certificates: 'Replaces the CA although the lost hosts of a recovery have not rejoined.',
   'move-back': 'Gives up the settings, rules and backups that you have set with pgcm.',
   renew: 'Replaces the certificate now, but only if force is given as a flag.',
+  config:
+    'Stores the change although a member is down, cannot check it or has newer settings than etcd, or although all ' +
+    'commits would then wait for a standby.',
+  member: 'Stores the change although a member is down, or all commits would then wait for a standby.',
+  reload: 'Leaves out the members whose supervise is down.',
+  rebuild: 'Proceeds although all commits will wait for this standby, because sync-mode is strict.',
+  maintenance: 'Proceeds although all commits will wait for this member, because sync-mode is strict.',
+  backup: 'Proceeds although a member is down, or an existing WAL archive will get no more files.',
+  restore: 'Proceeds although a member is down, or a restored database accepts no login.',
+  upgrade:
+    'Overrides the checks of the pause. With --finish or --back, it leaves out members that are down. With --back, ' +
+    'it also accepts a member without room for a second copy.',
+  import:
+    'Proceeds although a member is down. pgcm import finish then ends the import even if the source is gone.',
+  init: 'With --from-backup, skips the check that the old cluster has stopped writing to the repository.',
+  create: 'Skips the check that no other cluster writes to the repository from which the data is restored.',
+  follow: 'Takes over without the check that the source has stopped writing to the repository.',
 });
 
 /** `pgcm failover`. */
@@ -207,6 +224,5 @@ export const switchoverOptions = {
       ...requesting,
     ],
     ...FORCE,
-    explain: `${FORCE.explain} The other commands: Accepts what the command has refused, if its message names this option.`,
   }),
 } as const;

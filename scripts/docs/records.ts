@@ -50,7 +50,7 @@ export interface RecordEntry {
   readonly where: string;
   readonly about: string;
   readonly record: { readonly schema: z.ZodType };
-  /** For a record that only pgcm reads: the file in stores/ with its schema. The page links there for the fields. */
+  /** For a record that only pgcm reads: the file in stores/ with its schema. The page names it instead of the fields. */
   readonly internal?: string;
 }
 
@@ -399,7 +399,7 @@ You upgrade one host at a time, so older and newer builds of pgcm share their da
 | data | where the version is |
 | --- | --- |
 | a JSON record in etcd | in its field \`format\`, a number. The tables below do not repeat this field. |
-| the record of who may be promoted | the same, but format 1 omits the field, because the first resource agent rejects it |
+| the record of who may be promoted | in its field \`format\`, but format 1 omits the field, because the first resource agent rejects it |
 | the maintenance key | plain text is format 1. A later format would be JSON with the field \`format\`. |
 | the address of the primary | nowhere: it is always a plain IP address |
 | the files in \`agent-state-dir\` | in the file \`format\` in that folder, as a number |
@@ -462,12 +462,12 @@ function linkTo({ title }: RecordEntry): string {
 
 function internalSection(entries: readonly RecordEntry[]): string {
   const rows = entries.map(({ title, where, about, internal = '' }) => [
-    `[${title}](../../src/adapters/etcd/stores/${internal})`,
+    `${title}<br>${code(internal)}`,
     code(where),
     about,
   ]);
   const about =
-    "With these keys, pgcm's hosts coordinate their work. Each link leads to the schema, which explains every field.";
+    "With these keys, pgcm's hosts coordinate their work. The file below each name is in the folder `src/adapters/etcd/stores/` of pgcm's source, and explains every field.";
   return `## Internal records\n\n${about}\n\n${table([['record', 'key', 'description'], ...rows])}`;
 }
 

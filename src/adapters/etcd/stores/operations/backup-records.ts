@@ -178,8 +178,10 @@ export const backupState = new StoredRecord<BackupState>(
         'The last backup that was not made only because of a gap. Omitted at first.',
       ).optional(),
       served: object({
-        full_after: date('As in the spec. Omitted if it had none.').optional(),
-        on_since: date('As in the spec. Omitted if it had none.').optional(),
+        full_after: date(
+          'The time after which the spec wanted a full backup. Omitted if it had none.',
+        ).optional(),
+        on_since: date('When backups were last turned on. Omitted if the spec did not say.').optional(),
       })
         .optional()
         .meta({ description: 'What the spec asked for when the last good backup began. Omitted at first.' }),

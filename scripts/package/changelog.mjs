@@ -7,11 +7,11 @@ export function changelog({ version, maintainer, date, wrap }) {
   const [, newest = ''] = readFileSync(inRepository('CHANGELOG.md'), 'utf8').split(/^## .*\n/m);
   // Join wrapped lines, so that each list item, title or paragraph becomes one line.
   const changes = newest
-    .split(/\n(?=- |#)|\n\n+/)
+    .split(/\n(?=- |\d+\. |#)|\n\n+/)
     .map((part) => part.replace(/\s+/g, ' ').trim())
     .filter((part) => part !== '')
     .map((part) =>
-      /^[#*]/.test(part)
+      part.startsWith('#')
         ? `\n  [ ${part.replace(/[#*]/g, '').trim()} ]`
         : `  * ${wrap(part.replace(/^- /, ''), 76).join('\n    ')}`,
     );

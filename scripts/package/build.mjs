@@ -54,7 +54,9 @@ const nodeVersion = '26';
 /** The package is built from these folders and files of the checkout. */
 const sources = [
   'agent',
+  'ansible',
   'dist/pgcm',
+  'dist/scripts/manual',
   'dist/scripts/package',
   'docs',
   'package',
@@ -64,7 +66,15 @@ const sources = [
   'templates',
   'monitoring',
 ];
-const sourceFiles = ['CHANGELOG.md', 'LICENSE', 'README.md', 'package.json', 'package-lock.json'];
+const sourceFiles = [
+  'CHANGELOG.md',
+  'CONTRIBUTING.md',
+  'LICENSE',
+  'README.md',
+  'SECURITY.md',
+  'package.json',
+  'package-lock.json',
+];
 
 /** @returns the exit status */
 export async function buildPackage(args) {

@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { filesBelow, inRepository } from '../lib/checkout.mjs';
+import { filesBelow, inRepository, repository } from '../lib/checkout.mjs';
 import { changelog } from './changelog.mjs';
 import { copyright } from './copyright.mjs';
 import { librariesInProgram } from './modules.mjs';
@@ -68,8 +68,8 @@ export function addDocuments(root, { version, date, parts, texts }) {
     write(join(root, name), name.endsWith('.gz') ? gzipSync(text, { level: 9 }) : text);
   }
   // Error messages refer to these pages.
-  for (const name of ['README.md', 'docs'])
-    cpSync(inRepository(name), join(root, 'usr/share/doc/pgcm', name), { recursive: true });
+  for (const name of texts.manualFiles(repository))
+    cpSync(inRepository(name), join(root, 'usr/share/doc/pgcm', name));
 }
 
 /** Adds the files for dpkg: the control file, the maintainer scripts and the checksums. */

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { repository } from '../../playground/paths.js';
+import { manualFiles } from '../../scripts/manual/files.js';
 
 const scratch = mkdtempSync(join(tmpdir(), 'pgcm-npm-'));
 const source = join(scratch, 'source');
@@ -71,12 +72,13 @@ describe('the npm package', () => {
     const paths = packed?.files.map(({ path }) => path) ?? [];
     const parts = new Set(paths.map((path) => /^(dist\/)?[^/]+/.exec(path)?.[0]));
     const expected =
-      'CHANGELOG.md LICENSE README.md agent dist/pgcm docs monitoring package.json proto systemd templates';
+      'CHANGELOG.md CONTRIBUTING.md LICENSE README.md SECURITY.md agent ansible dist/pgcm docs monitoring package.json proto systemd templates';
     assert.deepEqual([...parts].sort(), expected.split(' '));
     assert.deepEqual(
       paths.filter((path) => /\.(ts|map)$/.test(path)),
       [],
     );
+    for (const name of manualFiles(clone)) assert.ok(paths.includes(name), name);
     for (const name of ['web/index.html', 'web-collector.js'])
       assert.ok(paths.includes(`dist/pgcm/${name}`), name);
     const licences = readFileSync(join(clone, 'dist/pgcm/LICENSES.txt'), 'utf8');

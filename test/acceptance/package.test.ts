@@ -2,6 +2,8 @@ import assert from 'node:assert/strict';
 import { after, before, it } from 'node:test';
 import { Hosts } from '../../playground/hosts/hosts.js';
 import { debianPackage } from '../../playground/hosts/installed.js';
+import { repository } from '../../playground/paths.js';
+import { manualFiles } from '../../scripts/manual/files.js';
 import { newerPackage } from './newer-package.js';
 
 const host = 'pg01';
@@ -52,6 +54,11 @@ it('the package has the web page, the alert rules and the dashboard', async () =
     'main.css',
     'main.js',
   ]);
+});
+
+it('the package has each file that its manual links to', async () => {
+  const installed = await lines("dpkg --listfiles pgcm | sed -n 's|^/usr/share/doc/pgcm/||p'");
+  for (const name of manualFiles(repository)) assert.ok(installed.includes(name), name);
 });
 
 it('bash completes commands and options, and there is a manual page', async () => {

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse } from 'smol-toml';
+import { manualFiles } from '../../scripts/manual/files.js';
+import { anchorOf, linksIn, type Link } from '../../scripts/manual/links.js';
 import { parseCommandLine } from '../../src/cli/parse.js';
 import { usages } from '../../src/cli/usage.js';
 import { declaration, isOptionName } from '../../src/config/options.js';
@@ -37,26 +39,8 @@ const documents = [
   ...pages,
 ];
 
-/** The anchors that GitHub creates for the headings of a document. */
-function anchorsOf(name: string): readonly string[] {
-  return headingsIn(textOf(name)).map((heading) =>
-    heading
-      .toLowerCase()
-      .replace(/[^\p{L}\p{N}_ -]/gu, '')
-      .replaceAll(' ', '-'),
-  );
-}
-
-/** A document's links to files and headings in this repository. Each path is relative to the root of the repository. */
-function linksOf(name: string): readonly { readonly file: string; readonly anchor: string }[] {
-  const targets = [...textOf(name).matchAll(/\]\(([^)\s]+)\)/g)].map(([, target = '']) => target);
-  return targets
-    .filter((target) => !/^[a-z]+:/.test(target))
-    .map((target) => {
-      const [path = '', anchor = ''] = target.split('#');
-      return { file: path === '' ? name : relative(root, join(root, dirname(name), path)), anchor };
-    });
-}
+const anchorsOf = (name: string): readonly string[] => headingsIn(textOf(name)).map(anchorOf);
+const linksOf = (name: string): readonly Link[] => linksIn(textOf(name), name);
 
 describe('the documentation', () => {
   it('has no dead links', () => {
@@ -69,6 +53,16 @@ describe('the documentation', () => {
         .map(({ file, anchor }) => `${name}: ${file}#${anchor}`),
     );
     assert.deepEqual(dead, []);
+  });
+
+  it('links only to files that the packages and the site have', () => {
+    const { files } = JSON.parse(textOf('package.json')) as { files: readonly string[] };
+    const packed = ['README.md', 'LICENSE', ...files];
+    const isPacked = (name: string): boolean =>
+      statSync(join(root, name)).isFile() && packed.some((part) => `${name}/`.startsWith(`${part}/`));
+    const manual = manualFiles(root);
+    for (const name of manual) assert.ok(isPacked(name), `Write the path ${name} instead of a link to it.`);
+    for (const page of pages) assert.ok(manual.includes(page), `No link leads to ${page}.`);
   });
 
   it('has every page and section that a message or a comment names', () => {

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// `npm test` and `npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package` start here. This program
+// `npm test` and `npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|manual|package` start here. This program
 // installs the dependencies, so it cannot use any dependency itself.
 import { demoProblems } from '../demo/preflight.mjs';
 import { compiled, giveToOwner, inRepository } from './lib/checkout.mjs';
@@ -17,11 +17,12 @@ import { Problem } from './lib/problem.mjs';
 import { runProgram } from './lib/program.mjs';
 import { say } from './lib/say.mjs';
 import { packages, prepare } from './lib/setup.mjs';
+import { buildManual, manualHelp } from './manual/build.mjs';
 import { buildPackage, packageHelp } from './package/build.mjs';
 import { parseTestArguments } from './test/arguments.mjs';
 import { chooseParts, playgroundParts } from './test/prerequisites.mjs';
 
-const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|package -- [ARGS]
+const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|manual|package -- [ARGS]
        npm test -- [gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
@@ -42,6 +43,7 @@ Commands (add -- --help for their options)
   mutate         measures the tests: puts small bugs into the code, and prints those that no quick test finds
   torture        breaks a cluster at random for some minutes, and checks that no row is lost
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
+  manual         builds the manual as a static site with search
   package        builds the Debian package, or a signed apt repository
   test           runs tests. Without arguments: lint, the unit tests, the model, the simulation, each adapter against its
                  real program, the README's installation on Debian hosts, and a switchover with Pacemaker.
@@ -102,6 +104,7 @@ const commands = {
     prepare(false);
     return runProgram(compiled('playground/main'), args);
   },
+  manual: (args) => (asksForHelp(args) ? print(manualHelp) : buildManual(args)),
   package: (args) => (asksForHelp(args) ? print(packageHelp) : buildPackage(args)),
   test: async (args) => {
     if (asksForHelp(args)) return print(help);

@@ -39,8 +39,21 @@ jobs:
     with:
       ref: ${{ needs.release.outputs.tag }}
 
+  # A job of its own, so that the site's generator cannot read the signing key.
+  manual:
+    needs: release
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+        with: { ref: '${{ needs.release.outputs.tag }}', persist-credentials: false }
+      - uses: actions/setup-node@v5
+        with: { node-version: 24 }
+      - run: npm run manual
+      - uses: actions/upload-artifact@v5
+        with: { name: manual, path: dist/manual, if-no-files-found: error }
+
   repository:
-    needs: [release, packages]
+    needs: [release, packages, manual]
     runs-on: ubuntu-24.04
     environment: apt-signing
     steps:
@@ -53,6 +66,8 @@ jobs:
       - run: .ci/sign dist/apt dist/packages/*.deb
         env:
           APT_SIGNING_KEY: ${{ secrets.APT_SIGNING_KEY }}
+      - uses: actions/download-artifact@v5
+        with: { name: manual, path: dist/apt/manual }
       - uses: actions/upload-pages-artifact@v4
         with: { name: apt-repository, path: dist/apt, retention-days: 30 }
 

@@ -29,12 +29,13 @@ export function prepare(loud) {
   );
 }
 
-function dependencies(loud) {
-  const stamp = inRepository('node_modules', '.pgcm-installed');
+/** Installs the npm packages that the lock file in `folder` names. */
+export function dependencies(loud, folder = repository) {
+  const stamp = join(folder, 'node_modules', '.pgcm-installed');
   // The file `stamp` marks a successful `npm ci`, and holds a hash of its inputs. The inputs include the Node version,
   // because native modules depend on it. A failed `npm ci` leaves no outdated stamp, because npm first empties
   // node_modules.
-  const wanted = hashOf([inRepository('package.json'), inRepository('package-lock.json')], process.version);
+  const wanted = hashOf([join(folder, 'package.json'), join(folder, 'package-lock.json')], process.version);
   if (stampIs(stamp, wanted)) {
     if (loud) say('dependencies: unchanged');
     return;
@@ -45,9 +46,9 @@ function dependencies(loud) {
     // In `npm pack --dry-run` and `npm install --global`, this npm inherits the flags of the outer one.
     const own = ['--dry-run=false', '--global=false', '--location=project'];
     // No dependency needs a script, and the script `prepare` may be what is running this function.
-    npm(['ci', ...flags, ...own, '--ignore-scripts']);
+    npm(['ci', ...flags, ...own, '--ignore-scripts'], folder);
     writeFileSync(stamp, wanted);
-    giveToOwner(inRepository('node_modules'));
+    giveToOwner(join(folder, 'node_modules'));
   });
 }
 
@@ -124,13 +125,13 @@ function stampIs(file, wanted) {
   return existsSync(file) && readFileSync(file, 'utf8') === wanted;
 }
 
-export function npm(args) {
+export function npm(args, folder = repository) {
   const beside = join(dirname(process.execPath), 'npm');
   const script = process.env.npm_execpath;
   const [file, first] =
     script === undefined ? [existsSync(beside) ? beside : 'npm', []] : [process.execPath, [script]];
   const result = spawnSync(file, [...first, ...args], {
-    cwd: repository,
+    cwd: folder,
     stdio: ['ignore', process.stderr, process.stderr],
   });
   if (result.error !== undefined) throw new Problem(`cannot start npm: ${result.error.message}`);

@@ -182,8 +182,10 @@ export const subjects: readonly Subject[] = [
     ['package|npm-package|lintian|pgbouncer-backport|bad-pgbouncer|apt-repository|ansible'],
     'package/',
     'scripts/package/',
+    'scripts/manual/files',
     'ansible/',
   ),
+  subject('manual', ['manual-site'], 'site/', 'scripts/manual/'),
   subject(
     'status',
     ['status|native-status|(native-)?notify|mistakes(-routine)?|many-databases|http|(monitoring|web)-.*'],

@@ -65,7 +65,6 @@ export class Tab {
   /** Saves a picture if PGCM_SCREENSHOTS names a folder. */
   async photograph(name: string, { fullPage } = { fullPage: true }): Promise<void> {
     const folder = process.env['PGCM_SCREENSHOTS'];
-    if (folder !== undefined)
-      await this.page.screenshot({ path: join(folder, `${name}.png`), fullPage });
+    if (folder !== undefined) await this.page.screenshot({ path: join(folder, `${name}.png`), fullPage });
   }
 }

@@ -98,6 +98,11 @@ describe('the documentation', () => {
     assert.ok(lines.length <= 100);
   });
 
+  it('takes the times beside its guarantees from the benchmarks', () => {
+    const times = textOf('docs/high-availability.md').match(/[\d.]+ s(?= in the benchmark)/g) ?? assert.fail();
+    for (const time of times) assert.ok(textOf('docs/reference/benchmarks.md').includes(time), time);
+  });
+
   it('has the terms of the field in its headings', () => {
     const headings = pages.flatMap((page) => headingsIn(textOf(page))).join('\n');
     const terms =

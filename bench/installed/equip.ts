@@ -30,12 +30,15 @@ export async function equip(hosts: Hosts): Promise<string> {
   ).trim();
 }
 
-/** The hosts have no npm packages, so they get a program of bench/inside/ and its libraries in one file. */
+/**
+ * The hosts have no npm packages, so they get a program and its libraries in one file.
+ * @param name a name in bench/inside/, or a path in the repository, without its extension
+ */
 export async function copyProgram(hosts: Hosts, name: string, host: string, path: string): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'pgcm-bench-'));
   try {
     const file = join(folder, 'program.mjs');
-    const input = join(repository, `dist/bench/inside/${name}.js`);
+    const input = join(repository, name.includes('/') ? 'dist' : 'dist/bench/inside', `${name}.js`);
     await build({ input, platform: 'node', logLevel: 'warn', output: { file, codeSplitting: false } });
     await hosts.copy(file, host, path);
   } finally {

@@ -264,7 +264,7 @@ export class Hosts implements Hardware {
   }
 
   /** Leaves out the hosts that do not answer. */
-  private async saveLogs(folder: string): Promise<void> {
+  async saveLogs(folder: string): Promise<void> {
     await mkdir(folder, { recursive: true });
     const command = 'journalctl --output short-iso-precise; tail --lines +1 /var/log/postgresql/*.log';
     const save = async (host: string): Promise<void> => {

@@ -1,43 +1,33 @@
 import assert from 'node:assert/strict';
 import { after, before, it, type TestContext } from 'node:test';
 import type { Hosts } from '../../playground/hosts/hosts.js';
-import { readmeHosts } from '../../playground/hosts/installed.js';
 import { eventually } from '../support/eventually.js';
 import { sectionOf } from '../support/manual.js';
-import { tells, type Message } from '../support/receiver.js';
+import { tells } from '../support/receiver.js';
 import { primaryOf, switchOver, untilWell } from './installed-cluster.js';
+import { heard, RECEIVER_URL, startReceiver } from './installed-receiver.js';
 import { bootReadmeCluster } from './readme-disks.js';
 import { untilAllAgree } from './verdicts.js';
 
-const RECEIVER = `require('http').createServer(async (request, response) => {
-  require('fs').appendFileSync('/run/heard', (await require('stream/consumers').text(request)) + '\\n');
-  response.end();
-}).listen(9000, () => require('fs').writeFileSync('/run/heard', ''))`;
 const FOLDER = '/mnt/shared/backups';
 const patient = { timeoutMs: 180_000 };
 
 let hosts: Hosts;
 before(async () => {
   hosts = await bootReadmeCluster('t-notify');
-  const start = 'cat >/run/receiver.cjs && systemd-run /usr/lib/pgcm/bin/node /run/receiver.cjs';
-  await hosts.check('app1', `${start} && until test -e /run/heard; do sleep 0.2; done`, { input: RECEIVER });
+  await startReceiver(hosts);
 });
 after(() => hosts.end());
 
-async function heard(): Promise<readonly Message[]> {
-  const lines = (await hosts.check('app1', 'cat /run/heard')).split('\n').slice(0, -1);
-  return lines.map((line) => JSON.parse(line) as Message);
-}
-
 async function hears(test: TestContext, event: string, kind?: string): Promise<void> {
   const [began, what] = [performance.now(), `${event} ${kind ?? ''}`];
-  await eventually(async () => tells(await heard(), event, kind), { limit: 120_000, every: 1_000, what });
+  await eventually(async () => tells(await heard(hosts), event, kind), { limit: 120_000, every: 1_000, what });
   test.diagnostic(`${what} after ${Math.round((performance.now() - began) / 1_000)} s`);
 }
 
 it('one step of the manual sets notifications up, and the URL survives a setup of backups', async () => {
   const [command] = /pgcm notify .*/.exec(sectionOf('docs/start.md', '9. Get notified')) ?? assert.fail();
-  await hosts.check('pg01', command.replace('WEBHOOK_URL', `http://${readmeHosts.app1}:9000/hunter2`));
+  await hosts.check('pg01', command.replace('WEBHOOK_URL', RECEIVER_URL));
   const backups = `install -d -o postgres -g postgres ${FOLDER} && pgcm backup setup ${FOLDER} && pgcm backup now`;
   await hosts.check('pg01', backups, patient);
   await hosts.check('pg02', 'pgcm notify test');
@@ -55,7 +45,7 @@ it('the receiver hears of a failed backup and of forgotten maintenance, but not 
     await hears(test, 'problem', 'maintenance');
     await hears(test, 'problem', 'backup');
     await untilAllAgree(hosts, 'pg03');
-    const told = (await heard()).flatMap(({ event, findings }) => [
+    const told = (await heard(hosts)).flatMap(({ event, findings }) => [
       event,
       ...findings.map(({ kind }) => kind),
     ]);

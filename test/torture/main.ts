@@ -8,7 +8,8 @@ import { faultKinds, openers } from './kinds.js';
 import { mistakeKinds } from './mistake-schedule.js';
 import { help, parseOptions, type TortureOptions } from './options.js';
 import { plantInto, plantNamed, plants } from './plants.js';
-import { torture } from './run.js';
+import { torture, type TortureResult } from './run.js';
+import { soak } from './soak/soak.js';
 
 const print = (line: string): void => console.log(line);
 
@@ -16,6 +17,7 @@ process.exitCode = await runProgram('torture', async (signal) => {
   const options = parseOptions(process.argv.slice(2));
   if (options === 'help') print(help);
   else if (options === 'list') list();
+  else if ('soak' in options) return report(await soak(options.soak, print, signal));
   else return run(options, signal);
   return 0;
 });
@@ -46,15 +48,19 @@ async function run(options: TortureOptions, signal: AbortSignal): Promise<number
   });
   let keep = false;
   try {
-    const { violations, figures, folder } = await torture(cluster, options, print, signal);
-    keep = options.keep && violations.length > 0;
-    print(JSON.stringify(figures));
-    print(
-      `${violations.length === 0 ? 'The test found no violation.' : 'THE TEST FOUND VIOLATIONS.'} The seed was ${options.seed}. The files of this run are in ${folder}`,
-    );
-    return violations.length === 0 ? 0 : 1;
+const result = await torture(cluster, options, print, signal);
+keep = options.keep && result.violations.length > 0;
+print(`The seed was ${options.seed}.`);
+return report(result);
   } finally {
     if (!keep) await cluster.down();
     if (!keep && repository !== undefined) rmSync(repository, { recursive: true, force: true });
   }
+}
+
+/** @returns the exit status */
+function report({ violations, figures, folder }: TortureResult): number {
+print(JSON.stringify(figures));
+print(`${violations.length === 0 ? 'The test found no violation.' : 'THE TEST FOUND VIOLATIONS.'} The files of this run are in ${folder}`);
+return violations.length === 0 ? 0 : 1;
 }

@@ -28,6 +28,7 @@ Options
                  the administrator's mistakes: all, none, or kinds with commas between them; --list shows the kinds;
                  the default is all, but none with --agent stock, and with --plant only those that the bug needs
   --plant NAME   put a bug into a copy of pgcm, to check that the test finds it; --list shows all bugs
+  --soak         cause no faults, and watch an installed native cluster do its ordinary work for --minutes (default: 60)
   --list         list the kinds of faults and mistakes, and the bugs for --plant
   --out FOLDER   folder for the log of events (default: dist/torture); after a violation, the test also copies the logs
                  of all hosts to this folder
@@ -55,14 +56,20 @@ export interface TortureOptions {
   readonly keep: boolean;
 }
 
+const soakOptions = ['minutes', 'out', 'name', 'keep'] as const;
+export type SoakOptions = Pick<TortureOptions, (typeof soakOptions)[number]>;
+
 /** @throws UsageError */
-export function parseOptions(argv: readonly string[]): TortureOptions | 'help' | 'list' {
+export function parseOptions(argv: readonly string[]): TortureOptions | { readonly soak: SoakOptions } | 'help' | 'list' {
   let values;
+  let tokens;
   try {
-    ({ values } = parseArgs({
+    ({ values, tokens } = parseArgs({
+tokens: true,
       args: [...argv],
       options: {
-        minutes: { type: 'string', default: '10' },
+        minutes: { type: 'string' },
+soak: { type: 'boolean', default: false },
         seed: { type: 'string' },
         cluster: { type: 'string', default: 'pacemaker' },
         fencing: { type: 'string', default: 'on' },
@@ -83,6 +90,10 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
   if (values.help) return 'help';
   if (values.list) return 'list';
   const { agent, plant, out, name, keep } = values;
+if (values.soak) {
+for (const token of tokens) if (token.kind === 'option' && !['soak', ...soakOptions].includes(token.name)) throw new UsageError(`--${token.name} cannot be combined with --soak`);
+return { soak: { minutes: wholeNumber('minutes', values.minutes ?? '60', 1), out, name, keep } };
+}
   if (agent !== 'pgcm' && agent !== 'stock') throw new UsageError(`--agent: '${agent}' is not pgcm or stock`);
   if (values.fencing !== 'on' && values.fencing !== 'off')
     throw new UsageError(`--fencing: '${values.fencing}' is not on or off`);
@@ -107,7 +118,7 @@ export function parseOptions(argv: readonly string[]): TortureOptions | 'help' |
   return {
     ...{ opener, mistakes, cluster, agent, plant, out, name, keep },
     fencing: cluster === 'pacemaker' && values.fencing === 'on',
-    minutes: wholeNumber('minutes', values.minutes, 0),
+    minutes: wholeNumber('minutes', values.minutes ?? '10', 0),
     seed:
       values.seed === undefined ? Date.now() % 1_000_000 : wholeNumber('seed', values.seed, 0, HIGHEST_SEED),
   };

@@ -5,19 +5,19 @@ import type { Cluster } from '../acceptance/cluster.js';
 import { oldRows } from './changed-pages.js';
 import type { Acknowledged, WriterRecord, WritersConfig, WriterTarget } from './records.js';
 
-const table = 'torture';
-const rate = 6;
+export const table = 'torture';
+export const rate = 6;
 const startMs = 20_000;
 const stopMs = 15_000;
 /**
  * A client that writes through PgBouncer gives up after this timeout, and reconnects. Otherwise it could wait in
  * PgBouncer for much longer, and the test would notice too late that the cluster has recovered.
  */
-const throughBouncersMs = 12_000;
+export const throughBouncersMs = 12_000;
 const directlyMs = 5_000;
 
 /** Each row contains the address and the timeline of the server that wrote the row. */
-const create = `create table ${table} (
+export const createTables = `create table ${table} (
   id bigint primary key, client int not null,
   server text not null default host(inet_server_addr()),
   timeline text not null default substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8));
@@ -37,7 +37,7 @@ export class Writers {
 
   static async start(cluster: Cluster, seconds: number): Promise<Writers> {
     const primary = await cluster.primary();
-    await cluster.output(primary, ...asPostgres('psql', '-X', '-q', '-d', 'app', '-c', create));
+    await cluster.output(primary, ...asPostgres('psql', '-X', '-q', '-d', 'app', '-c', createTables));
     const hosts = await cluster.playground.hosts();
     const direct = hosts.filter(({ kind }) => kind === 'postgres');
     const targets: readonly WriterTarget[] = [

@@ -21,7 +21,7 @@ function planned(
 
 function mistakesWith(...argv: string[]): readonly MistakeKind[] {
   const options = parseOptions(argv);
-  assert.ok(typeof options === 'object');
+  assert.ok(typeof options === 'object' && !('soak' in options));
   return options.mistakes;
 }
 

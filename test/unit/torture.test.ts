@@ -65,7 +65,7 @@ for (const cluster of clusters) {
 
 test('with --cluster native (pgcm runs PostgreSQL), there is no fencing and no resource agent', () => {
   const options = parseOptions(['--cluster', 'native']);
-  assert.ok(typeof options === 'object');
+  assert.ok(typeof options === 'object' && !('soak' in options));
   assert.deepEqual([options.cluster, options.fencing], ['native', false]);
   assert.throws(() => parseOptions(['--cluster', 'native', '--agent', 'stock']), /needs --cluster pacemaker/);
   assert.throws(() => parseOptions(['--cluster', 'other']), /is not one of pacemaker, native/);

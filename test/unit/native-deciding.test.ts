@@ -904,6 +904,16 @@ describe('a member with commits that the primary may have lost', () => {
     assert.deepEqual(how, [['pg01', false], [undefined, true], [undefined, true]]); // oxfmt-ignore
   });
 
+  it('does not start while it cannot count the commits, or cannot note them', async () => {
+    const { run, wal } = doubted(new Error('too many clients'));
+    assert.deepEqual(await run({ local: 'stopped' }), ['prepare']);
+    wal.missing = commits(3);
+    wal.kept.write = () => Promise.reject(new Error('no space left'));
+    assert.deepEqual(await run({ local: 'stopped' }), ['prepare']);
+    wal.missing = commits(0);
+    assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+  });
+
   it('refuses a rebuild, unless that discards the data', async () => {
     const { run, orders, wal, count } = doubted();
     assert.deepEqual(await run({ order: 'rebuild' }), ['leave', 'stop fast']);

@@ -623,6 +623,18 @@ describe('a member whose disk may have lost WAL', () => {
     assert.equal(await after(host, 20_000), 'lost');
   });
 
+  it('stops waiting for a replay that keeps crashing, although its reports differ each time', async () => {
+    const host = await restarted('pg01');
+    const decisions = [];
+    for (let attempt = 0; attempt < 8; attempt++) {
+      says(host, 'pg02', { progress: `at ${attempt}` });
+      await after(host, 10_000);
+      says(host, 'pg02', {});
+      decisions.push(await after(host, 5_000));
+    }
+    assert.deepEqual([decisions[3], decisions[7]], ['restarted', 'lost']);
+  });
+
   it('takes over from a member with more WAL that never claims', async () => {
     const host = await restarted('pg01');
     says(host, 'pg02', { walEnd: 0x300n });

@@ -54,14 +54,15 @@ export async function permitRepair(
   throw new PgcmError('refused', `${text}. ${adviceForKept(member)}`);
 }
 
-/** A start can undo commits too: with a restore_command, PostgreSQL would follow the primary's timeline past them. */
+/**
+ * A start can undo commits too: with a restore_command, PostgreSQL would follow the primary's timeline past them.
+ * @throws if data in doubt cannot be compared with a working primary. The control loop then tries again
+ */
 export async function mustStartSealed(parts: Evidencing, view: View, signal: AbortSignal): Promise<boolean> {
   const { source } = parts.shared;
   if (view.keepsCommits === true) return true;
   if (view.primary !== 'works' || source === undefined) return false;
-  // This member may be needed at once if the primary does not answer. A repair would look again.
-  const found = await examine(parts, source, false, signal).catch(() => undefined);
-  return found?.kind === 'kept';
+  return (await examine(parts, source, false, signal)).kind === 'kept';
 }
 
 async function examine(

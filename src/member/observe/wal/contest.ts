@@ -30,13 +30,17 @@ export interface ContestStanding {
   readonly awaited: string | undefined;
 }
 
+/** A sound start interrupts its reports of progress only between its steps. A member with more stretches keeps crashing, and beginning again. */
+const MAX_STRETCHES = 5;
+
 /** While there is no primary, the entitled members tell each other where their WAL ends. See decide/rivals.ts. */
 export class WalContest {
   readonly #options: WalContestOptions;
   readonly #reading = new BackgroundJob();
   #read: { readonly key: string; readonly end: bigint | undefined } | undefined;
-  /** All that the members have said of their WAL. One that crashes again and again soon says nothing new. */
+  /** All that the members have said of their WAL. */
   readonly #heard = new Set<string>();
+  readonly #progress = new Map<string, { readonly isShown: boolean; readonly stretches: number }>();
   #quietSince: Milliseconds = monotonic();
 
   constructor(options: WalContestOptions) {
@@ -45,7 +49,10 @@ export class WalContest {
 
   look(record: Entitlement | undefined, entry: ContestEntry, signal: AbortSignal): ContestStanding {
     const { member, shared } = this.#options;
-    if (!entry.missesPrimary || !shared.hearsEtcd) this.#heard.clear();
+    if (!entry.missesPrimary || !shared.hearsEtcd) {
+      this.#heard.clear();
+      this.#progress.clear();
+    }
     if (record?.entitled.has(member) !== true) return { walEnd: undefined, awaited: undefined };
     const walEnd = entry.missesPrimary ? this.#ownEnd(record, entry, signal) : undefined;
     const rivals = [...record.entitled.keys()].map((name) => this.#hear(name, record));
@@ -58,10 +65,19 @@ export class WalContest {
     const { shared } = this.#options;
     const report = shared.report(name);
     const walEnd = report?.record === timeline ? report.walEnd : undefined;
-    const news = [name, timeline, walEnd, report?.progress].join();
+    const news = [name, timeline, walEnd, this.#credible(name, report?.progress)].join();
     if (!this.#heard.has(news)) this.#quietSince = monotonic();
     this.#heard.add(news);
     return { name, walEnd, failedClaims: shared.failedClaims(name) };
+  }
+
+  /** A member withdraws its progress whenever its PostgreSQL starts again. */
+  #credible(name: string, progress: string | undefined): string | undefined {
+    const before = this.#progress.get(name) ?? { isShown: false, stretches: 0 };
+    const isShown = progress !== undefined;
+    const stretches = before.stretches + (isShown && !before.isShown ? 1 : 0);
+    this.#progress.set(name, { isShown, stretches });
+    return stretches > MAX_STRETCHES ? undefined : progress;
   }
 
   #ownEnd(record: Entitlement, { end, couldServe }: ContestEntry, signal: AbortSignal): bigint | undefined {

@@ -213,5 +213,16 @@ for (const isExternalEtcd of [false, true]) {
       await list('pg03', 'id-newest');
       assert.equal(await isRefusedByApi(await databaseCertificate('pg03')), false);
     });
+
+    it('warns that a member has the only copy of commits', async () => {
+      const place = { address: parseAddress('10.0.0.77'), port: 5432, api: '10.0.0.77:8080' };
+      await members.list(
+        { name: 'pg77', host: 'id77', ...place, keptCommits: 'pg77 has 3 commits' },
+        forever,
+      );
+      const warnings: string[] = [];
+      await removeHost({ ...access, name: 'pg77', signal: forever }, { warn: (text) => warnings.push(text) });
+      assert.match(warnings.join(), /pg77 has 3 commits.*only copy/);
+    });
   });
 }

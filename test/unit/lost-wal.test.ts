@@ -1,4 +1,7 @@
 import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { entitlement } from '../../src/adapters/etcd/stores/cluster/entitlement-store.js';
 import {
@@ -7,10 +10,11 @@ import {
   type ReplaceEvidence,
 } from '../../src/domain/permits/member-data.js';
 import type { Entitlement } from '../../src/domain/replication/entitlement.js';
-import { timelineInDoubt, unprovenAfter } from '../../src/domain/replication/lost-wal.js';
+import { timelineInDoubt, unprovenAfter, describeKept } from '../../src/domain/replication/lost-wal.js';
 import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { postgresWorks } from '../../src/operations/upkeep/turns.js';
 import { commits } from '../fakes/own-wal.js';
+import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },
@@ -96,4 +100,15 @@ it('the reboot of a member that waits for an administrator ends although it does
     true,
     true,
   ]);
+});
+
+it('a damaged note of kept commits keeps the data, until an administrator gives it up', async (t) => {
+  const stateDirectory = mkdtempSync(join(tmpdir(), 'pgcm-kept-'));
+  t.after(() => rmSync(stateDirectory, { recursive: true }));
+  writeFileSync(join(stateDirectory, 'kept-commits.json'), '');
+  const file = keptCommitsFile({ stateDirectory, member: 'pg02' });
+  const kept = (await file.read()) ?? assert.fail();
+  assert.match(describeKept(kept) ?? '', /^pg02 may have commits .*kept-commits.json/);
+  await file.write({ ...kept, isGivenUp: true });
+  assert.equal((await file.read())?.isGivenUp, true);
 });

@@ -42,7 +42,7 @@ export const run: Command<'recover-data'> = ({ config, words = [], log, signal, 
       stdout.write(permit.reason);
     },
     async 'give-up'() {
-      const file = keptCommitsFile(options.stateDirectory);
+      const file = keptCommitsFile(options);
       const kept = await file.read();
       await file.write(kept && { ...kept, isGivenUp: true });
     },

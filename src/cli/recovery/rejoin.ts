@@ -27,13 +27,17 @@ import { giveUpCommits } from './kept-commits.js';
 import { requireRoot, showPlan, thisHost } from '../setup/setup.js';
 import { mayDiscardLost } from '../../domain/permits/kept-data.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
+import { memberName } from '../../daemons/supervise/this-member.js';
 
 export const run: Command<'rejoin'> = async (context) => {
   const { config, flags, signal, stdout, stderr } = context;
   requireRoot('rejoin');
   const [system, log] = [new System(signal), silentLog];
   const notices = await installedNotices(log);
-  const kept = await keptCommitsFile(config['agent-state-dir']).read();
+  const kept = await keptCommitsFile({
+    stateDirectory: config['agent-state-dir'],
+    member: memberName(config),
+  }).read();
   if (kept !== undefined && (await ownLoss(notices, places.state)) === undefined)
     return refusing(stderr, () => giveUpCommits(context, kept));
   const etcd = await openEtcd(config, log, undefined, notices);

@@ -19,7 +19,7 @@ export const run: Command<'salvage'> = ({ config, log, signal, stdout, stderr })
     requireRoot('salvage');
     const options = serverOptions(config);
     const lost = await ownLoss(await memberNotices(config, log, false), options.stateDirectory);
-    const kept = await keptCommitsFile(options.stateDirectory).read();
+    const kept = await keptCommitsFile(options).read();
     if (lost === undefined && kept?.isGivenUp === false) {
       await becomeOwner(undefined, signal);
       stdout.write(`${describeLostCommits(kept)}.\n`);

@@ -21,6 +21,8 @@ import { FollowerFiles } from '../../operations/follower/files.js';
 import { sideFolder } from '../../adapters/postgres/disk/side-folders.js';
 import { removeConfig } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { describeKept, farewellWarning } from '../../domain/replication/lost-wal.js';
+import { keptCommitsFile } from '../../operations/recovery/own-wal.js';
 
 export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   requireRoot('leave');
@@ -31,6 +33,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   const data = config['postgres-data-dir'];
   const isWitness = await system.exists(places.witness);
+  const kept = describeKept(await keptCommitsFile({ stateDirectory: places.state, member: name }).read());
   const given = { name, etcd, isExternalEtcd, log: silentLog, signal };
   const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
   const job = { kind: isWitness ? 'etcd-change' : 'leave', host: name } as const;
@@ -51,6 +54,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
     if (config['dry-run']) {
       stdout.write(`pgcm would remove ${name} from the cluster:\n\n`);
       showPlan(steps, stdout);
+      if (kept !== undefined) stdout.write(`\n${farewellWarning(kept)}\n`);
       return 0;
     }
     // No job depends on an application host, or on a removed one.
@@ -64,7 +68,7 @@ export const run: Command<'leave'> = async ({ config, signal, stdout }) => {
     ? ''
     : data === ''
       ? revoke
-      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. Delete it, or join again.`;
+      : ` The data of ${name} is still in ${data}. It gets no more changes, and nothing starts it. ${kept === undefined ? 'Delete it, or join again.' : farewellWarning(kept)}`;
   stdout.write(`\n${name} no longer belongs to the cluster.${rest}\n`);
   return 0;
 };

@@ -13,8 +13,12 @@ export const run: Command<'remove'> = async ({ config, signal, stdout }) => {
   const isExternalEtcd = externalEtcdSettings(config) !== undefined;
   try {
     const waiter = jobWaiter(etcd, config['etcd-postgres-master-key'], stdout, signal);
-    const removed = await removeHost({ name, etcd, isExternalEtcd, log: silentLog, signal }, () =>
-      awaitJobs(waiter, { kind: 'etcd-change', host: name }),
+    const removed = await removeHost(
+      { name, etcd, isExternalEtcd, log: silentLog, signal },
+      {
+        awaitJobs: () => awaitJobs(waiter, { kind: 'etcd-change', host: name }),
+        warn: (text) => stdout.write(`${text}\n`),
+      },
     );
     stdout.write(
       removed === 'namesake'

@@ -42,3 +42,7 @@ export function timelineInDoubt(record: Entitlement, own: number, hasDiverged: b
 
 export const adviceForKept = (member: string): string =>
   `pgcm keeps the data of ${member} as it is. To read it, run there: pgcm salvage. To discard these commits, and make it a standby again: pgcm rejoin. See "If the primary has lost commits" in docs/recover.md`;
+
+/** For a member that leaves the cluster, or is removed from it. */
+export const farewellWarning = (kept: string): string =>
+  `WARNING: ${kept}. Its data directory may be their only copy, and pgcm status will no longer say so. Save them before you delete that data, or use the host again.`;

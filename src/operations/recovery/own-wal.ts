@@ -21,7 +21,7 @@ export function ownWal(options: ServerOptions): MemberWal {
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
     commitsMissingOn: (primary, timeline, signal) => commitsMissingOn(options, primary, timeline, signal),
     provenRun: provenRunFile(options.stateDirectory),
-    kept: keptCommitsFile(options.stateDirectory),
+    kept: keptCommitsFile(options),
   };
 }
 
@@ -79,12 +79,21 @@ function provenRunFile(stateDirectory: string): MemberWal['provenRun'] {
   };
 }
 
-export function keptCommitsFile(stateDirectory: string): MemberWal['kept'] {
+export function keptCommitsFile({
+  stateDirectory,
+  member,
+}: Pick<ServerOptions, 'stateDirectory' | 'member'>): MemberWal['kept'] {
   const file = statePath(stateDirectory, 'kept-commits.json');
   return {
     async read() {
       const bytes = await ifExists(readFile(file));
-      return bytes && keptCommits.parse(bytes, file);
+      try {
+        return bytes && keptCommits.parse(bytes, file);
+      } catch (error) {
+        // That the file exists is reason enough to keep the data, and `pgcm rejoin` must still work.
+        const doubt = `its note of them is damaged (${describeError(error)})`;
+        return { name: member, count: 0, first: undefined, last: undefined, doubt, isGivenUp: false };
+      }
     },
     write: (kept) => (kept ? replaceDurably(file, keptCommits.stored(kept)) : removeDurably(file)),
   };

@@ -9,16 +9,25 @@ import { dropAbandoned } from '../programs/etcd-members.js';
 import type { LeaveOptions } from './leave-options.js';
 import { forget, requireOtherPrimary } from './leave.js';
 import { hostStore, readRoster } from '../programs/roster.js';
+import { farewellWarning } from '../../domain/replication/lost-wal.js';
 
 /** `namesake` means an application host that had the name of a running database host. The database host stays. */
 export type Removed = 'whole' | 'namesake';
 
+export interface RemovalHooks {
+  /** Called before etcd can lose a member. The host is shut out by then, because a theft cannot wait. */
+  readonly awaitJobs?: () => Promise<void>;
+  readonly warn?: (text: string) => void;
+}
+
 /**
  * Removes a host from the cluster, and records that it must stay out. It is safe to repeat an interrupted removal.
- * @param awaitJobs called before etcd can lose a member. The host is shut out by then, because a theft cannot wait.
  * @throws PgcmError `refused` if the host is unknown, still runs pgcm, or is still listed in etcd as the primary
  */
-export async function removeHost(given: LeaveOptions, awaitJobs?: () => Promise<void>): Promise<Removed> {
+export async function removeHost(
+  given: LeaveOptions,
+  { awaitJobs, warn }: RemovalHooks = {},
+): Promise<Removed> {
   const { name, etcd, isExternalEtcd, log, signal } = given;
   const store = hostStore(given);
   const records = await store.read(signal);
@@ -43,8 +52,12 @@ export async function removeHost(given: LeaveOptions, awaitJobs?: () => Promise<
   // the certificates that version 0.1.0 issued. So shut out whoever had this name. A new host is not affected.
   const isTraceless = !isDatabase && apps.length === 0 && MEMBER_NAME.test(name);
   if (isDatabase || isTraceless) {
-    const { host: identity = UNKNOWN_HOST, address = '' } =
-      roster.members.find((one) => one.name === name) ?? {};
+    const {
+      host: identity = UNKNOWN_HOST,
+      address = '',
+      keptCommits,
+    } = roster.members.find((one) => one.name === name) ?? {};
+    if (keptCommits !== undefined) warn?.(farewellWarning(keptCommits));
     await store.remove({ kind: 'database', name, identity, address }, signal);
   }
   await revoke(given, isTraceless && isExternalEtcd ? [keylessIdentity(name)] : apps);

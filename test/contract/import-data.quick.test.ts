@@ -103,9 +103,19 @@ describe('the data of an import, between two servers without daemons', () => {
     assert.equal(await databaseIn(server, 'shop').finally(() => server.close()), 'opened');
   });
 
-  it('is dropped by a cancel after the way back, and the source has every row', async () => {
+  it('is dropped by a cancel after the way back, except for the tables that the source lacks', async () => {
     assert.match(await pair.run('back'), /^done/);
-    assert.match(await pair.run('cancel'), /^cancelled/);
+    const count = await pair.ask('source', 'SELECT count(*) FROM keyed');
+    await pair.ask('source', 'DROP TABLE keyed CASCADE');
+    await pair.ask('cluster', 'CREATE TABLE own AS SELECT 1 AS id');
+    const said = await pair.run('cancel');
+    assert.match(said, /^cancelled/);
+    const client = await pair.cluster.connect('pgcm_dropped');
+    const saved = [];
+    for (const table of said.match(/(?<=Saving its rows as )\S+/g) ?? [])
+      saved.push(String((await client.query(`TABLE ${table}`)).rowCount));
+    await client.end();
+    assert.deepEqual(saved, [count, '1']);
     await assert.rejects(pair.ask('cluster', 'SELECT'), /does not exist/);
     assert.equal(await pair.ask('source', 'SELECT max(id) FROM loose'), 42);
   });

@@ -72,6 +72,6 @@ it('an import of release 0.3.0 keeps its unchanged tables in another copy, and c
   pair.psql('ALTER TABLE b ADD n int; INSERT INTO b VALUES (1, 1)');
   assert.match(await pair.run('copy'), /^done.*bringing 1 of the 2 tables in shop: public\.b/s);
   pair.assertEqualDumps('--data-only');
-  assert.match(await pair.run('cancel'), /^cancelled/);
+  assert.match(await pair.run('cancel'), /^cancelled(?!.*pgcm_dropped)/s);
   assert.equal(await pair.ask('source', TRACES), '0');
 });

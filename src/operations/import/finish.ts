@@ -12,7 +12,7 @@ import { flowsOf, type ImportEnding, type ImportTask } from './task.js';
 import { cleanUpAfterWorkers } from './tables/subscribed.js';
 import { startSchedules } from './tables/extension-rows.js';
 import { unwatchWrites } from './tables/proofs.js';
-import { describeSavedTables } from './tables/dropped.js';
+import { describeSavedTables, recordBroughtTables, saveDroppedTables } from './tables/dropped.js';
 
 /** `pgcm import finish` and `pgcm cancel`. The clients stay where they are. */
 export async function finish(task: ImportTask, state: ImportState): Promise<ImportEnding> {
@@ -39,8 +39,9 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
   );
   if (operation.isDryRun) return ['done', `the clients would stay on ${task[state.side].title}`];
 
-  const dropped: DropDatabasePermit[] = [];
+  // The source gets rid of all its slots first, because saving a table can take long, or fail.
   for (const flow of flows) {
+    if (dropsCopies) await recordBroughtTables(task, flow.database);
     await unsubscribe(flow);
     if (silence === '') {
       await unsubscribe(reversed(flow));
@@ -49,11 +50,15 @@ export async function finish(task: ImportTask, state: ImportState): Promise<Impo
       // Release 0.3.0 has put a table there.
       await source.rows(flow.database, `DROP TABLE IF EXISTS ${OWN}.marker; DROP SCHEMA IF EXISTS ${OWN}`);
     }
+  }
+  const dropped: DropDatabasePermit[] = [];
+  for (const flow of flows) {
     const found = await databaseIn(cluster, flow.database);
     if (found !== 'copy' && found !== 'opened') continue;
     await unpublish(reversed(flow), signal);
     const permit = mayDropDatabase(flow.database, found, evidence);
     if (permit !== undefined) {
+      await saveDroppedTables(task, flow.database);
       await dropDatabase(cluster, permit);
       dropped.push(permit);
     } else {

@@ -39,7 +39,7 @@ import { RELATIONS } from '../schema/catalog.js';
 import { fillViews } from './views.js';
 import { expectDifferences } from '../schema/differences.js';
 import { inLanes } from '../../../util/tasks/lanes.js';
-import { saveDroppedTables } from './dropped.js';
+import { saveDroppedTables, recordBroughtTables } from './dropped.js';
 
 /**
  * Makes the cluster's database equal to the source's. Each pass begins with what the two servers show. So a first copy, a
@@ -98,6 +98,7 @@ export class DatabaseCopy {
     }
     const size = Number(await source.value(database, 'SELECT pg_database_size(current_database())'));
     await task.say(`copying ${database} (${roundedSize(size)})`);
+    await recordBroughtTables(task, database);
     await unsubscribe(flow);
     await unpublish(flow, signal);
     await cleanUpAfterWorkers(flow, signal);

@@ -3,16 +3,18 @@ import { programOf, reasonIn } from '../../../adapters/postgres/process/programs
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
-import { createRecords } from '../records.js';
+import { createRecords, hasRecords } from '../records.js';
 import { TABLES } from '../schema/catalog.js';
 import { ident, OWN } from '../servers.js';
 import { conninfo } from '../source/addresses.js';
 import type { ImportTask } from '../task.js';
 import { sourceTables } from './publications.js';
+import { databaseIn } from '../databases.js';
 
 /**
- * The source may have dropped a table by mistake, and then the cluster has its last copy. So its rows are saved in a
- * database of their own. There they outlast the import, and are in no migration's way.
+ * The source may have dropped a table by mistake, and then the cluster has its last copy. The same goes for a table
+ * that somebody has created in the copy. So their rows are saved in a database of their own.
+ * There they outlast the import, and are in no migration's way.
  */
 
 const DROPPED_DATABASE = 'pgcm_dropped';
@@ -22,18 +24,25 @@ interface DroppedTable {
   readonly savedSchema: string;
   readonly savedName: string;
   readonly columns: string;
+  readonly isForeign: boolean;
 }
 
 /** A renamed table keeps its OID on the source, and a new table with an old name does not. The application's types become text. */
 const DROPPED = `
-  SELECT oid::regclass::text AS name, 'table_' || oid AS "savedSchema", relname AS "savedName",
+  SELECT oid::regclass::text AS name, 'table_' || oid AS "savedSchema", relname AS "savedName", relid IS NULL AS "isForeign",
     array_to_string(ARRAY(
       SELECT format('%I %s', attname, CASE WHEN atttypid < 10000 AND typname !~ '^_?reg' THEN format_type(atttypid, atttypmod) ELSE 'text' END)
       FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum), ', ') AS columns
   FROM ${TABLES} c LEFT JOIN ${OWN}.tables ON relid = c.oid
-  WHERE CASE WHEN source_oid IS NULL THEN oid::regclass::text <> ALL ($2) ELSE source_oid <> ALL ($1) END ORDER BY 1`;
+  WHERE relid IS NULL OR CASE WHEN source_oid IS NULL THEN oid::regclass::text <> ALL ($2) ELSE source_oid <> ALL ($1) END ORDER BY 1`;
 
-/** Call this before a copy drops tables, or its database. */
+/** A copy of release 0.3.0 has no records, and only its subscription tells which tables it has brought. So call this before that ends. */
+export async function recordBroughtTables({ cluster }: ImportTask, database: string): Promise<void> {
+  if ((await databaseIn(cluster, database)) === 'copy' && !(await hasRecords(cluster, database)))
+    await createRecords(cluster, database);
+}
+
+/** Call this before tables of a copy are dropped, or its database. */
 export async function saveDroppedTables(task: ImportTask, database: string): Promise<void> {
   const { source, cluster } = task;
   await createRecords(cluster, database);
@@ -52,7 +61,7 @@ async function save(task: ImportTask, database: string, table: DroppedTable): Pr
   const { cluster } = task;
   const saved = `${table.savedSchema}.${ident(table.savedName)}`;
   await task.say(
-    `the source has dropped ${table.name} in ${database}. Saving its rows as ${saved} in the cluster's database ${DROPPED_DATABASE}`,
+    `${table.isForeign ? 'the import has not brought' : 'the source has dropped'} ${table.name} in ${database}. Saving its rows as ${saved} in the cluster's database ${DROPPED_DATABASE}`,
   );
   // The limit admits only superusers.
   if (!(await hasDroppedDatabase(task)))
@@ -111,6 +120,6 @@ async function pipeRows(
 export async function describeSavedTables(task: ImportTask): Promise<readonly string[]> {
   if (!(await hasDroppedDatabase(task))) return [];
   return [
-    `The cluster has the rows of tables that the source has dropped. If nobody needs them, run: DROP DATABASE ${DROPPED_DATABASE}`,
+    `The cluster has the rows of tables that the source has dropped, or never had. If nobody needs them, run: DROP DATABASE ${DROPPED_DATABASE}`,
   ];
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ServerOptions } from '../../src/adapters/postgres/options.js';
@@ -94,16 +94,20 @@ describe('the backups of one server without daemons', () => {
     assert.equal(await verify(labels[2]), labels[2]);
   });
 
-  it('a verification fails if its replay ends before the last segment', async () => {
-    await ask('CREATE TABLE later ()');
+  it('a verification fails if its replay ends in the last segment, or before it', async () => {
+    await ask('CREATE TABLE later AS SELECT generate_series(1, 1000)');
     const name = await ask('SELECT pg_walfile_name(pg_current_wal_lsn())');
     await backups.flush(signal);
-    // A segment without records ends the replay as a missing one does, but nothing waits for its arrival.
+    const fetched = join(folder.path, name);
+    await tool.fetch(name, fetched, await ask('SHOW data_directory'), signal);
     const stored =
       readdirSync(path, { recursive: true })
         .map(String)
         .find((one) => one.includes(`/${name}-`)) ?? assert.fail();
     rmSync(join(path, stored));
+    writeFileSync(join(path, stored.replace(/\.zst$/, '')), readFileSync(fetched).fill(0, 32_768, 36_864));
+    await assert.rejects(verify(labels[2]), new RegExp(`${name} is damaged`));
+    // A segment without records ends the replay as a missing one does, but nothing waits for its arrival.
     writeFileSync(join(path, stored.replace(/\.zst$/, '')), Buffer.alloc(2 ** 24));
     await assert.rejects(verify(labels[2]), /the archive has a gap/);
   });

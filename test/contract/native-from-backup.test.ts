@@ -17,6 +17,7 @@ import { eventually } from '../support/eventually.js';
 import { NativeCluster } from './native-cluster.js';
 import type { NativeMember } from './native-member.js';
 import { becomeServerUser } from './server-process.js';
+import { requireNoSuccessor } from '../../src/operations/backup/successor.js';
 
 becomeServerUser();
 
@@ -120,6 +121,10 @@ describe('a new cluster from the backups of an old one', () => {
     await loseOldCluster();
     dateFiles('tomorrow');
     assert.match(await pgcm(first, 0, 'create', '--from-backup', kit), /commits wait for a standby/);
+    const files = {
+      readText: (name: string) => Promise.resolve(readFileSync(join(repository, name), 'utf8')),
+    };
+    const { signal } = new AbortController();
     first.start();
     fresh.add().start();
     await fresh.isComplete();
@@ -128,6 +133,9 @@ describe('a new cluster from the backups of an old one', () => {
       const admitted = await Promise.all(['shop', 'fired', 'visitor'].map((user) => admits(member, user)));
       assert.deepEqual(admitted, [true, false, false]);
     }
+    const system = String(await first.ask('SELECT system_identifier::text FROM pg_control_system()'));
+    await assert.rejects(requireNoSuccessor(files, { system, timeline: 2 }, signal), /took over/);
+    await pgcm(first, 0, 'backup', 'now');
     assert.match((await first.pgcm('status')).stdout, /notifications are off/);
     await pgcm(first, 0, 'notify', 'off');
     assert.doesNotMatch((await first.pgcm('status')).stdout, /notifications are off/);

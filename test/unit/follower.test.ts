@@ -5,6 +5,7 @@ import { mayReplaceFollowerData } from '../../src/domain/permits/follower-data.j
 import { announceSuccessor, requireNoSuccessor } from '../../src/operations/backup/successor.js';
 import { SourceArchive } from '../../src/operations/follower/source-archive.js';
 import type { RestoreRoute } from '../../src/operations/restore/route.js';
+import { backupToFollow } from '../../src/operations/follower/data.js';
 
 const SIZE = 2 ** 24;
 const never = new AbortController().signal;
@@ -69,4 +70,12 @@ it('a takeover stops the backups of the old cluster, but not those of the new on
   await assert.rejects(requireNoSuccessor(files, old, never), /far1 took over/);
   await requireNoSuccessor(files, { system: '1', timeline: 18 }, never);
   await requireNoSuccessor(files, { system: '2', timeline: 1 }, never);
+});
+
+it("a backup with bad pages is never restored over a follower's files", () => {
+  const good = { endedAt: '2030-01-01' };
+  const bad = { endedAt: '2030-01-02', hasBadPages: true };
+  assert.equal(backupToFollow([good, bad], Infinity, true), good);
+  assert.equal(backupToFollow([bad], Infinity, true), undefined);
+  assert.equal(backupToFollow([good, bad], Infinity, false), bad);
 });

@@ -4,8 +4,8 @@ import { PgcmError } from '../../domain/errors.js';
 import { MEMBER_NAME, type Entitlement } from '../../domain/replication/entitlement.js';
 
 /**
- * A follower that takes over says so in the repository. If the old cluster returns, it then leaves the backups and the
- * access rules there alone. It still archives its WAL, which has its own timelines, and the commits that the follower lacks.
+ * A cluster that takes over a repository says so there. If the old cluster returns, it then leaves the backups and the
+ * access rules there alone. It still archives its WAL, which has its own timelines, and the commits that the new one lacks.
  */
 export const SUCCESSOR_RECORD = 'pgcm-successor.json';
 
@@ -31,7 +31,7 @@ export function announceSuccessor(
   return files.writeText(SUCCESSOR_RECORD, `${JSON.stringify(record)}\n`, signal);
 }
 
-/** @throws PgcmError `conflict` if a follower has taken over from this cluster */
+/** @throws PgcmError `conflict` if another cluster has taken over from this cluster */
 export async function requireNoSuccessor(
   files: Pick<PgBackRest, 'readText'>,
   own: Pick<Entitlement, 'system' | 'timeline'>,
@@ -41,7 +41,7 @@ export async function requireNoSuccessor(
   if (successor?.system !== own.system || successor.timeline <= own.timeline) return;
   throw new PgcmError(
     'conflict',
-    `the follower ${successor.member} took over from this cluster at ${successor.at}, so this cluster makes no backups. ` +
+    `${successor.member} took over from this cluster at ${successor.at}, so this cluster makes no backups. ` +
       'Keep its clients away, and run: pgcm backup off. If this cluster is to stay, run instead: pgcm backup setup NEW_LOCATION',
   );
 }

@@ -20,7 +20,8 @@ import { copyFiles, type OnProgress } from '../restore/recover.js';
 import { backupsOn, type RestoreRoute } from '../restore/route.js';
 import { killRestored, SeparateServer } from '../restore/separate-server.js';
 import { FollowerFiles, type FollowerRecord } from './files.js';
-import { SourceArchive } from './source-archive.js';
+import { SourceArchive, COPY_ANEW } from './source-archive.js';
+import type { Stored } from '../../adapters/pgbackrest/contents.js';
 
 /** The data of a follower. It has the layout of a member's side folder, so that a takeover only renames it. */
 export class FollowerData {
@@ -73,7 +74,7 @@ export class FollowerData {
     await dropData(this.options, this.server.data);
   }
 
-  /** Prefers a backup that is older than the delay. But an administrator who begins again needs the newest, after any gap. */
+  /** An administrator who begins again needs the newest backup, after any gap. */
   async copy(
     permit: FollowerPermit,
     route: RestoreRoute,
@@ -82,13 +83,22 @@ export class FollowerData {
   ): Promise<void> {
     const { options, tool, record } = this;
     const { data } = this.server;
-    const usable = backupsOn(route, (await tool.inventory(signal)).backups);
-    const isOldEnough = (endedAt: string): boolean => Date.parse(endedAt) <= delayedTime(record);
-    const delayed = usable.findLast(({ endedAt }) => isOldEnough(endedAt)) ?? usable[0];
-    const backup = (permit.ground === 'given-up' ? undefined : delayed) ?? route.backups[0];
-    await this.#giveUp();
     const hasFiles =
       (await exists(join(data, 'PG_VERSION'))) || (await exists(join(data, 'backup.manifest')));
+    const backup =
+      permit.ground === 'given-up'
+        ? route.backups[0]
+        : backupToFollow(
+            backupsOn(route, (await tool.inventory(signal)).backups),
+            delayedTime(record),
+            hasFiles,
+          );
+    if (backup === undefined)
+      throw new PgcmError(
+        'conflict',
+        `${options.member} must restore a backup again, but the source has none without bad pages, and this follower may have the good ones. Save what you need. To follow again, run: ${COPY_ANEW}`,
+      );
+    await this.#giveUp();
     const reuse = hasFiles ? (): Promise<void> => removeFile(join(data, 'postmaster.pid')) : undefined;
     const ground = await memberGround(options, data);
     const room = new Room('the restore', options.member, FOR_HOST);
@@ -163,3 +173,13 @@ export class FollowerData {
 /** A follower uses only what the source has stored by this time. Without a delay, no clocks are compared. */
 export const delayedTime = ({ delay }: FollowerRecord): number =>
   delay === 0 ? Infinity : Date.now() - delay;
+
+/** Prefers the newest backup that has ended by `time`. Files that exist may have the last good copy of a backup's bad page. */
+export function backupToFollow<B extends Pick<Stored, 'endedAt' | 'hasBadPages'>>(
+  backups: readonly B[],
+  time: number,
+  hasFiles: boolean,
+): B | undefined {
+  const usable = backups.filter(({ hasBadPages }) => !hasFiles || hasBadPages !== true);
+  return usable.findLast(({ endedAt }) => Date.parse(endedAt) <= time) ?? usable[0];
+}

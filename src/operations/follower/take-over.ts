@@ -9,7 +9,7 @@ import { replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { makeStandby, writeSettings } from '../../adapters/postgres/settings/settings.js';
 import { historyName } from '../../adapters/postgres/wal/timeline-history.js';
-import { beginOf, SEGMENT_NAME, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
+import { SEGMENT_NAME, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { formatPosition, parsePosition } from '../../domain/replication/wal-position.js';
 import { removeFile } from '../../util/files/folders.js';
@@ -33,6 +33,7 @@ import { FollowerData } from './data.js';
 import { COPY_ANEW, routeOfSource, SourceArchive } from './source-archive.js';
 import { AS_REPLAYED } from '../../domain/backup/restore-target.js';
 import { UNDECRYPTABLE } from '../../adapters/pgbackrest/reasons.js';
+import { hasEndedEarly } from '../restore/last-segment.js';
 
 const TAKE_AS_IT_IS = `To take over with what this host has, add: --to ${AS_REPLAYED}`;
 
@@ -255,17 +256,16 @@ export class FollowerTakeover {
     await steerTimeline(data, { timeline, history: (await ifExists(readFile(file, 'utf8'))) ?? '' }, next);
   }
 
-  /** PostgreSQL takes a damaged record for the end of the WAL. */
   async #requireAllReplayed(signal: AbortSignal): Promise<void> {
     const data = this.#data;
     const reached = await endOfReplay(data.server, signal);
     const released = await data.requireReleased();
-    if (this.#source.isAsReplayed || reached > beginOf(released, (await data.control(signal)).segmentSize))
-      return;
+    const end = { segment: released, segmentSize: (await data.control(signal)).segmentSize, reached };
+    if (this.#source.isAsReplayed || !(await hasEndedEarly(this.#tool, data.server, end, signal))) return;
     await data.server.shutDown(signal);
     throw new PgcmError(
       'refused',
-      `the replay has ended at ${formatPosition(reached)}, but the archive goes on to ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`,
+      `the replay has ended at ${formatPosition(reached)}, but the archive goes on to the end of ${released}. See ${data.server.logFile}. ${TAKE_AS_IT_IS}`,
     );
   }
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
-import { PgcmError } from '../../domain/errors.js';
+import { PgcmError, describeError } from '../../domain/errors.js';
 import type { Target } from '../../domain/backup/restore-target.js';
 import type { ServerState } from '../../domain/server.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
@@ -32,6 +32,7 @@ import { describeSize, hostSize } from '../../adapters/postgres/settings/host-si
 import { mayCreateData } from '../../domain/permits/old-data.js';
 import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
 import { disableSubscriptions } from './logical.js';
+import { announceSuccessor } from '../backup/successor.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -92,17 +93,39 @@ export async function restoreFirstMember(
       // Complete data of a clone never has the keys beside it, whenever this command is killed.
       if (isClone) await tool.forgetKeys();
     };
-    const data = (folder: string, { settings, warnings }: NeededSettings): Promise<void> =>
-      configureMember(
+    const data = async (folder: string, { settings, warnings }: NeededSettings): Promise<void> => {
+      // With --force, the old cluster may be alive, and must keep its backups.
+      if (!source.isForced && !isClone) notes.push(...(await claimRepository(options, tool, folder, signal)));
+      await configureMember(
         options,
         folder,
         source,
         { ...old, settings, warnings: [...warnings, ...notes] },
         signal,
       );
+    };
     await new MemberData(options, tool).create(permit, route, { server, data }, source.onProgress, signal);
   } finally {
     if (isClone) await tool.forgetKeys();
+  }
+}
+
+/** @returns a note if it has failed. A full repository must not keep anybody from their data */
+async function claimRepository(
+  options: ServerOptions,
+  tool: PgBackRest,
+  folder: string,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const { systemIdentifier: system, timeline } = await controlOf(options, folder, signal);
+  try {
+    await announceSuccessor(tool, { member: options.member, system, timeline }, signal);
+    return [];
+  } catch (error) {
+    signal.throwIfAborted();
+    return [
+      `If the old cluster returns, run there: pgcm backup off. pgcm could not note in the repository that it is replaced: ${describeError(error)}`,
+    ];
   }
 }
 

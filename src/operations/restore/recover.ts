@@ -19,7 +19,7 @@ import {
 } from '../../adapters/postgres/wal/timeline-history.js';
 import { moveTree, removeTree } from '../../util/files/folders.js';
 import { usableMemory } from '../../util/memory.js';
-import { lastSegment, untilArchived } from '../backup/archive-end.js';
+import { lastSegment, untilArchived, timelineOfSegment } from '../backup/archive-end.js';
 import { replayBuffers } from './buffers.js';
 import { neededSettings, SAVED_SETTINGS, type NeededSettings } from './data-settings.js';
 import { endFetching, fetchCommand } from './fetching.js';
@@ -32,6 +32,7 @@ import { replay } from './replay.js';
 import type { RestoreRoute } from './route.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
 import { forLongWork } from '../../adapters/postgres/data/patience.js';
+import { hasEndedEarly } from './last-segment.js';
 
 export type OnProgress = (step: string, percent: number) => void;
 
@@ -156,8 +157,14 @@ async function recoverFrom(
     return undefined;
   }
   const reached = await endOfReplay(server, signal);
-  if (target.kind === 'end' && reached <= last) throw gap('unavailable', lastRecord, last);
-  if (target.kind === 'end' || before !== undefined) return recovered;
+  if (target.kind === 'end') {
+    if (reached <= last) throw gap('unavailable', lastRecord, last);
+    const segment = walFileName(timelineOfSegment(route, last, segmentSize), last, segmentSize);
+    if (await hasEndedEarly(tool, server, { segment, segmentSize: control.segmentSize, reached }, signal))
+      throw damage(segment, lastRecord);
+    return recovered;
+  }
+  if (before !== undefined) return recovered;
   const earlier = await beforeDrop(
     { tool, route, server, segmentSize, range: [backup.end, reached] },
     signal,
@@ -216,6 +223,15 @@ function gap(code: 'refused' | 'unavailable', lastRecord: bigint, last: bigint):
     code,
     `the archive has a gap: the replay ends at ${at}, but the cluster has written WAL beyond ${formatPosition(last)}. ` +
       `To restore what is there, use --to ${at}. If the cluster still runs, find out why WAL is missing, and then run: pgcm backup now`,
+  );
+}
+
+function damage(segment: string, lastRecord: bigint): PgcmError {
+  const at = formatPosition(lastRecord);
+  return new PgcmError(
+    'unavailable',
+    `the archived WAL file ${segment} is damaged after ${at}. To restore what is there, use --to ${at}. ` +
+      'If the cluster still runs, check the disks of its primary, and run: pgcm backup now',
   );
 }
 

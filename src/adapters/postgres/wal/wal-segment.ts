@@ -42,6 +42,13 @@ export async function isUnused(path: string, begin: bigint): Promise<boolean> {
   return addressOf(buffer, 0) !== begin;
 }
 
+/** Whether the record after this offset is too long for the rest of the segment. */
+export function continuesInNextSegment(segment: Buffer, offset: number): boolean {
+  const start = offset % PAGE === 0 ? offset + PAGE_HEADER : offset;
+  const rest = segment.length - start;
+  return segment.readUInt32LE(start) > rest - Math.floor(rest / PAGE) * PAGE_HEADER;
+}
+
 /** The time of the last commit that lies wholly in this segment. */
 export function lastCommitIn(segment: Buffer, begin: bigint): number | undefined {
   let time: number | undefined;

@@ -1,4 +1,4 @@
-import type { ConfigOf } from '../config/options.js';
+import type { Config, ConfigOf } from '../config/options.js';
 import type { CommandName } from '../config/options/commands.js';
 import type { Log } from '../domain/log.js';
 import type { NotifyEnvironment } from '../util/sd-notify.js';
@@ -19,6 +19,8 @@ export interface CommandOutput {
 export interface CommandContext<C extends CommandName> {
   /** The options that are declared for this command. */
   readonly config: ConfigOf<C>;
+  /** Reads the options as a new process would. */
+  readonly rereadConfig?: (signal: AbortSignal) => Promise<Config>;
   /** The options that were given on the command line. */
   readonly flags?: ReadonlySet<string>;
   /** The arguments of a command that takes some: see `argumentTexts`. */

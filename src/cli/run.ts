@@ -134,10 +134,12 @@ async function runCommand(
     signal,
     words,
     flags: new Set(flags.keys()),
+    rereadConfig: async (on) => (await loadConfig({ ...request, signal: on })).config,
   });
 }
 
 interface Surroundings {
+  readonly rereadConfig: (signal: AbortSignal) => Promise<Loaded['config']>;
   readonly flags: ReadonlySet<string>;
   readonly words: readonly string[];
   readonly log: Log;
@@ -150,11 +152,12 @@ async function start(
   name: CommandName,
   commands: Commands,
   { config }: Loaded,
-  { log, env, streams, signal, flags, words }: Surroundings,
+  { log, env, streams, signal, flags, words, rereadConfig }: Surroundings,
 ): Promise<number> {
   const command = await commands[name]();
   const context = {
     config,
+    rereadConfig,
     flags,
     words,
     log,

@@ -20,6 +20,7 @@ import { FakeProxyRegistry } from '../fakes/proxies.js';
 import { FakeRoutes } from '../fakes/routes.js';
 import { FakeTopologies } from '../fakes/topologies.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { proxyStop } from '../../src/daemons/proxy/restart.js';
 
 useVirtualTime();
 
@@ -174,6 +175,24 @@ describe('a proxy that restarts', () => {
     assert.equal(passing(), 'read-only');
   });
 
+  it('without etcd, sends no writers to a server whose role is unknown', async () => {
+    await end(true);
+    ofOld = { kind: 'accepts' };
+    start(withoutEtcd());
+    await pass(4);
+    assert.equal(passing(), 'read-only');
+  });
+
+  it('with a route, passes its checks although its file does not show the servers', async () => {
+    await end(true);
+    start({
+      isEtcdSilent: () => true,
+      paths: { serversIn: () => Promise.resolve([]), probe: () => Promise.resolve(GONE) },
+    });
+    await pass(4);
+    assert.equal(passing(), ALL);
+  });
+
   it('fails the check of readers who get no connection, although etcd and the primary are well', async () => {
     await end(true);
     const standby = { host: NEW, port: 5432, mayBeForeign: false };
@@ -241,4 +260,17 @@ it('the servers of an endpoint are those of an entry that follows the primary', 
     assert.equal(found(`host=${OLD} dbname=${NO_STANDBY}`), '');
     assert.deepEqual(configuredServers(ini(''), { render }), []);
   }
+});
+
+it('a restart leaves the clients paused only if the next process can start', async () => {
+  const isRestart = async (isAsked: boolean, checkFiles: () => Promise<unknown>) => {
+    const asked = new AbortController();
+    const stop = proxyStop(asked.signal, () => isAsked, checkFiles);
+    asked.abort();
+    await untilAborted(stop.signal);
+    return stop.isRestarting();
+  };
+  assert.equal(await isRestart(true, () => pass(1)), true);
+  assert.equal(await isRestart(true, () => Promise.reject(new Error('a typo'))), false);
+  assert.equal(await isRestart(false, done), false);
 });

@@ -281,7 +281,9 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
           new PoolKeeper({
             bouncer,
             reader: bouncer.poolReader,
-            isPaused: () => pauses.pausing.value,
+            // The read-only endpoint resumes after the pooled one.
+            isPaused: () =>
+              pauses.pausing.value || (!bouncers.includes(bouncer) && others.readOnly?.mayBePaused === true),
             areLoginsSlow: () => clients?.areLoginsSlow === true,
           }),
         ];
@@ -359,6 +361,7 @@ export function proxyDaemon(parts: ProxyParts): ProxyDaemon {
         new PathCheck({
           ...one,
           ...parts.paths,
+          hasRoute: () => proxy.published !== undefined,
           isNeeded: () => isUnsure(one.endpoint),
           isPaused: () =>
             pauses.pausing.value && (one.endpoint !== 'read-only' || others.readOnly?.mayBePaused === true),

@@ -45,8 +45,10 @@ import { configuredServers } from '../../adapters/pgbouncer/configured-servers.j
 import type { PathTools } from '../../proxy/endpoints/path-check.js';
 import { LARGE_FILE, readUserBytes } from '../../util/files/user-file.js';
 import { keepHostName } from '../../setup/host-name.js';
+import { proxyStop } from './restart.js';
+import { withTimeout } from '../../util/time/deadline.js';
 
-export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
+export const run: Command<'proxy'> = async ({ config, rereadConfig, log, signal, env }) => {
   const bouncers = bouncersOf(config, { delaysPackets: config['delay-packets'], log });
   const abilities = new BouncerAbilities(bouncers);
   const staged = stagedFiles({
@@ -69,6 +71,10 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
   const probe = routeProbe(config, toPostgres, SLOWEST_ANSWER);
   const runtime = runtimeFolder() || dirname(config['proxy-socket']);
   const holdPath = join(runtime, `${basename(config['proxy-socket'])}.hold`);
+  const stop = proxyStop(signal, isRestarting, async () => {
+    const limit = withTimeout(new AbortController().signal, config['pgbouncer-timeout'].span);
+    return openTemplate((await rereadConfig?.(limit)) ?? config, { abilities, readers: bouncers }, limit);
+  });
   const { daemon, choosing, silence } = wireProxy(config, {
     etcd,
     vitals,
@@ -90,7 +96,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
     listen: () => listenStateOf(config.listen, (address) => thisMachine.has(address), readLocalVip),
     cut: cutter(config, log),
     holdMemory: holdFile(holdPath, () => bouncerConfig.follows, log),
-    isRestarting,
+    isRestarting: stop.isRestarting,
     host: await keepHostName(config['member-name']),
   });
   probe?.watch((address) => daemon.hold.onHangUp(address));
@@ -131,7 +137,7 @@ export const run: Command<'proxy'> = async ({ config, log, signal, env }) => {
         etcdTls,
       ],
       log,
-      signal,
+      stop.signal,
     );
   } finally {
     probe?.close();

@@ -20,6 +20,8 @@ export interface PathCheckOptions extends PathTools {
   /** Whether etcd and the probe of the primary cannot tell if this endpoint works. */
   readonly isNeeded: () => boolean;
   readonly isPaused: () => boolean;
+  /** Without a route from etcd, the file may be outdated, and only a probe can vouch for it. */
+  readonly hasRoute: () => boolean;
 }
 
 /** Checks the path of an endpoint's clients: its PgBouncer, and the servers in its file. It changes nothing. */
@@ -45,13 +47,17 @@ export class PathCheck implements Chore {
       : undefined;
   }
 
-  async #check(signal: AbortSignal): Promise<HealthAnswer> {
-    const { endpoint, file, bouncers, serversIn, probe, isPaused } = this.#options;
+  async #check(signal: AbortSignal): Promise<HealthAnswer | undefined> {
+    const { endpoint, file, bouncers, serversIn, probe, isPaused, hasRoute } = this.#options;
     await Promise.all(bouncers.map((bouncer) => bouncer.databases(signal)));
     const isForReaders = endpoint === 'read-only';
     const answers = await Promise.all(
       (await serversIn(file, signal)).map(async (server) => {
         const found = await probe(server, signal);
+        if (found.kind === 'accepts' && !isForReaders && !hasRoute())
+          return no(
+            `${server.host} may be a standby: etcd has not confirmed it, and the probe has no login there`,
+          );
         return 'why' in found && !(isForReaders && found.kind === 'read-only')
           ? no(found.why)
           : yes(
@@ -60,7 +66,8 @@ export class PathCheck implements Chore {
       }),
     );
     const [first] = answers;
-    if (first === undefined) return no(`${file} names no server for this endpoint`);
+    // The entries may be in an included file.
+    if (first === undefined) return hasRoute() ? undefined : no(`${file} names no server for this endpoint`);
     return answers.find(({ ok }) => ok) ?? (isPaused() ? yes('clients wait for a primary') : first);
   }
 }

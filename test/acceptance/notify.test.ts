@@ -21,7 +21,11 @@ after(() => hosts.end());
 
 async function hears(test: TestContext, event: string, kind?: string): Promise<void> {
   const [began, what] = [performance.now(), `${event} ${kind ?? ''}`];
-  await eventually(async () => tells(await heard(hosts), event, kind), { limit: 120_000, every: 1_000, what });
+  await eventually(async () => tells(await heard(hosts), event, kind), {
+    limit: 120_000,
+    every: 1_000,
+    what,
+  });
   test.diagnostic(`${what} after ${Math.round((performance.now() - began) / 1_000)} s`);
 }
 

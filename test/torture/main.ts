@@ -48,10 +48,10 @@ async function run(options: TortureOptions, signal: AbortSignal): Promise<number
   });
   let keep = false;
   try {
-const result = await torture(cluster, options, print, signal);
-keep = options.keep && result.violations.length > 0;
-print(`The seed was ${options.seed}.`);
-return report(result);
+    const result = await torture(cluster, options, print, signal);
+    keep = options.keep && result.violations.length > 0;
+    print(`The seed was ${options.seed}.`);
+    return report(result);
   } finally {
     if (!keep) await cluster.down();
     if (!keep && repository !== undefined) rmSync(repository, { recursive: true, force: true });
@@ -60,7 +60,9 @@ return report(result);
 
 /** @returns the exit status */
 function report({ violations, figures, folder }: TortureResult): number {
-print(JSON.stringify(figures));
-print(`${violations.length === 0 ? 'The test found no violation.' : 'THE TEST FOUND VIOLATIONS.'} The files of this run are in ${folder}`);
-return violations.length === 0 ? 0 : 1;
+  print(JSON.stringify(figures));
+  print(
+    `${violations.length === 0 ? 'The test found no violation.' : 'THE TEST FOUND VIOLATIONS.'} The files of this run are in ${folder}`,
+  );
+  return violations.length === 0 ? 0 : 1;
 }

@@ -60,16 +60,18 @@ const soakOptions = ['minutes', 'out', 'name', 'keep'] as const;
 export type SoakOptions = Pick<TortureOptions, (typeof soakOptions)[number]>;
 
 /** @throws UsageError */
-export function parseOptions(argv: readonly string[]): TortureOptions | { readonly soak: SoakOptions } | 'help' | 'list' {
+export function parseOptions(
+  argv: readonly string[],
+): TortureOptions | { readonly soak: SoakOptions } | 'help' | 'list' {
   let values;
   let tokens;
   try {
     ({ values, tokens } = parseArgs({
-tokens: true,
+      tokens: true,
       args: [...argv],
       options: {
         minutes: { type: 'string' },
-soak: { type: 'boolean', default: false },
+        soak: { type: 'boolean', default: false },
         seed: { type: 'string' },
         cluster: { type: 'string', default: 'pacemaker' },
         fencing: { type: 'string', default: 'on' },
@@ -90,10 +92,12 @@ soak: { type: 'boolean', default: false },
   if (values.help) return 'help';
   if (values.list) return 'list';
   const { agent, plant, out, name, keep } = values;
-if (values.soak) {
-for (const token of tokens) if (token.kind === 'option' && !['soak', ...soakOptions].includes(token.name)) throw new UsageError(`--${token.name} cannot be combined with --soak`);
-return { soak: { minutes: wholeNumber('minutes', values.minutes ?? '60', 1), out, name, keep } };
-}
+  if (values.soak) {
+    for (const token of tokens)
+      if (token.kind === 'option' && !['soak', ...soakOptions].includes(token.name))
+        throw new UsageError(`--${token.name} cannot be combined with --soak`);
+    return { soak: { minutes: wholeNumber('minutes', values.minutes ?? '60', 1), out, name, keep } };
+  }
   if (agent !== 'pgcm' && agent !== 'stock') throw new UsageError(`--agent: '${agent}' is not pgcm or stock`);
   if (values.fencing !== 'on' && values.fencing !== 'off')
     throw new UsageError(`--fencing: '${values.fencing}' is not on or off`);

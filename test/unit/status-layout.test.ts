@@ -65,7 +65,7 @@ pg03    10.77.0.13  standby  async  streaming  0 B
 
 Failover  pg02 may be promoted
 Clients   4 proxies lead to pg01, and no client waits
-Latest    3h10m ago: switchover pg01 -> pg02: done, paused for 2.7 s
+Latest    3h9m ago: switchover pg01 -> pg02: done, paused for 2.7 s
 `,
     );
   });

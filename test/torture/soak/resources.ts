@@ -56,8 +56,12 @@ export async function sampleResources(hosts: Hosts, minute: number): Promise<rea
 export function restarts(samples: readonly Sample[]): readonly string[] {
   const pids = samples.filter(({ measure }) => measure === 'pid');
   return pids.flatMap(({ minute, host, subject, value }) => {
-    const before = pids.findLast((one) => one.minute < minute && one.host === host && one.subject === subject);
-    return before && before.value !== value ? [`${subject} has restarted on ${host} in minute ${minute}`] : [];
+    const before = pids.findLast(
+      (one) => one.minute < minute && one.host === host && one.subject === subject,
+    );
+    return before && before.value !== value
+      ? [`${subject} has restarted on ${host} in minute ${minute}`]
+      : [];
   });
 }
 
@@ -66,7 +70,9 @@ export function trendTable(samples: readonly Sample[], minutes: number): string 
   const nameOf = ({ subject, measure }: Sample): string => `${subject}: ${measure}`;
   const names = new Set(samples.filter(({ measure }) => measure !== 'pid').map(nameOf));
   const cell = (name: string, quarter: number): string => {
-    const own = samples.filter((one) => nameOf(one) === name && Math.floor((4 * one.minute) / minutes) === quarter);
+    const own = samples.filter(
+      (one) => nameOf(one) === name && Math.floor((4 * one.minute) / minutes) === quarter,
+    );
     if (own.length === 0) return 'no sample';
     const { min, median, max } = spread(own.map(({ value }) => value));
     return `${median} (${min} to ${max})`;

@@ -12,10 +12,16 @@ ExecStart=/usr/bin/pgcm renew --force --config-file /etc/pgcm/config.toml
 
 export async function shortenSchedules(hosts: Hosts): Promise<void> {
   const schedule = '--backup-every 2m --full-every 4m --keep-backups 2 --verify-every 4m';
-  await hosts.check('pg01', `install -d -o postgres -g postgres ${REPOSITORY} && pgcm backup setup ${REPOSITORY} ${schedule}`, { timeoutMs: 180_000 });
+  await hosts.check(
+    'pg01',
+    `install -d -o postgres -g postgres ${REPOSITORY} && pgcm backup setup ${REPOSITORY} ${schedule}`,
+    { timeoutMs: 180_000 },
+  );
   const dropIn = '/etc/systemd/system/pgcm-renew.service.d';
   for (const host of Object.keys(readmeHosts))
-    await hosts.check(host, `mkdir -p ${dropIn} && cat >${dropIn}/soak.conf && systemctl daemon-reload`, { input: RENEW_ALWAYS });
+    await hosts.check(host, `mkdir -p ${dropIn} && cat >${dropIn}/soak.conf && systemctl daemon-reload`, {
+      input: RENEW_ALWAYS,
+    });
 }
 
 interface Attempt {
@@ -44,8 +50,10 @@ export class ScheduledWork {
     this.#keptBackups = state?.backups.length ?? 0;
     if (verified?.last_good) this.#verifications.add(verified.last_good.at);
     for (const [work, last] of Object.entries({ backup: state?.last, verification: verified?.last }))
-      if (last?.problem) this.failures.add(`a ${work} failed on ${last.member} at ${last.at}: ${last.problem}`);
-    for (const [host, seen] of this.#certificates) seen.add(await hosts.check(host, 'cat /etc/pgcm/tls/host.crt'));
+      if (last?.problem)
+        this.failures.add(`a ${work} failed on ${last.member} at ${last.at}: ${last.problem}`);
+    for (const [host, seen] of this.#certificates)
+      seen.add(await hosts.check(host, 'cat /etc/pgcm/tls/host.crt'));
   }
 
   counts(): Readonly<Record<string, number>> {

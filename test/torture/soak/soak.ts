@@ -21,7 +21,11 @@ import { soakViolations } from './verdict.js';
 const MINUTE = 60_000;
 const SPARE_MINUTES = 20;
 
-export async function soak({ minutes, name, out, keep }: SoakOptions, print: (line: string) => void, signal: AbortSignal): Promise<TortureResult> {
+export async function soak(
+  { minutes, name, out, keep }: SoakOptions,
+  print: (line: string) => void,
+  signal: AbortSignal,
+): Promise<TortureResult> {
   const folder = join(out, `soak-${new Date().toISOString().replaceAll(':', '')}`);
   mkdirSync(folder, { recursive: true });
   const log = stopwatch(print);
@@ -64,7 +68,9 @@ class SoakRun {
     const start = performance.now();
     for (let minute = 0; minute < this.minutes; minute++) {
       await this.#check(this.#administer(minute));
-      await delay(Math.max(0, start + (minute + 1) * MINUTE - performance.now()), undefined, { signal: this.signal });
+      await delay(Math.max(0, start + (minute + 1) * MINUTE - performance.now()), undefined, {
+        signal: this.signal,
+      });
       await this.#check(this.#observe(minute));
     }
     await this.#check(untilWell(this.hosts, 'app1'));
@@ -84,7 +90,9 @@ class SoakRun {
   async #administer(minute: number): Promise<void> {
     const primary = await primaryOf(this.hosts);
     const standby = databaseHosts[(databaseHosts.indexOf(primary) + 1) % databaseHosts.length] ?? '';
-    const command = isSwitchoverDue(minute) ? `pgcm failover --to ${standby}` : maintenanceAt(minute, standby);
+    const command = isSwitchoverDue(minute)
+      ? `pgcm failover --to ${standby}`
+      : maintenanceAt(minute, standby);
     const output = await this.hosts.check(primary, command, { timeoutMs: 3 * MINUTE, signal: this.signal });
     if (isSwitchoverDue(minute)) this.#switchovers += 1;
     this.say(`${primary}$ ${command}\n${output}`.trim());

@@ -15,17 +15,28 @@ export interface SoakFacts {
 /** Each kind of scheduled work must be done once in this time, on average. Otherwise the run proves nothing about it. */
 const MINUTES_FOR_WORK = 12;
 
-export function soakViolations({ minutes, switchovers, records, rows, messages, work }: SoakFacts): readonly string[] {
+export function soakViolations({
+  minutes,
+  switchovers,
+  records,
+  rows,
+  messages,
+  work,
+}: SoakFacts): readonly string[] {
   const acknowledged = records.filter((record) => record.kind === 'acknowledged');
   const found = [...conflicts(acknowledged)];
   const missing = lost(acknowledged, rows);
   if (missing.length > 0) found.push(describeLost(missing, 'on the primary'));
   const primaries = primaryPeriods(acknowledged).length;
-  if (primaries !== switchovers + 1) found.push(`clients wrote to ${primaries} primaries, but there were ${switchovers} switchovers`);
+  if (primaries !== switchovers + 1)
+    found.push(`clients wrote to ${primaries} primaries, but there were ${switchovers} switchovers`);
   const errors = records.flatMap((record) => ('message' in record ? [record.message] : []));
-  if (errors.length > 0) found.push(`clients got ${errors.length} errors: ${[...new Set(errors)].join('; ')}`);
-  for (const { event, text } of messages) if (event !== 'test') found.push(`a notification was sent: ${text}`);
+  if (errors.length > 0)
+    found.push(`clients got ${errors.length} errors: ${[...new Set(errors)].join('; ')}`);
+  for (const { event, text } of messages)
+    if (event !== 'test') found.push(`a notification was sent: ${text}`);
   for (const [kind, count] of Object.entries(work))
-    if (count < Math.floor(minutes / MINUTES_FOR_WORK)) found.push(`only ${count} ${kind} in ${minutes} minutes`);
+    if (count < Math.floor(minutes / MINUTES_FOR_WORK))
+      found.push(`only ${count} ${kind} in ${minutes} minutes`);
   return found;
 }

@@ -174,6 +174,8 @@ describe('backups of a native cluster', () => {
   });
 
   it('the schedule makes one backup in each period, and old backups expire', async () => {
+    // Until a verification passes again, the last verified backup is spared.
+    await site.pgcm(0, 'backup', 'verify');
     const [first] = (await site.state())?.backups ?? [];
     await site.pgcm(
       0,

@@ -3,6 +3,7 @@ import { it } from 'node:test';
 import { Latest } from '../../src/util/tasks/latest.js';
 import { runUntil, runWithDeadline, sleep, untilAborted } from '../../src/util/time/deadline.js';
 import { useVirtualTime } from '../support/virtual-time.js';
+import { timerSpan } from '../../src/util/time/clock.js';
 
 const DAY = 86_400_000;
 useVirtualTime({ limit: 100 * DAY });
@@ -23,3 +24,7 @@ for (const [name, wait] of Object.entries(waits))
     assert.deepEqual(ended, [60]);
     end.abort();
   });
+
+it('a moment that has just passed gives no negative timer, which newer Node.js would warn of', () => {
+  assert.equal(timerSpan(-0.002), 0);
+});

@@ -264,8 +264,7 @@ export class HoldWatch implements Service {
     const unsubscribe = [verified, pause, this.#alarm].map((latest) => latest.onNext(() => changed.abort()));
     const { value: state } = this.state;
     const left = state.kind === 'held' ? state.since + this.#timeout - monotonic() : undefined;
-    const timer =
-      left === undefined ? undefined : setTimeout(() => changed.abort(), timerSpan(Math.max(0, left)));
+    const timer = left === undefined ? undefined : setTimeout(() => changed.abort(), timerSpan(left));
     try {
       return await withLinkedSignal(signal, changed.signal, async (on) => {
         if (delay > 0) await sleep(delay, on);

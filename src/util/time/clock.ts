@@ -5,9 +5,12 @@ export function monotonic(): Milliseconds {
   return performance.now();
 }
 
-/** Limits a timer to 2^31-1 ms (24 days), because Node.js fires longer timers immediately. Prefer `startTimer`. */
+/**
+ * Node.js fires a timer of more than 2^31-1 ms (24 days) immediately, and writes a warning into the log for a negative one.
+ * Prefer `startTimer`.
+ */
 export function timerSpan(ms: Milliseconds): Milliseconds {
-  return Math.min(ms, 2 ** 31 - 1);
+  return Math.min(Math.max(0, ms), 2 ** 31 - 1);
 }
 
 /** Like setTimeout, for any span, even Infinity. @returns a function that cancels the timer */

@@ -1,6 +1,7 @@
-/** pgcm's scheduled work, at intervals of minutes instead of days and months. */
+/** pgcm's scheduled work, at intervals of minutes instead of hours, days and months. */
 import type { Hosts } from '../../../playground/hosts/hosts.js';
 import { readmeHosts } from '../../../playground/hosts/installed.js';
+import { databaseHosts, untilWell } from '../../acceptance/installed-cluster.js';
 
 export const REPOSITORY = '/mnt/shared/backups';
 
@@ -11,6 +12,13 @@ ExecStart=/usr/bin/pgcm renew --force --config-file /etc/pgcm/config.toml
 `;
 
 export async function shortenSchedules(hosts: Hosts): Promise<void> {
+  for (const host of databaseHosts) {
+    await hosts.check(
+      host,
+      'echo ETCD_AUTO_COMPACTION_RETENTION=5m >>/etc/pgcm/etcd.env && systemctl restart pgcm-etcd',
+    );
+    await untilWell(hosts, host);
+  }
   const schedule = '--backup-every 2m --full-every 4m --keep-backups 2 --verify-every 4m';
   await hosts.check(
     'pg01',

@@ -34,9 +34,9 @@ export async function soak(
   try {
     await createCluster(hosts, log);
     await untilWell(hosts, 'app1');
+    await shortenSchedules(hosts);
     await startReceiver(hosts);
     await hosts.check('pg01', `pgcm notify setup ${RECEIVER_URL}`);
-    await shortenSchedules(hosts);
     await startWriters(hosts, (minutes + SPARE_MINUTES) * 60);
     const timeline = new Timeline(join(folder, 'timeline.txt'), print);
     const run = new SoakRun(hosts, minutes, (what) => timeline.say(what), signal);

@@ -99,7 +99,8 @@ describe('the documentation', () => {
   });
 
   it('takes the times beside its guarantees from the benchmarks', () => {
-    const times = textOf('docs/high-availability.md').match(/[\d.]+ s(?= in the benchmark)/g) ?? assert.fail();
+    const times =
+      textOf('docs/high-availability.md').match(/[\d.]+ s(?= in the benchmark)/g) ?? assert.fail();
     for (const time of times) assert.ok(textOf('docs/reference/benchmarks.md').includes(time), time);
   });
 

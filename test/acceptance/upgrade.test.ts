@@ -120,6 +120,15 @@ function updateTests({ cluster, switchOverUnderLoad }: Upgraded): void {
     await switchOverUnderLoad('pg02');
   });
 
+  it('etcd restarts on one host at a time, as the changelog asks', async () => {
+    for (const host of databaseHosts) {
+      await cluster().check(host, 'systemctl restart pgcm-etcd');
+      await untilWell(cluster(), host);
+      const nice = 'ps -o nice= "$(systemctl show --value -p MainPID pgcm-etcd)"';
+      assert.equal(Number(await cluster().check(host, nice)), -10);
+    }
+  });
+
   it('pgcm restart --pending works as the last step of the update, and for a new setting', async (t) => {
     const pgcm = async (words: string): Promise<string> => {
       await untilWell(cluster(), 'pg01');

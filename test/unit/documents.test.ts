@@ -90,11 +90,13 @@ describe('the documentation', () => {
     );
   });
 
-  it('begins the README with the four commands, and how to try, test and install pgcm', () => {
+  it('begins the README with a switchover, the four commands, and how to try, test and install pgcm', () => {
     const lines = textOf('README.md').split('\n');
-    const top = lines.slice(0, 36).join('\n');
+    assert.match(lines.slice(0, 25).join('\n'), /\$ pgcm failover[^]*clients were paused[^]*point-in-time/);
+    const top = lines.slice(0, 40).join('\n');
     assert.match(top, /`pgcm supervise`[^]*`pgcm proxy`[^]*`pgcm failover`[^]*`pgcm show-config`/);
-    assert.match(top, /pgcm init[^]*pgcm join[^]*pgcm status[^]*npm run demo[^]*--pacemaker[^]*npm test/);
+    assert.match(top, /npm run demo[^]*--pacemaker[^]*npm test/);
+    assert.match(sectionOf('README.md', 'Install'), /pgcm init[^]*pgcm join[^]*pgcm status/);
     assert.ok(lines.length <= 100);
   });
 

@@ -297,7 +297,8 @@ export const operationOptions = {
     default: false,
     commands: ['rebuild', 'init', 'follow'],
     explain:
-      "Gives up the member's old data first, so that the disk needs no room for two copies. With use-backup, only the " +
+      "Gives up the member's old data first, so that the disk needs no room for two copies. That includes commits " +
+      'which only this member has. With use-backup, only the ' +
       'files that differ are restored. With follow, a follower begins again from a backup. It counts only as a flag.',
   }),
   'terminate-blockers': option({

@@ -27,7 +27,7 @@ import { roundedSize } from '../../../util/text/sizes.js';
 import { cleanUpAfterWorkers, prepareWorkers, withdraw, subscribedTables, addTables } from './subscribed.js';
 import { databaseIn, dropDatabase, createDatabase } from '../databases.js';
 import { publish, type SourceTable, dropPublications } from './publications.js';
-import { createRecords, differingTables, doubtfulTables, foreignTables, hasRecords } from '../records.js';
+import { createRecords, differingTables, doubtfulTables, foreignTables } from '../records.js';
 import { proveTables } from './proofs.js';
 import { type CreationSteps, stepsFor, createEntries } from '../schema/create.js';
 import { describeProblem } from '../problems.js';
@@ -103,10 +103,11 @@ export class DatabaseCopy {
     await unpublish(flow, signal);
     await cleanUpAfterWorkers(flow, signal);
     const found = await databaseIn(cluster, database);
-    // Only the records of the old copy tell which rights the source has taken away since.
-    if (found === 'copy' && (await hasRecords(cluster, database)))
+    if (found === 'copy') {
+      // Only the records of the old copy tell which rights the source has taken away since.
       await carryRights(task, database, this.#databases);
-    if (found === 'copy') await saveDroppedTables(task, database);
+      await saveDroppedTables(task, database);
+    }
     const permit = mayDropDatabase(database, found, await this.#evidence());
     if (permit !== undefined) await dropDatabase(cluster, permit);
     this.dropped ??= permit;

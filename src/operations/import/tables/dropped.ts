@@ -3,7 +3,7 @@ import { programOf, reasonIn } from '../../../adapters/postgres/process/programs
 import { PgcmError } from '../../../domain/errors.js';
 import { SESSION_OPTIONS } from '../../../domain/routing/session-settings.js';
 import { exec, WHILE_ADVANCING } from '../../../util/exec.js';
-import { createRecords, hasRecords } from '../records.js';
+import { createRecords } from '../records.js';
 import { TABLES } from '../schema/catalog.js';
 import { ident, OWN } from '../servers.js';
 import { conninfo } from '../source/addresses.js';
@@ -36,10 +36,9 @@ const DROPPED = `
   FROM ${TABLES} c LEFT JOIN ${OWN}.tables ON relid = c.oid
   WHERE relid IS NULL OR CASE WHEN source_oid IS NULL THEN oid::regclass::text <> ALL ($2) ELSE source_oid <> ALL ($1) END ORDER BY 1`;
 
-/** A copy of release 0.3.0 has no records, and only its subscription tells which tables it has brought. So call this before that ends. */
+/** After an interruption, or in a copy of release 0.3.0, only the subscription tells which tables the import has brought. So call this before that ends. */
 export async function recordBroughtTables({ cluster }: ImportTask, database: string): Promise<void> {
-  if ((await databaseIn(cluster, database)) === 'copy' && !(await hasRecords(cluster, database)))
-    await createRecords(cluster, database);
+  if ((await databaseIn(cluster, database)) === 'copy') await createRecords(cluster, database);
 }
 
 /** Call this before tables of a copy are dropped, or its database. */

@@ -2,10 +2,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { walFileName } from '../../src/adapters/postgres/wal/timeline-history.js';
 import { mayReplaceFollowerData } from '../../src/domain/permits/follower-data.js';
-import { announceSuccessor, requireNoSuccessor } from '../../src/operations/backup/successor.js';
+import {
+  announceSuccessor,
+  requireNoSuccessor,
+  succeedIfSilent,
+} from '../../src/operations/backup/successor.js';
 import { SourceArchive } from '../../src/operations/follower/source-archive.js';
 import type { RestoreRoute } from '../../src/operations/restore/route.js';
 import { backupToFollow } from '../../src/operations/follower/data.js';
+import { type HeartbeatFiles, signsIn } from '../../src/adapters/pgbackrest/heartbeats.js';
 
 const SIZE = 2 ** 24;
 const never = new AbortController().signal;
@@ -78,4 +83,21 @@ it("a backup with bad pages is never restored over a follower's files", () => {
   assert.equal(backupToFollow([good, bad], Infinity, true), good);
   assert.equal(backupToFollow([bad], Infinity, true), undefined);
   assert.equal(backupToFollow([good, bad], Infinity, false), bad);
+});
+
+it('a restore does not stop the backups of a cluster that has returned meanwhile', async () => {
+  const stored = new Map([['pgcm-heartbeat-a', '1']]);
+  const files = {
+    inventory: () => Promise.resolve({}),
+    list: () => Promise.resolve(stored),
+    readText: (name: string) => Promise.resolve(stored.get(name)),
+    writeText: (name: string, text: string) => Promise.resolve(void stored.set(name, text)),
+  } as unknown as HeartbeatFiles;
+  const successor = { member: 'new1', system: '1', timeline: 18 };
+  const before = await signsIn(files, never);
+  stored.set('pgcm-heartbeat-a', '2');
+  assert.match((await succeedIfSilent(files, successor, before, never)).join(), /has returned/);
+  await requireNoSuccessor(files, { system: '1', timeline: 3 }, never);
+  assert.deepEqual(await succeedIfSilent(files, successor, await signsIn(files, never), never), []);
+  await assert.rejects(requireNoSuccessor(files, { system: '1', timeline: 3 }, never), /new1 took over/);
 });

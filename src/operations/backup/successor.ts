@@ -1,7 +1,8 @@
 import { z } from 'zod';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { PgcmError } from '../../domain/errors.js';
+import { PgcmError, describeError } from '../../domain/errors.js';
 import { MEMBER_NAME, type Entitlement } from '../../domain/replication/entitlement.js';
+import { type HeartbeatFiles, signsIn } from '../../adapters/pgbackrest/heartbeats.js';
 
 /**
  * A cluster that takes over a repository says so there. If the old cluster returns, it then leaves the backups and the
@@ -29,6 +30,32 @@ export function announceSuccessor(
 ): Promise<void> {
   const record: Successor = { pgcm_successor: FORMAT, ...successor, at: new Date().toISOString() };
   return files.writeText(SUCCESSOR_RECORD, `${JSON.stringify(record)}\n`, signal);
+}
+
+/**
+ * A restore can take hours, and an old cluster that has returned meanwhile must keep its backups.
+ * @param signs the result of `signsIn` before the restore
+ * @returns a note if nothing was announced. A full repository must not keep anybody from their data
+ */
+export async function succeedIfSilent(
+  files: HeartbeatFiles,
+  successor: Pick<Successor, 'member' | 'system' | 'timeline'>,
+  signs: string,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  try {
+    if ((await signsIn(files, signal)) !== signs)
+      return [
+        'The old cluster has returned during this restore, and two clusters would ruin the repository. Choose one, and run on the other: pgcm backup off',
+      ];
+    await announceSuccessor(files, successor, signal);
+    return [];
+  } catch (error) {
+    signal.throwIfAborted();
+    return [
+      `If the old cluster returns, run there: pgcm backup off. pgcm could not note in the repository that it is replaced: ${describeError(error)}`,
+    ];
+  }
 }
 
 /** @throws PgcmError `conflict` if another cluster has taken over from this cluster */

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BackupPolicy, Repository } from '../../domain/backup/backup.js';
-import { PgcmError, describeError } from '../../domain/errors.js';
+import { PgcmError } from '../../domain/errors.js';
 import type { Target } from '../../domain/backup/restore-target.js';
 import type { ServerState } from '../../domain/server.js';
 import { EMPTY_SPEC, without, type Spec } from '../../domain/operations/spec.js';
@@ -18,7 +18,7 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { configureFirst, type OldRules } from './first-rules.js';
 import type { NeededSettings } from './data-settings.js';
 import { addNeededSettings } from './first-settings.js';
-import { mayStillRun, requireSilence } from '../../adapters/pgbackrest/heartbeats.js';
+import { mayStillRun, requireSilence, signsIn } from '../../adapters/pgbackrest/heartbeats.js';
 import { isConfiguredFor } from '../../adapters/pgbackrest/pgbackrest-config.js';
 import { MemberData } from './member-data.js';
 import { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
@@ -32,7 +32,7 @@ import { describeSize, hostSize } from '../../adapters/postgres/settings/host-si
 import { mayCreateData } from '../../domain/permits/old-data.js';
 import { cloneSettings, detachDatabases, detachSettings } from './clone.js';
 import { disableSubscriptions } from './logical.js';
-import { announceSuccessor } from '../backup/successor.js';
+import { succeedIfSilent } from '../backup/successor.js';
 
 /** WAL of this age is reason enough to refuse at once. Older WAL proves nothing: an idle cluster archives none. */
 const RECENT_WAL: Milliseconds = 3 * 60_000;
@@ -70,6 +70,7 @@ export async function restoreFirstMember(
   await tool.configure(source.repository, source.policy);
   try {
     const route = await findRoute(tool, source.target, signal);
+    let signs: string | undefined;
     if (!source.isForced && !isClone) {
       if (Math.abs(Date.now() - route.lastAt.getTime()) < RECENT_WAL)
         throw mayStillRun(
@@ -78,6 +79,7 @@ export async function restoreFirstMember(
         );
       source.onProgress('watching the repository for a minute, in case the old cluster lives', 0);
       await requireSilence(tool, options.member, signal);
+      signs = await signsIn(tool, signal);
     }
     // A record that cannot be read must not keep anybody from their data.
     const old = siteIn(await tool.readText(SITE_RECORD, signal).catch(() => ''), source);
@@ -95,7 +97,12 @@ export async function restoreFirstMember(
     };
     const data = async (folder: string, { settings, warnings }: NeededSettings): Promise<void> => {
       // With --force, the old cluster may be alive, and must keep its backups.
-      if (!source.isForced && !isClone) notes.push(...(await claimRepository(options, tool, folder, signal)));
+      if (signs !== undefined) {
+        const { systemIdentifier: system, timeline } = await controlOf(options, folder, signal);
+        notes.push(
+          ...(await succeedIfSilent(tool, { member: options.member, system, timeline }, signs, signal)),
+        );
+      }
       await configureMember(
         options,
         folder,
@@ -107,25 +114,6 @@ export async function restoreFirstMember(
     await new MemberData(options, tool).create(permit, route, { server, data }, source.onProgress, signal);
   } finally {
     if (isClone) await tool.forgetKeys();
-  }
-}
-
-/** @returns a note if it has failed. A full repository must not keep anybody from their data */
-async function claimRepository(
-  options: ServerOptions,
-  tool: PgBackRest,
-  folder: string,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  const { systemIdentifier: system, timeline } = await controlOf(options, folder, signal);
-  try {
-    await announceSuccessor(tool, { member: options.member, system, timeline }, signal);
-    return [];
-  } catch (error) {
-    signal.throwIfAborted();
-    return [
-      `If the old cluster returns, run there: pgcm backup off. pgcm could not note in the repository that it is replaced: ${describeError(error)}`,
-    ];
   }
 }
 

@@ -205,6 +205,30 @@ describe('the installation that the README describes', () => {
     assert.match(await status('pg01'), row);
   });
 
+  it('a host that joins with commits of its own keeps them, until pgcm rejoin', async () => {
+    const patient = { timeoutMs: 300_000 };
+    const asPostgres = 'cd / && runuser -u postgres --';
+    const control = `${asPostgres} /usr/lib/postgresql/*/bin/pg_ctl -D /var/lib/postgresql/*/pgcm`;
+    await hosts.check('pg02', 'pgcm leave', patient);
+    await hosts.check(
+      'pg02',
+      `${control} start -l /dev/null -o '-c ssl=off -c primary_conninfo= -c synchronous_commit=local' && ${control} promote &&
+       ${asPostgres} psql -c 'CREATE TABLE own AS SELECT 7' && ${control} stop`,
+      patient,
+    );
+    // As after a takeover, the cluster's timeline is then above that of the host.
+    await hosts.check('pg01', 'pgcm failover && pgcm failover', patient);
+    const join = await hosts.check('pg01', 'pgcm token');
+    const { stdout, stderr } = await hosts.run('pg02', join, patient);
+    assert.match(stdout + stderr, /pg02 has 1 commit that the cluster lacks/);
+    await eventually(
+      async () => (await hosts.run('pg02', `${asPostgres} psql -Atc 'TABLE own'`)).stdout === '7\n',
+      { limit: 30_000, every: 500 },
+    );
+    await hosts.check('pg02', `pgcm rejoin --yes && ${join}`, patient);
+    await isWell('pg01');
+  });
+
   it('a removed application host stays locked out when it joins again with a new key', async () => {
     await hosts.check('app1', 'cp -a /etc/pgcm /root/old && pgcm leave');
     const join = await hosts.check('pg01', 'pgcm token --app');

@@ -22,6 +22,10 @@ export class FakeOwnWal implements MemberWal {
   proven: string | undefined = 'first';
   note: KeptCommits | undefined;
 
+  restoreCommand = false;
+  isEarlierData = false;
+
+  hasRestoreCommand = () => answer(this.restoreCommand);
   timeline = () => answer(this.newest);
   endOf = () => answer(this.end);
   flushedOn = () => answer(this.flushed);
@@ -33,6 +37,10 @@ export class FakeOwnWal implements MemberWal {
   readonly provenRun = {
     read: () => answer(this.proven),
     write: (run: string) => Promise.resolve(void (this.proven = run)),
+  };
+  readonly earlierData = {
+    isMarked: () => answer(this.isEarlierData),
+    unmark: () => Promise.resolve(void (this.isEarlierData = false)),
   };
   readonly kept = {
     read: () => answer(this.note),

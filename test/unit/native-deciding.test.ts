@@ -904,8 +904,25 @@ describe('a member with commits that the primary may have lost', () => {
     assert.deepEqual(how, [['pg01', false], [undefined, true], [undefined, true]]); // oxfmt-ignore
   });
 
-  it('does not start while it cannot count the commits, or cannot note them', async () => {
+  it('is not rewound if it has joined with its data, although the record has no doubt', async () => {
+    for (const count of [3, 0]) {
+      const {
+        run,
+        etcd,
+        observer: { wal },
+      } = member();
+      etcd({});
+      wal.isEarlierData = true;
+      wal.missing = commits(count);
+      assert.equal((await run({ stream: 'differs' })).includes('rewind pg01'), count === 0);
+      assert.equal(wal.isEarlierData, count > 0);
+    }
+  });
+
+  it('does not start with a restore_command while it cannot count the commits, or cannot note them', async () => {
     const { run, wal } = doubted(new Error('too many clients'));
+    assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);
+    wal.restoreCommand = true;
     assert.deepEqual(await run({ local: 'stopped' }), ['prepare']);
     wal.missing = commits(3);
     wal.kept.write = () => Promise.reject(new Error('no space left'));

@@ -22,6 +22,12 @@ export interface MemberWal {
   /** The `Server.run` that is known to have all WAL that this member has confirmed. A boot voids it. */
   readonly provenRun: { read(): Promise<string | undefined>; write(run: string): Promise<void> };
 
+  /** With one, a start alone can skip commits that the primary lacks. */
+  hasRestoreCommand(signal: AbortSignal): Promise<boolean>;
+
+  /** The mark of `pgcm join` for data that the host already had. The record knows nothing about that data's past. */
+  readonly earlierData: { isMarked(): Promise<boolean>; unmark(): Promise<void> };
+
   readonly kept: {
     read(): Promise<KeptCommits | undefined>;
     write(kept: KeptCommits | undefined): Promise<void>;

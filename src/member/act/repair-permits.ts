@@ -56,13 +56,19 @@ export async function permitRepair(
 
 /**
  * A start can undo commits too: with a restore_command, PostgreSQL would follow the primary's timeline past them.
- * @throws if data in doubt cannot be compared with a working primary. The control loop then tries again
+ * @throws if that could happen, and the comparison with a working primary fails. The control loop then tries again
  */
 export async function mustStartSealed(parts: Evidencing, view: View, signal: AbortSignal): Promise<boolean> {
   const { source } = parts.shared;
   if (view.keepsCommits === true) return true;
   if (view.primary !== 'works' || source === undefined) return false;
-  return (await examine(parts, source, false, signal)).kind === 'kept';
+  try {
+    return (await examine(parts, source, false, signal)).kind === 'kept';
+  } catch (error) {
+    if (await parts.observer.commits.couldStartSkipCommits(signal)) throw error;
+    // A primary may be full because its commits wait for this standby. A repair would count again.
+    return false;
+  }
 }
 
 async function examine(

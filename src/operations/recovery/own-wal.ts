@@ -13,14 +13,21 @@ import { ifExists } from '../../util/files/if-exists.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
 import { OPEN_END, WalFiles } from './wal-files.js';
+import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
+  const mark = statePath(options.stateDirectory, 'earlier-data');
   return {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
     endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
     commitsMissingOn: (primary, timeline, signal) => commitsMissingOn(options, primary, timeline, signal),
     provenRun: provenRunFile(options.stateDirectory),
+    hasRestoreCommand: async (signal) => Boolean(await configuredValue(options, 'restore_command', signal)),
+    earlierData: {
+      isMarked: async () => (await ifExists(readFile(mark))) !== undefined,
+      unmark: () => removeDurably(mark),
+    },
     kept: keptCommitsFile(options),
   };
 }

@@ -19,7 +19,7 @@ import { places } from '../places.js';
 import { startSupervise, waitForCopy } from '../programs/postgres.js';
 import { requireSameNamespace } from './shared-etcd.js';
 import type { Step } from '../steps.js';
-import { groupReadable, worldReadable } from '../system.js';
+import { groupReadable, worldReadable, System, onlyPostgres } from '../system.js';
 import type { Token } from './tokens.js';
 import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';
@@ -27,6 +27,7 @@ import { programOf } from '../programs/postmaster.js';
 import { requireVersions } from '../versions.js';
 import { fitSettings, sizeOfService } from '../programs/postgres-size.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
+import { statePath } from '../../util/files/state-paths.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -154,6 +155,7 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
           report(`${warning}\n`);
           note(`${warning}\n`);
         }
+        if (given.takeOver === undefined) await markEarlierData(system, secrets.place.dataDirectory);
         await startSupervise(system);
         await withEtcd(joined().endpoints, given, (etcd) =>
           waitForCopy(new EtcdCoordinationStore(etcd, reading, log), host.name, report, signal),
@@ -171,6 +173,13 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
     },
     { what: 'let other hosts join through this host, too', run: () => acceptHosts(system) },
   ];
+}
+
+/** Such data may have served another cluster from the same backups. `supervise` then counts its commits before a repair. */
+async function markEarlierData(system: System, dataDirectory: string): Promise<void> {
+  const hasRun = await system.exists(places.hostId);
+  if (!hasRun && (await system.exists(`${dataDirectory}/PG_VERSION`)))
+    await system.write(statePath(places.state, 'earlier-data'), '', onlyPostgres);
 }
 
 /** The steps of `pgcm join --app`. */

@@ -21,6 +21,7 @@ import { insist } from '../steps.js';
 import { CREATE_RULES_FUNCTION } from '../takeover/client-rules.js';
 import { worldReadable, onlyPostgres, shellWord, type System } from '../system.js';
 import { serverEffort } from './postmaster.js';
+import { adviceForKept } from '../../domain/replication/lost-wal.js';
 
 const UNIT = 'pgcm-supervise';
 const SEE_LOG_ADVICE = `Check the service log: journalctl --unit ${UNIT}`;
@@ -101,7 +102,10 @@ export async function waitForCopy(
     said = own && `${own.doing}${own.progress === undefined ? '' : ` (${own.progress})`}`;
     if (said !== undefined) report(said);
     if (own?.streams === true) return true;
-    stopped = own?.stoppedCopy;
+    stopped =
+      own?.keptCommits === undefined
+        ? own?.stoppedCopy
+        : `${own.keptCommits}. ${adviceForKept(member)}. Then repeat pgcm join`;
     return stopped !== undefined;
   };
   // The member itself ends a copy that stands still, and begins another.

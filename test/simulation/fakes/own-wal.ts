@@ -26,6 +26,8 @@ export function ownWalOf(own: Installation, login: Login): MemberWal {
       read: () => Promise.resolve(own.provenRun),
       write: (run) => Promise.resolve(void (own.provenRun = run)),
     },
+    hasRestoreCommand: () => Promise.resolve(false),
+    earlierData: { isMarked: () => Promise.resolve(false), unmark: () => Promise.resolve() },
     kept: {
       read: () => Promise.resolve(own.kept),
       write: (kept) => login.world.current.flush(4).then(() => void (own.kept = kept)),

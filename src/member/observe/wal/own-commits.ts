@@ -11,16 +11,20 @@ import type { Upstream } from '../../../domain/server.js';
  * PostgreSQL recycles WAL, and an administrator can replace the record.
  */
 export class OwnCommits {
-  readonly #wal: Pick<MemberWal, 'timeline' | 'commitsMissingOn' | 'kept'>;
+  readonly #wal: MemberWal;
   /** Only this process creates the note, so its absence needs no second look. */
   #hasNone = false;
+  /** The mark is set before this process first starts. */
+  #mayBeEarlierData = true;
 
-  constructor(wal: Pick<MemberWal, 'timeline' | 'commitsMissingOn' | 'kept'>) {
+  constructor(wal: MemberWal) {
     this.#wal = wal;
   }
 
   /** The note, which `pgcm rejoin` may have changed. */
   async kept(): Promise<KeptCommits | undefined> {
+    // Look now, so that a new primary need not ask its disk in `forget`.
+    if (!this.#hasNone) await this.#isEarlierData();
     const kept = this.#hasNone ? undefined : await this.#wal.kept.read();
     this.#hasNone = kept === undefined;
     return kept;
@@ -45,10 +49,14 @@ export class OwnCommits {
       if (hasCode(error, 'aborted', 'timed-out')) throw error;
       return { kind: 'unreadable', why: describeError(error) };
     }
-    const doubted = timelineInDoubt(record, timeline, hasDiverged);
+    const isUnknown = timeline !== record.timeline && (await this.#isEarlierData());
+    const doubted = isUnknown ? timeline : timelineInDoubt(record, timeline, hasDiverged);
     const missing =
       doubted === undefined ? undefined : await this.#wal.commitsMissingOn(primary, doubted, signal);
-    if (missing === undefined || isHarmless(missing)) return { kind: 'read', timeline, hasDiverged, missing };
+    if (missing === undefined || isHarmless(missing)) {
+      await this.#unmark();
+      return { kind: 'read', timeline, hasDiverged, missing };
+    }
     const commits = { ...missing, isGivenUp: false };
     this.#hasNone = false;
     await this.#wal.kept.write(commits);
@@ -58,5 +66,20 @@ export class OwnCommits {
   /** Call this when the data has been replaced, or has become that of the cluster. */
   async forget(): Promise<void> {
     if ((await this.kept()) !== undefined) await this.#wal.kept.write(undefined);
+    await this.#unmark();
+  }
+
+  /** Whether PostgreSQL could follow the primary's timeline past commits that nobody has counted. */
+  couldStartSkipCommits(signal: AbortSignal): Promise<boolean> {
+    return this.#wal.hasRestoreCommand(signal);
+  }
+
+  async #isEarlierData(): Promise<boolean> {
+    this.#mayBeEarlierData &&= await this.#wal.earlierData.isMarked();
+    return this.#mayBeEarlierData;
+  }
+
+  async #unmark(): Promise<void> {
+    if (await this.#isEarlierData()) await this.#wal.earlierData.unmark();
   }
 }

@@ -15,6 +15,7 @@ import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { postgresWorks } from '../../src/operations/upkeep/turns.js';
 import { commits } from '../fakes/own-wal.js';
 import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
+import { forkOf } from '../../src/domain/replication/recovery.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },
@@ -111,4 +112,9 @@ it('a damaged note of kept commits keeps the data, until an administrator gives 
   assert.match(describeKept(kept) ?? '', /^pg02 may have commits .*kept-commits.json/);
   await file.write({ ...kept, isGivenUp: true });
   assert.equal((await file.read())?.isGivenUp, true);
+});
+
+it('two histories fork at their first difference, even if later timelines have the same numbers', () => {
+  const history = (...ends: bigint[]) => ends.map((position, index) => ({ timeline: index + 1, position }));
+  assert.equal(forkOf(history(10n, 20n, 99n), history(10n, 30n, 40n)), 20n);
 });

@@ -919,6 +919,23 @@ describe('a member with commits that the primary may have lost', () => {
     }
   });
 
+  it('does not start with the data that it has joined with, until that is counted', async () => {
+    const { run, etcd, wal, server } = doubted(new Error('too many clients'));
+    etcd({}, { entitled: new Map([['pg01', 0n]]) });
+    wal.isEarlierData = true;
+    wal.newest = 3;
+    const start = mock.method(server, 'start');
+    await run({ local: 'stopped', primary: 'lost' });
+    await run({ local: 'stopped' });
+    assert.equal(start.mock.callCount(), 0);
+    wal.missing = commits(1);
+    await run({ local: 'stopped' });
+    assert.deepEqual(
+      start.mock.calls.map((call) => call.arguments[0]),
+      [undefined],
+    );
+  });
+
   it('does not start with a restore_command while it cannot count the commits, or cannot note them', async () => {
     const { run, wal } = doubted(new Error('too many clients'));
     assert.deepEqual(await run({ local: 'stopped' }), ['prepare', 'start pg01']);

@@ -16,8 +16,17 @@ export interface MemberWal {
   /** How far `primary` has flushed WAL. Undefined unless it is the primary of this timeline. */
   flushedOn(primary: Upstream, timeline: number, signal: AbortSignal): Promise<bigint | undefined>;
 
-  /** Counts no commit of a later timeline. @throws PgcmError if the primary does not answer */
-  commitsMissingOn(primary: Upstream, timeline: number, signal: AbortSignal): Promise<LostCommits>;
+  /**
+   * Counts no commit of a later timeline.
+   * @param mayBeBehind nothing suggests that the data has diverged, so the primary's own history is no reason for doubt
+   * @throws PgcmError if the primary does not answer
+   */
+  commitsMissingOn(
+    primary: Upstream,
+    timeline: number,
+    signal: AbortSignal,
+    mayBeBehind?: boolean,
+  ): Promise<LostCommits>;
 
   /** The `Server.run` that is known to have all WAL that this member has confirmed. A boot voids it. */
   readonly provenRun: { read(): Promise<string | undefined>; write(run: string): Promise<void> };

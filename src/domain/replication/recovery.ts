@@ -47,11 +47,15 @@ export function isRecent({ at }: RecoveryNotice, now: number): boolean {
 
 /** The first position at which `own` has WAL that `kept` lacks. Undefined if they have no timeline in common. */
 export function forkOf(own: Lineage, kept: Lineage): bigint | undefined {
-  for (const { timeline, position } of own.toReversed()) {
+  let fork: bigint | undefined;
+  for (const { timeline, position } of own) {
     const other = kept.find((one) => one.timeline === timeline)?.position;
-    if (other !== undefined) return other < position ? other : position;
+    if (other === undefined) continue;
+    // Later timelines may have the same numbers, but not the same WAL.
+    if (other !== position) return other < position ? other : position;
+    fork = position;
   }
-  return undefined;
+  return fork;
 }
 
 /** The commits that a lost host has, and the cluster lacks. */

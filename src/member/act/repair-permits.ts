@@ -59,9 +59,16 @@ export async function permitRepair(
  * @throws if that could happen, and the comparison with a working primary fails. The control loop then tries again
  */
 export async function mustStartSealed(parts: Evidencing, view: View, signal: AbortSignal): Promise<boolean> {
-  const { source } = parts.shared;
+  const { source, trusted } = parts.shared;
   if (view.keepsCommits === true) return true;
-  if (view.primary !== 'works' || source === undefined) return false;
+  if (view.primary !== 'works' || source === undefined) {
+    if (trusted?.entitled.has(parts.member) === true || !(await parts.observer.commits.isEarlierData()))
+      return false;
+    throw new PgcmError(
+      'unavailable',
+      `${parts.member} had its data before it joined, and starts only after a comparison with a working primary. See: pgcm status`,
+    );
+  }
   try {
     return (await examine(parts, source, false, signal)).kind === 'kept';
   } catch (error) {

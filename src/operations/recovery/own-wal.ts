@@ -21,7 +21,7 @@ export function ownWal(options: ServerOptions): MemberWal {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
     endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
     flushedOn: (primary, timeline, signal) => readFlushed(options, primary, timeline, signal),
-    commitsMissingOn: (primary, timeline, signal) => commitsMissingOn(options, primary, timeline, signal),
+    commitsMissingOn: (...args) => commitsMissingOn(options, ...args),
     provenRun: provenRunFile(options.stateDirectory),
     hasRestoreCommand: async (signal) => Boolean(await configuredValue(options, 'restore_command', signal)),
     earlierData: {
@@ -59,13 +59,17 @@ async function commitsMissingOn(
   primary: Upstream,
   timeline: number,
   signal: AbortSignal,
+  mayBeBehind = false,
 ): Promise<LostCommits> {
   const theirs = await readPrimaryWal(options, primary, signal);
   const wal = await WalFiles.open(options, signal);
   const name = options.member;
   const unknown = (doubt: string): LostCommits => ({ name, count: 0, first: undefined, last: undefined, doubt }); // oxfmt-ignore
   const isSameHistory = wal.timeline === theirs.timeline && isDeepStrictEqual(wal.lineage.slice(0, -1), theirs.history); // oxfmt-ignore
-  if (isSameHistory) return unknown(`${primary.name} no longer has the WAL that it has sent to this member`);
+  if (isSameHistory)
+    return unknown(
+      mayBeBehind ? '' : `${primary.name} no longer has the WAL that it has sent to this member`,
+    );
   const lost = { name, system: theirs.systemIdentifier, kept: theirs.history };
   return countLostCommits(wal, lost, signal, leftAt(wal, timeline)).catch((error: unknown) => {
     if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));

@@ -24,7 +24,7 @@ export class OwnCommits {
   /** The note, which `pgcm rejoin` may have changed. */
   async kept(): Promise<KeptCommits | undefined> {
     // Look now, so that a new primary need not ask its disk in `forget`.
-    if (!this.#hasNone) await this.#isEarlierData();
+    if (!this.#hasNone) await this.isEarlierData();
     const kept = this.#hasNone ? undefined : await this.#wal.kept.read();
     this.#hasNone = kept === undefined;
     return kept;
@@ -49,10 +49,12 @@ export class OwnCommits {
       if (hasCode(error, 'aborted', 'timed-out')) throw error;
       return { kind: 'unreadable', why: describeError(error) };
     }
-    const isUnknown = timeline !== record.timeline && (await this.#isEarlierData());
+    const isUnknown = await this.isEarlierData();
     const doubted = isUnknown ? timeline : timelineInDoubt(record, timeline, hasDiverged);
     const missing =
-      doubted === undefined ? undefined : await this.#wal.commitsMissingOn(primary, doubted, signal);
+      doubted === undefined
+        ? undefined
+        : await this.#wal.commitsMissingOn(primary, doubted, signal, isUnknown && !hasDiverged);
     if (missing === undefined || isHarmless(missing)) {
       await this.#unmark();
       return { kind: 'read', timeline, hasDiverged, missing };
@@ -70,16 +72,17 @@ export class OwnCommits {
   }
 
   /** Whether PostgreSQL could follow the primary's timeline past commits that nobody has counted. */
-  couldStartSkipCommits(signal: AbortSignal): Promise<boolean> {
-    return this.#wal.hasRestoreCommand(signal);
+  async couldStartSkipCommits(signal: AbortSignal): Promise<boolean> {
+    return (await this.isEarlierData()) || this.#wal.hasRestoreCommand(signal);
   }
 
-  async #isEarlierData(): Promise<boolean> {
+  /** Its timelines may have the numbers of the cluster's, and PostgreSQL could then stream onto other data without an error. */
+  async isEarlierData(): Promise<boolean> {
     this.#mayBeEarlierData &&= await this.#wal.earlierData.isMarked();
     return this.#mayBeEarlierData;
   }
 
   async #unmark(): Promise<void> {
-    if (await this.#isEarlierData()) await this.#wal.earlierData.unmark();
+    if (await this.isEarlierData()) await this.#wal.earlierData.unmark();
   }
 }

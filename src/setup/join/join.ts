@@ -19,7 +19,7 @@ import { places } from '../places.js';
 import { startSupervise, waitForCopy } from '../programs/postgres.js';
 import { requireSameNamespace } from './shared-etcd.js';
 import type { Step } from '../steps.js';
-import { groupReadable, worldReadable, System, onlyPostgres } from '../system.js';
+import { groupReadable, worldReadable, onlyPostgres, type System } from '../system.js';
 import type { Token } from './tokens.js';
 import { sortDifference } from '../../domain/checks/sort-order.js';
 import { sortVersionsOf } from '../../adapters/postgres/data/collations.js';

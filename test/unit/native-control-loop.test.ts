@@ -91,7 +91,10 @@ describe('the loop that runs PostgreSQL', () => {
     const observer = {
       ...{ stream: { follows: undefined, difference: 'other WAL' }, acceptsQueries: false },
       ...walParts(),
-      look: () => Promise.resolve({ view, local: local() }),
+      look: () =>
+        failures.has('look')
+          ? Promise.reject(new Error('slow disk'))
+          : Promise.resolve({ view, local: local() }),
     };
     loop = new ControlLoop({
       ...{ member: 'pg02', shared, store, log, server: fakeServer() },
@@ -115,6 +118,17 @@ describe('the loop that runs PostgreSQL', () => {
   afterEach(async () => {
     stop.abort();
     await running;
+  });
+
+  it("does not report the state from before a director's order as known", async () => {
+    stop.abort();
+    await running;
+    shown = [];
+    failures.set('look', new Error());
+    stop = new AbortController();
+    running = loop.run(stop.signal);
+    await eventually(() => shown.length > 0);
+    assert.equal(shown[0]?.isKnown, false);
   });
 
   /**

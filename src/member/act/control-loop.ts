@@ -117,6 +117,8 @@ export class ControlLoop implements Service {
   async run(signal: AbortSignal): Promise<void> {
     // A director restarts the loop for each order. The failure of an earlier order must not fail this one.
     this.#problem = undefined;
+    // That order may have promoted or stopped PostgreSQL since the last look.
+    this.#local = { ...this.#local, isKnown: false };
     try {
       await this.#run(signal);
     } finally {

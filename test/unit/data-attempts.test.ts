@@ -54,3 +54,15 @@ it('a join waits through other problems, and ends when the copy has stopped', as
     { code: 'unavailable', message: /base\/5\/9/ },
   );
 });
+
+it('a delta restore outlasts a fault that returns, as long as it gets further', async () => {
+  const attempts = new CopyAttempts();
+  const goesOn: boolean[] = [];
+  for (const percent of [10, 60, 60]) {
+    attempts.noteProgress('copying the backup', 0);
+    attempts.noteProgress('copying the backup', percent);
+    goesOn.push(attempts.noteDelta(new Error('no answer')));
+    await setTimeout(600_000);
+  }
+  assert.deepEqual(goesOn, [true, true, false]);
+});

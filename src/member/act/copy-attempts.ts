@@ -13,6 +13,8 @@ const SHOWN_FOR: Milliseconds = 3_600_000;
 export class CopyAttempts {
   /** When each cause was first seen. */
   readonly #causes = new Map<string, Milliseconds>();
+  /** The highest percentage that a restore has reached in each of its steps. */
+  readonly #furthest = new Map<string, number>();
   #stop:
     | { readonly why: string; readonly at: Milliseconds; readonly badPage: string | undefined }
     | undefined;
@@ -39,6 +41,7 @@ export class CopyAttempts {
 
   forget(): void {
     this.#causes.clear();
+    this.#furthest.clear();
     this.#stop = undefined;
   }
 
@@ -48,6 +51,13 @@ export class CopyAttempts {
     const why = `the copy has stopped, after it failed twice in the same way: ${describeError(error)}. Remove the cause, and then run: ${command}`;
     this.#stop = { why, at: monotonic(), badPage: error.badPage };
     return why;
+  }
+
+  /** A restore that gets further than ever has overcome its earlier faults. */
+  noteProgress(step: string, percent: number): void {
+    if (percent <= (this.#furthest.get(step) ?? -1)) return;
+    this.#furthest.set(step, percent);
+    this.#causes.clear();
   }
 
   /** @returns whether the delta restore should go on */

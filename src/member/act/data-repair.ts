@@ -123,6 +123,7 @@ export class DataRepair {
       return false;
     const began = monotonic();
     const onProgress = (step: string, percent: number): void => {
+      this.#attempts.noteProgress(step, percent);
       orders?.answerWithoutData();
       onReport(local, step.startsWith('copying') ? `${step}: ${percent} % of the newest backup` : step);
     };

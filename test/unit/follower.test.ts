@@ -96,8 +96,12 @@ it('a restore does not stop the backups of a cluster that has returned meanwhile
   const successor = { member: 'new1', system: '1', timeline: 18 };
   const before = await signsIn(files, never);
   stored.set('pgcm-heartbeat-a', '2');
-  assert.match((await succeedIfSilent(files, successor, before, never)).join(), /has returned/);
+  const { hasReturned, note } = await succeedIfSilent(files, successor, before, never);
+  assert.ok(hasReturned);
+  assert.match(note ?? '', /^Backups are off.*has returned/);
   await requireNoSuccessor(files, { system: '1', timeline: 3 }, never);
-  assert.deepEqual(await succeedIfSilent(files, successor, await signsIn(files, never), never), []);
+  assert.deepEqual(await succeedIfSilent(files, successor, await signsIn(files, never), never), {
+    hasReturned: false,
+  });
   await assert.rejects(requireNoSuccessor(files, { system: '1', timeline: 3 }, never), /new1 took over/);
 });

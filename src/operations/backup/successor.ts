@@ -35,26 +35,28 @@ export function announceSuccessor(
 /**
  * A restore can take hours, and an old cluster that has returned meanwhile must keep its backups.
  * @param signs the result of `signsIn` before the restore
- * @returns a note if nothing was announced. A full repository must not keep anybody from their data
+ * @returns with a note if nothing was announced. A full repository must not keep anybody from their data
  */
 export async function succeedIfSilent(
   files: HeartbeatFiles,
   successor: Pick<Successor, 'member' | 'system' | 'timeline'>,
   signs: string,
   signal: AbortSignal,
-): Promise<readonly string[]> {
+): Promise<{ readonly hasReturned: boolean; readonly note?: string }> {
   try {
     if ((await signsIn(files, signal)) !== signs)
-      return [
-        'The old cluster has returned during this restore, and two clusters would ruin the repository. Choose one, and run on the other: pgcm backup off',
-      ];
+      return {
+        hasReturned: true,
+        note: 'Backups are off, because the old cluster has returned during this restore, and uses the repository. Keep the clients on one of the two. If this one is to stay, run: pgcm backup setup NEW_LOCATION',
+      };
     await announceSuccessor(files, successor, signal);
-    return [];
+    return { hasReturned: false };
   } catch (error) {
     signal.throwIfAborted();
-    return [
-      `If the old cluster returns, run there: pgcm backup off. pgcm could not note in the repository that it is replaced: ${describeError(error)}`,
-    ];
+    return {
+      hasReturned: false,
+      note: `If the old cluster returns, run there: pgcm backup off. pgcm could not note in the repository that it is replaced: ${describeError(error)}`,
+    };
   }
 }
 

@@ -96,18 +96,20 @@ export async function restoreFirstMember(
       if (isClone) await tool.forgetKeys();
     };
     const data = async (folder: string, { settings, warnings }: NeededSettings): Promise<void> => {
+      let lacksRepository = false;
       // With --force, the old cluster may be alive, and must keep its backups.
       if (signs !== undefined) {
         const { systemIdentifier: system, timeline } = await controlOf(options, folder, signal);
-        notes.push(
-          ...(await succeedIfSilent(tool, { member: options.member, system, timeline }, signs, signal)),
-        );
+        const successor = { member: options.member, system, timeline };
+        const { hasReturned, note } = await succeedIfSilent(tool, successor, signs, signal);
+        lacksRepository = hasReturned;
+        if (note !== undefined) notes.push(note);
       }
       await configureMember(
         options,
         folder,
         source,
-        { ...old, settings, warnings: [...warnings, ...notes] },
+        { ...old, settings, warnings: [...warnings, ...notes], lacksRepository },
         signal,
       );
     };

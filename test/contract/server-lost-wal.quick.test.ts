@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
@@ -11,6 +11,10 @@ import { nextSector, spoil } from './bad-sector.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
+import { WalFiles } from '../../src/operations/recovery/wal-files.js';
+import { accountFor } from '../../src/operations/recovery/lost-data.js';
+import { requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
+import { commits } from '../fakes/own-wal.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -60,6 +64,51 @@ describe("what a member's files say about its WAL", () => {
     await old.end('SIGQUIT');
     spoil(old.options.dataDirectory, sector);
     assert.deepEqual(await missing(), [0, true]);
+  });
+
+  it('doubts earlier data that was written without a promotion, but not a snapshot of the primary', async () => {
+    const { old, next } = await members.startPair();
+    const doubtAbout = async (member: Member): Promise<string> => {
+      const wal = ownWal(member.options);
+      return (await wal.commitsMissingOn(old.upstream, await wal.timeline(never), never, true)).doubt;
+    };
+    await next.catchesUpWith(old);
+    await next.end('SIGINT');
+    assert.equal(await doubtAbout(next), '');
+    assert.equal(await doubtAbout(old), '');
+
+    rmSync(join(next.options.dataDirectory, 'standby.signal'));
+    await next.start();
+    await next.removeBarrier();
+    await next.ask('INSERT INTO t VALUES (0)');
+    await next.end('SIGINT');
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    assert.match(await doubtAbout(next), /last ran as a primary/);
+  });
+
+  it('a recovery does not make kept commits harmless', async () => {
+    const { next } = await members.startPair();
+    await next.end();
+    const { options } = next;
+    const { control, lineage } = await WalFiles.open(options, never);
+    mkdirSync(options.stateDirectory, { recursive: true });
+    await ownWal(options).kept.write({ ...commits(3), isGivenUp: false });
+    const lost = { name: options.member, host: '', api: '', system: control.systemIdentifier, kept: lineage };
+    assert.match((await accountFor(options, lost, never)).doubt, /was keeping/);
+    await assert.rejects(requireRejoinPermit(options, false), { code: 'refused' });
+  });
+
+  it('counts only the own commits of earlier data that was promoted', async () => {
+    const { old, next } = await members.startPair();
+    await old.ask('INSERT INTO t VALUES (0)');
+    await next.catchesUpWith(old);
+    await disconnect(next);
+    await next.promote();
+    await next.ask('INSERT INTO t VALUES (1)');
+    await next.end('SIGINT');
+    const wal = ownWal(next.options);
+    const { count, doubt } = await wal.commitsMissingOn(old.upstream, await wal.timeline(never), never, true);
+    assert.deepEqual([count, doubt], [1, '']);
   });
 
   it('shows a replay that has missed the fork, because the stream has filled a hole', async () => {

@@ -117,4 +117,6 @@ it('a damaged note of kept commits keeps the data, until an administrator gives 
 it('two histories fork at their first difference, even if later timelines have the same numbers', () => {
   const history = (...ends: bigint[]) => ends.map((position, index) => ({ timeline: index + 1, position }));
   assert.equal(forkOf(history(10n, 20n, 99n), history(10n, 30n, 40n)), 20n);
+  const withoutSecond = history(10n, 0n, 40n).toSpliced(1, 1);
+  assert.equal(forkOf(history(10n, 20n, 99n), withoutSecond), 10n);
 });

@@ -764,4 +764,14 @@ describe('a member whose disk may have lost WAL', () => {
     await host.look();
     assert.equal(host.files.note, undefined);
   });
+
+  it('no longer waits for the sake of commits that a cancelled rebuild has discarded', async () => {
+    const host = await new Host('pg02').begin();
+    host.files.note = { ...commits(3), isGivenUp: false };
+    host.reports({});
+    host.state = { kind: 'unfinished', isIntact: true };
+    assert.equal(await host.decides(), 'kept-commits');
+    host.state = { kind: 'unfinished', isIntact: false };
+    assert.equal(await host.decides(), 'no-data');
+  });
 });

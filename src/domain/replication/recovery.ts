@@ -47,12 +47,15 @@ export function isRecent({ at }: RecoveryNotice, now: number): boolean {
 
 /** The first position at which `own` has WAL that `kept` lacks. Undefined if they have no timeline in common. */
 export function forkOf(own: Lineage, kept: Lineage): bigint | undefined {
+  const first = own.find(({ timeline }) => kept.some((one) => one.timeline === timeline));
+  if (first === undefined) return undefined;
+  const others = kept.filter(({ timeline }) => timeline >= first.timeline);
   let fork: bigint | undefined;
-  for (const { timeline, position } of own) {
-    const other = kept.find((one) => one.timeline === timeline)?.position;
-    if (other === undefined) continue;
-    // Later timelines may have the same numbers, but not the same WAL.
-    if (other !== position) return other < position ? other : position;
+  // After the first difference, timelines may have the same numbers, but not the same WAL.
+  for (const [index, { timeline, position }] of own.slice(own.indexOf(first)).entries()) {
+    const other = others[index];
+    if (other?.timeline !== timeline) break;
+    if (other.position !== position) return other.position < position ? other.position : position;
     fork = position;
   }
   return fork;

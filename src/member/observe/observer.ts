@@ -189,7 +189,9 @@ export class Observer {
     const couldServe = (isEligible || !found.isGuarded) && !shared.own.maintenance;
     const { walEnd, awaited } = this.#contest.look(record, { missesPrimary, couldServe, end }, signal);
     const mayLackWal = isEligible && !this.proof.isProven && awaited !== undefined;
-    if (isConfirmed) await this.commits.forget();
+    // An empty folder proves nothing, because its disk may only be unmounted.
+    const isDiscarded = local.state === 'unfinished' && !this.hasOwnChanges;
+    if (isConfirmed || isDiscarded) await this.commits.forget();
     const kept = await this.commits.kept();
     const keptCommits = describeKept(kept);
     const { access } = this;

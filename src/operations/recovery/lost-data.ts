@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { SeparateServer } from '../restore/separate-server.js';
 import { launchAsStandby } from '../restore/trial-start.js';
 import { describeError, hasCode, PgcmError } from '../../domain/errors.js';
-import type { LostCommits, LostHost } from '../../domain/replication/recovery.js';
+import { isHarmless, type LostCommits, type LostHost } from '../../domain/replication/recovery.js';
 import { lostCommits } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { readControlFile } from '../../adapters/postgres/data/control-file.js';
 import { isEmpty } from '../../adapters/postgres/disk/layout.js';
@@ -18,6 +18,7 @@ import { countLostCommits } from './commits.js';
 import { storedLostCommits } from './installed.js';
 import { recoveryFiles } from './places.js';
 import { WalFiles } from './wal-files.js';
+import { keptCommitsFile } from './own-wal.js';
 
 /** The data of a host that was declared lost, and has returned. */
 
@@ -40,7 +41,10 @@ export async function accountFor(
   // These results are not stored, because a disk may only be unmounted.
   if (await isEmpty(options.dataDirectory)) return unknown(`${options.dataDirectory} is empty`);
   try {
-    const found = await countLostCommits(await WalFiles.open(options, signal), lost, signal);
+    const counted = await countLostCommits(await WalFiles.open(options, signal), lost, signal);
+    // The timelines do not show every commit that the member was keeping before the recovery.
+    const isKept = isHarmless(counted) && (await keptCommitsFile(options).read())?.isGivenUp === false;
+    const found = isKept ? unknown('it was keeping such commits before the recovery') : counted;
     await replaceDurably(recoveryFiles(options.stateDirectory).lostCommits, lostCommits.stored(found));
     return found;
   } catch (error) {

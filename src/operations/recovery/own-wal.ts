@@ -4,16 +4,18 @@ import { keptCommits } from '../../adapters/etcd/stores/cluster/recovery-records
 import { removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
-import { readFlushed, readPrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
+import { readFlushed, readPrimaryWal, type PrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
-import type { LostCommits } from '../../domain/replication/recovery.js';
+import { forkOf, type Lineage, type LostCommits } from '../../domain/replication/recovery.js';
 import type { Upstream } from '../../domain/server.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
 import { OPEN_END, WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
+import { wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
+import { isEndOnPrimary } from '../../adapters/postgres/data/compare.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   const mark = statePath(options.stateDirectory, 'earlier-data');
@@ -66,15 +68,50 @@ async function commitsMissingOn(
   const name = options.member;
   const unknown = (doubt: string): LostCommits => ({ name, count: 0, first: undefined, last: undefined, doubt }); // oxfmt-ignore
   const isSameHistory = wal.timeline === theirs.timeline && isDeepStrictEqual(wal.lineage.slice(0, -1), theirs.history); // oxfmt-ignore
-  if (isSameHistory)
-    return unknown(
-      mayBeBehind ? '' : `${primary.name} no longer has the WAL that it has sent to this member`,
+  const count = async (): Promise<LostCommits> => {
+    if (mayBeBehind && (await mayHaveWrittenUnpromoted(options, wal, theirs, primary, signal)))
+      return unknown(`it last ran as a primary, and ${primary.name} does not have the end of its WAL`);
+    if (isSameHistory)
+      return unknown(
+        mayBeBehind ? '' : `${primary.name} no longer has the WAL that it has sent to this member`,
+      );
+    const mayDescend = mayBeBehind && wal.timeline > theirs.timeline;
+    const kept = mayDescend ? lineageUpTo(theirs, theirs.flushed) : theirs.history;
+    return countLostCommits(
+      wal,
+      { name, system: theirs.systemIdentifier, kept },
+      signal,
+      leftAt(wal, timeline),
     );
-  const lost = { name, system: theirs.systemIdentifier, kept: theirs.history };
-  return countLostCommits(wal, lost, signal, leftAt(wal, timeline)).catch((error: unknown) => {
+  };
+  return count().catch((error: unknown) => {
     if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));
     throw error;
   });
+}
+
+const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Lineage => [
+  ...history,
+  { timeline, position },
+];
+
+/**
+ * A standby that is started without standby.signal writes on the old timeline, so that it seems to be only behind.
+ * Only the bytes of its WAL tell it from a snapshot of the primary.
+ */
+async function mayHaveWrittenUnpromoted(
+  options: ServerOptions,
+  { control, lineage, timeline }: WalFiles,
+  theirs: PrimaryWal,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (!(await wasPrimary(options.dataDirectory, control))) return false;
+  const position = await endOf(options, timeline, undefined, signal);
+  const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END));
+  if (fork === undefined || position >= fork) return false;
+  const end = { timeline, position, segmentSize: control.segmentSize };
+  return !(await isEndOnPrimary(options, end, theirs, primary, signal));
 }
 
 /** The file need not be durable, because it is void after a boot. */

@@ -178,7 +178,9 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
 /** Such data may have served another cluster from the same backups. `supervise` then counts its commits before a repair. */
 async function markEarlierData(system: System, dataDirectory: string): Promise<void> {
   const hasRun = await system.exists(places.hostId);
-  if (!hasRun && (await system.exists(`${dataDirectory}/PG_VERSION`)))
+  // A backup that has never been started has no commits of its own, and may lack the WAL for a count.
+  const isBackup = await system.exists(`${dataDirectory}/backup_label`);
+  if (!hasRun && !isBackup && (await system.exists(`${dataDirectory}/PG_VERSION`)))
     await system.write(statePath(places.state, 'earlier-data'), '', onlyPostgres);
 }
 

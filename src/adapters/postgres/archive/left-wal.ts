@@ -176,7 +176,7 @@ async function restoreStatus(options: ServerOptions, control: DataControlFile, m
 }
 
 /** A new base backup has the control file of the primary, but it also has a backup_label. */
-async function wasPrimary(dataDirectory: string, { state }: DataControlFile): Promise<boolean> {
+export async function wasPrimary(dataDirectory: string, { state }: DataControlFile): Promise<boolean> {
   if (state === 'in archive recovery' || state === 'shut down in recovery') return false;
   return (await ifExists(stat(join(dataDirectory, 'backup_label')))) === undefined;
 }

@@ -227,8 +227,23 @@ async function compareWal(
   return { kind: 'differs', why: missing, needsCopy: true, lacksWalAfter: needs };
 }
 
+/** True only if the primary still has the last bytes of the local WAL, and they are equal. */
+export async function isEndOnPrimary(
+  options: ServerOptions,
+  end: Pick<DataEnd, 'timeline' | 'position' | 'segmentSize'>,
+  wal: PrimaryWal,
+  primary: Upstream,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const last = lastPartOf(end);
+  const own = await readOwnWal(options, end, last);
+  const parts = filesWith(end.position - 1n, end, wal).map((file) => ({ ...last, file }));
+  const theirs = await readWalParts(options, primary, parts, signal);
+  return own !== undefined && theirs.some((part) => part?.equals(own) === true);
+}
+
 /** The bytes that are compared. The name of the file has no timeline. */
-function lastPartOf({ position, segmentSize }: DataEnd): WalPart {
+function lastPartOf({ position, segmentSize }: Pick<DataEnd, 'position' | 'segmentSize'>): WalPart {
   const size = BigInt(segmentSize);
   const begin = ((position - 1n) / size) * size;
   const from = position - begin > COMPARED_BYTES ? position - COMPARED_BYTES : begin;
@@ -266,7 +281,7 @@ export function filesWith(
 /** Reads a part of a local WAL file. Returns undefined if the file is gone or too short. */
 async function readOwnWal(
   { dataDirectory }: ServerOptions,
-  { timeline }: DataEnd,
+  { timeline }: Pick<DataEnd, 'timeline'>,
   part: WalPart,
 ): Promise<Buffer | undefined> {
   const folder = join(dataDirectory, 'pg_wal');

@@ -71,7 +71,7 @@ export class OwnCommits {
     await this.#unmark();
   }
 
-  /** Whether PostgreSQL could follow the primary's timeline past commits that nobody has counted. */
+  /** Whether PostgreSQL could follow the primary past commits that nobody has counted: from an archive, or on earlier data. */
   async couldStartSkipCommits(signal: AbortSignal): Promise<boolean> {
     return (await this.isEarlierData()) || this.#wal.hasRestoreCommand(signal);
   }

@@ -174,6 +174,10 @@ describe('backups of a native cluster', () => {
   });
 
   it('the schedule makes one backup in each period, and old backups expire', async () => {
+    // The test before has blocked the archive, and PostgreSQL tries again only after a minute, or with the next file.
+    await site.sql(`SELECT pg_create_restore_point('unblocked'), pg_switch_wal()`);
+    const waiting = `SELECT count(*)::int FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`;
+    await eventually(async () => (await site.sql(waiting)) === 0, { limit: 120_000 });
     // Until a verification passes again, the last verified backup is spared.
     await site.pgcm(0, 'backup', 'verify');
     const [first] = (await site.state())?.backups ?? [];

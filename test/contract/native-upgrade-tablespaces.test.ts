@@ -100,7 +100,7 @@ describe('a major upgrade with tablespaces, and data directories that are mount 
     await upgrading;
     await site.lostNothing();
     await site.allRun(OLD, content);
-    assert.deepEqual(foldersOf(primary), [`PG_${OLD}`, 'notes']);
+    assert.deepEqual(foldersOf(primary), [`PG_${OLD}`, 'notes'], site.cluster.story());
     await site.cluster.member('pg02').pgcm('cleanup');
     await site.isWell();
   });

@@ -55,6 +55,7 @@ describe("what a member's files say about its WAL", () => {
     };
     await old.ask("SELECT pg_logical_emit_message(true, 'pgcm', 'test row')");
     assert.deepEqual(await missing(), [0, false]);
+    assert.equal((await ofOld.commitsMissingOn(next.upstream, timeline, never, true)).doubt, '');
     for (const change of ['INSERT INTO t VALUES (0)', 'UPDATE t SET n = 1 WHERE n = 0', 'DELETE FROM t'])
       await old.ask(change);
     assert.deepEqual(await missing(), [3, false]);
@@ -79,10 +80,22 @@ describe("what a member's files say about its WAL", () => {
 
     rmSync(join(next.options.dataDirectory, 'standby.signal'));
     await next.start();
+    await next.ask('ALTER SYSTEM SET wal_keep_size = 500');
     await next.removeBarrier();
     await next.ask('INSERT INTO t VALUES (0)');
     await next.end('SIGINT');
     await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    assert.match(await doubtAbout(next), /last ran as a primary/);
+
+    // Now the timeline ends after the position of that commit, but before the end of its WAL.
+    await next.start();
+    for (let file = 0; file < 3; file += 1)
+      await next.ask(`SELECT pg_create_restore_point('x'), pg_switch_wal()`);
+    await next.end('SIGINT');
+    await old.end('SIGQUIT');
+    writeFileSync(join(old.options.dataDirectory, 'standby.signal'), '');
+    await old.start();
+    await old.promote();
     assert.match(await doubtAbout(next), /last ran as a primary/);
   });
 

@@ -201,6 +201,7 @@ describe('a full disk', () => {
       full().running(),
       full().write('data/backup_label'),
       full().write('exchange.json'),
+      full().write('earlier-data'),
       full().control('in archive recovery', '0/1000000'),
       full().write(`wal-spool/0/${nameOf(1)}`),
     ];
@@ -271,6 +272,14 @@ describe('WAL that waits for the archiver', () => {
     await assert.rejects(spoolReady(host.options, host.spool, signal), /They stay in pg_wal/);
     await spoolReady(host.options, host.spool, signal);
     assert.deepEqual([await host.spool.names(), await host.status.names('ready')], [[nameOf(1)], []]);
+  });
+
+  it('stays out of the spool if the host had it before it joined', async () => {
+    const host = new Host().wal('ready', [4]).wal('', [5]).write('earlier-data');
+    await prepareArchive(host.options, parseControlData(host.read('control'), ''), silentLog, signal);
+    await saveLeftWal(host.options, signal);
+    assert.deepEqual(await host.spool.names(), []);
+    assert.deepEqual(await host.status.names('ready'), [nameOf(4), nameOf(5)]);
   });
 
   it('is not taken from a copy that was interrupted', async () => {

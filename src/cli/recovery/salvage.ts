@@ -46,6 +46,8 @@ function howToRead(name: string, socket: string, port: number): string {
 Connect:      ${as} psql ${address} DATABASE
 Get the rows: ${as} pg_dump ${address} -a --inserts --on-conflict-do-nothing -t TABLE DATABASE
 Afterwards:   pgcm rejoin
+
+Before you load such a dump into the cluster, delete its lines with setval. They would set sequences back.
 `;
 }
 

@@ -299,7 +299,7 @@ export const decisions = [
     name: 'kept-commits',
     when: { keepsCommits: true, primary: 'works' },
     action: 'wait',
-    why: 'the primary may have lost acknowledged commits',
+    why: 'this member may have commits that the primary lacks',
   },
   {
     name: 'no-data',

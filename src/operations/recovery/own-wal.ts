@@ -7,7 +7,7 @@ import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import { readFlushed, readPrimaryWal, type PrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
-import { forkOf, type Lineage, type LostCommits } from '../../domain/replication/recovery.js';
+import { forkOf, isHarmless, type Lineage, type LostCommits } from '../../domain/replication/recovery.js';
 import type { Upstream } from '../../domain/server.js';
 import { ifExists } from '../../util/files/if-exists.js';
 import { statePath } from '../../util/files/state-paths.js';
@@ -16,9 +16,9 @@ import { OPEN_END, WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
 import { isEndOnPrimary } from '../../adapters/postgres/data/compare.js';
+import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
-  const mark = statePath(options.stateDirectory, 'earlier-data');
   return {
     timeline: async (signal) => (await WalFiles.open(options, signal)).timeline,
     endOf: (timeline, position, signal) => endOf(options, timeline, position, signal),
@@ -27,8 +27,8 @@ export function ownWal(options: ServerOptions): MemberWal {
     provenRun: provenRunFile(options.stateDirectory),
     hasRestoreCommand: async (signal) => Boolean(await configuredValue(options, 'restore_command', signal)),
     earlierData: {
-      isMarked: async () => (await ifExists(readFile(mark))) !== undefined,
-      unmark: () => removeDurably(mark),
+      isMarked: () => isEarlierData(options),
+      unmark: () => removeDurably(statePath(options.stateDirectory, 'earlier-data')),
     },
     kept: keptCommitsFile(options),
   };
@@ -68,26 +68,23 @@ async function commitsMissingOn(
   const name = options.member;
   const unknown = (doubt: string): LostCommits => ({ name, count: 0, first: undefined, last: undefined, doubt }); // oxfmt-ignore
   const isSameHistory = wal.timeline === theirs.timeline && isDeepStrictEqual(wal.lineage.slice(0, -1), theirs.history); // oxfmt-ignore
-  const count = async (): Promise<LostCommits> => {
-    if (mayBeBehind && (await mayHaveWrittenUnpromoted(options, wal, theirs, primary, signal)))
-      return unknown(`it last ran as a primary, and ${primary.name} does not have the end of its WAL`);
-    if (isSameHistory)
-      return unknown(
-        mayBeBehind ? '' : `${primary.name} no longer has the WAL that it has sent to this member`,
-      );
-    const mayDescend = mayBeBehind && wal.timeline > theirs.timeline;
-    const kept = mayDescend ? lineageUpTo(theirs, theirs.flushed) : theirs.history;
-    return countLostCommits(
-      wal,
-      { name, system: theirs.systemIdentifier, kept },
-      signal,
-      leftAt(wal, timeline),
-    );
-  };
-  return count().catch((error: unknown) => {
+  if (isSameHistory && !mayBeBehind)
+    return unknown(`${primary.name} no longer has the WAL that it has sent to this member`);
+  const mayDescend = mayBeBehind && wal.timeline > theirs.timeline;
+  const kept = mayDescend ? lineageUpTo(theirs, theirs.flushed) : theirs.history;
+  const lost = { name, system: theirs.systemIdentifier, kept };
+  try {
+    const found = isSameHistory
+      ? unknown('')
+      : await countLostCommits(wal, lost, signal, leftAt(wal, timeline));
+    if (!mayBeBehind || !isHarmless(found)) return found;
+    return (await mayHaveWrittenUnpromoted(options, wal, theirs, primary, signal))
+      ? unknown(`it last ran as a primary, and ${primary.name} does not have the same WAL`)
+      : found;
+  } catch (error) {
     if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));
     throw error;
-  });
+  }
 }
 
 const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Lineage => [
@@ -96,8 +93,8 @@ const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Linea
 ];
 
 /**
- * A standby that is started without standby.signal writes on the old timeline, so that it seems to be only behind.
- * Only the bytes of its WAL tell it from a snapshot of the primary.
+ * A standby that is started without standby.signal writes on the old timeline, so its commits seem to be the cluster's.
+ * Only the bytes of its WAL tell it from a former primary, or from a snapshot of one.
  */
 async function mayHaveWrittenUnpromoted(
   options: ServerOptions,
@@ -107,10 +104,14 @@ async function mayHaveWrittenUnpromoted(
   signal: AbortSignal,
 ): Promise<boolean> {
   if (!(await wasPrimary(options.dataDirectory, control))) return false;
-  const position = await endOf(options, timeline, undefined, signal);
-  const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END));
-  if (fork === undefined || position >= fork) return false;
-  const end = { timeline, position, segmentSize: control.segmentSize };
+  const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END)) ?? 0n;
+  const promotedAt = lineage.at(-2)?.position ?? 0n;
+  // The count has then covered its whole timeline.
+  if (fork <= promotedAt) return false;
+  const last = await endOf(options, timeline, undefined, signal);
+  // A standby has taken over exactly where this primary ended.
+  if (last === fork) return false;
+  const end = { timeline, position: last < fork ? last : fork, segmentSize: control.segmentSize };
   return !(await isEndOnPrimary(options, end, theirs, primary, signal));
 }
 

@@ -15,7 +15,7 @@ import { parentIn } from '../wal/histories.js';
 import type { ServerOptions } from '../options.js';
 import { spoolSkipped } from './spool-histories.js';
 import { configuredValue } from '../process/start-settings.js';
-import { unfinishedWork } from '../data/state-files.js';
+import { isEarlierData, unfinishedWork } from '../data/state-files.js';
 import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from '../wal/wal-segment.js';
 import { WalSpool } from './wal-spool.js';
 
@@ -119,6 +119,8 @@ export async function spoolReady(
   signal: AbortSignal,
   budget: Milliseconds = Infinity,
 ): Promise<void> {
+  // WAL that was written outside the cluster can have the names of the primary's files, and would take their place.
+  if (await isEarlierData(options)) return;
   const status = new ArchiveStatus(options.dataDirectory);
   const ready = await status.names('ready');
   const end = monotonic() + budget;

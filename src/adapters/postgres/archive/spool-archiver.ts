@@ -71,7 +71,7 @@ export class SpoolArchiver {
         const problem =
           twin === 'none'
             ? `${describeError(error)}. Check the archive. If it has this file already, run: rm ${spool.path(name)}`
-            : 'the archive has a different file of this name, perhaps an incomplete copy. If so, remove that copy';
+            : 'the archive has a different file of this name, perhaps an incomplete copy. If this member wrote the file as the primary of this cluster, move that copy out of the archive, and keep it';
         this.#failures.set(name, (this.#failures.get(name) ?? 0) + 1);
         const text = `${options.member} could not archive ${spool.path(name)}, and will try again: ${problem}`;
         await spool.setError(text);

@@ -227,7 +227,7 @@ async function compareWal(
   return { kind: 'differs', why: missing, needsCopy: true, lacksWalAfter: needs };
 }
 
-/** True only if the primary still has the last bytes of the local WAL, and they are equal. */
+/** True only if the primary still has the bytes just before `end`, and they equal the local ones. */
 export async function isEndOnPrimary(
   options: ServerOptions,
   end: Pick<DataEnd, 'timeline' | 'position' | 'segmentSize'>,

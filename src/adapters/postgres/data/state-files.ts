@@ -40,6 +40,11 @@ export async function unfinishedWork(options: Place): Promise<UnfinishedWork | u
 /** This file exists while the content of the data directory is being replaced. */
 export const exchangeFile = ({ stateDirectory }: Place): string => statePath(stateDirectory, 'exchange.json');
 
+/** Whether the host had this data before it joined, and no comparison has found it harmless. */
+export async function isEarlierData(options: Place): Promise<boolean> {
+  return (await read(options, 'earlier-data')) !== undefined;
+}
+
 /** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
 export async function rememberNew(options: Place, systemIdentifier: string): Promise<void> {
   await write(options, 'new', systemIdentifier);

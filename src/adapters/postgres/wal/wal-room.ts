@@ -23,7 +23,7 @@ import { LocalWal } from './local-wal.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster } from '../process/processes.js';
 import { configuredValue } from '../process/start-settings.js';
-import { unfinishedWork } from '../data/state-files.js';
+import { unfinishedWork, isEarlierData } from '../data/state-files.js';
 import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from './wal-segment.js';
 import type { WalSpool } from '../archive/wal-spool.js';
 
@@ -83,7 +83,8 @@ export class WalRoom {
     const isRunning = (await findPostmaster(dataDirectory)) !== undefined;
     if (isRunning && control.state !== 'in archive recovery') return;
     const command = await this.#archiveCommand(isRunning, signal);
-    if (command === undefined || (await this.#isUnfinished(control))) return;
+    if (command === undefined || (await this.#isUnfinished(control)) || (await isEarlierData(options)))
+      return;
 
     for (const name of segmentsIn(await this.#status.names('ready'))) {
       const receipt = await runArchiveCommand(options, command, { folder: this.#status.wal, name }, signal);

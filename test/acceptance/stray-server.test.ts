@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { eventually } from '../support/eventually.js';
+import { primaryOf, untilWell, Writers } from './installed-cluster.js';
+import { bootReadmeCluster } from './readme-disks.js';
+
+const patient = { timeoutMs: 300_000 };
+const asPostgres = 'cd / && runuser -u postgres --';
+const data = '/var/lib/postgresql/*/pgcm';
+const control = `${asPostgres} /usr/lib/postgresql/*/bin/pg_ctl -D ${data}`;
+const nextFile = `${asPostgres} psql -c "SELECT pg_create_restore_point('next'), pg_switch_wal()"`;
+
+it('a host that was written to without a promotion keeps its rows when it joins, and archives none of its WAL', async (test) => {
+  const hosts = await bootReadmeCluster('t-stray');
+  test.after(() => hosts.end());
+  const run = (host: string, command: string): Promise<string> => hosts.check(host, command, patient);
+  const primary = await primaryOf(hosts);
+  const stray = primary === 'pg03' ? 'pg02' : 'pg03';
+  await run(primary, 'install -d -o postgres /mnt/shared/backups');
+  await run(primary, 'pgcm backup setup /mnt/shared/backups --verify-every 0 && pgcm backup now');
+  const writers = await Writers.start(hosts, ['app1']);
+
+  await run(stray, `pgcm leave && rm ${data}/standby.signal`);
+  await run(stray, `${control} start -l /dev/null -o '-c ssl=off -c synchronous_commit=local'`);
+  await run(stray, `${asPostgres} psql -c 'CREATE TABLE own AS SELECT 7'`);
+  // These files have the names that the primary will use next.
+  for (let file = 0; file < 4; file += 1) await run(stray, nextFile);
+  await run(stray, `${control} stop && ls ${data}/pg_wal/archive_status/*.ready`);
+
+  const join = await run(primary, 'pgcm token');
+  const { stdout, stderr } = await hosts.run(stray, join, patient);
+  assert.match(stdout + stderr, /may have commits that the cluster lacks: it last ran as a primary/);
+  const hasRow = async (): Promise<boolean> =>
+    (await hosts.run(stray, `${asPostgres} psql -Atc 'TABLE own'`)).stdout === '7\n';
+  await eventually(hasRow, { limit: 30_000, every: 500 });
+  await run(stray, `pgcm rejoin --yes && ${join}`);
+
+  for (let file = 0; file < 6; file += 1) await run(primary, nextFile);
+  await writers.stopAndCheck();
+  await run(primary, 'pgcm backup verify');
+  assert.doesNotMatch(await untilWell(hosts, primary), /still has to archive/);
+  for (const host of [primary, stray])
+    assert.equal(await run(host, `find /var/lib/pgcm -path '*/wal-spool/*/0*' ! -name '*.ready'`), '', host);
+});

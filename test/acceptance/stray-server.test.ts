@@ -21,11 +21,13 @@ it('a host that was written to without a promotion keeps its rows when it joins,
   const writers = await Writers.start(hosts, ['app1']);
 
   await run(stray, `pgcm leave && rm ${data}/standby.signal`);
-  await run(stray, `${control} start -l /dev/null -o '-c ssl=off -c synchronous_commit=local'`);
-  await run(stray, `${asPostgres} psql -c 'CREATE TABLE own AS SELECT 7'`);
-  // These files have the names that the primary will use next.
-  for (let file = 0; file < 4; file += 1) await run(stray, nextFile);
-  await run(stray, `${control} stop && ls ${data}/pg_wal/archive_status/*.ready`);
+  // One command, because its end kills what it has started. The new files have the names that the primary will use next.
+  await run(
+    stray,
+    `${control} start -l /dev/null -o '-c ssl=off -c synchronous_commit=local' &&
+     ${asPostgres} psql -c 'CREATE TABLE own AS SELECT 7' && for file in 1 2 3 4; do ${nextFile}; done &&
+     ${control} stop && ls ${data}/pg_wal/archive_status/*.ready`,
+  );
 
   const join = await run(primary, 'pgcm token');
   const { stdout, stderr } = await hosts.run(stray, join, patient);

@@ -31,11 +31,12 @@ it('a host that was written to without a promotion keeps its rows when it joins,
 
   const join = await run(primary, 'pgcm token');
   const { stdout, stderr } = await hosts.run(stray, join, patient);
-  assert.match(stdout + stderr, /may have commits that the cluster lacks: it last ran as a primary/);
+  assert.match(stdout + stderr, /may have commits that the cluster lacks: it has run as a primary/);
   const hasRow = async (): Promise<boolean> =>
     (await hosts.run(stray, `${asPostgres} psql -Atc 'TABLE own'`)).stdout === '7\n';
   await eventually(hasRow, { limit: 30_000, every: 500 });
-  await run(stray, `pgcm rejoin --yes && ${join}`);
+  assert.match(await run(stray, 'pgcm rejoin --yes'), /also discards the WAL files/);
+  await run(stray, join);
 
   for (let file = 0; file < 6; file += 1) await run(primary, nextFile);
   await writers.stopAndCheck();

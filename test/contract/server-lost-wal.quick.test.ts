@@ -15,6 +15,9 @@ import { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { accountFor } from '../../src/operations/recovery/lost-data.js';
 import { requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
 import { commits } from '../fakes/own-wal.js';
+import { ArchiveStatus } from '../../src/adapters/postgres/archive/archive-status.js';
+import { isHarmless } from '../../src/domain/replication/recovery.js';
+import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -85,7 +88,7 @@ describe("what a member's files say about its WAL", () => {
     await next.ask('INSERT INTO t VALUES (0)');
     await next.end('SIGINT');
     await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
-    assert.match(await doubtAbout(next), /last ran as a primary/);
+    assert.match(await doubtAbout(next), /has run as a primary/);
 
     // Now the timeline ends after the position of that commit, but before the end of its WAL.
     await next.start();
@@ -96,7 +99,24 @@ describe("what a member's files say about its WAL", () => {
     writeFileSync(join(old.options.dataDirectory, 'standby.signal'), '');
     await old.start();
     await old.promote();
-    assert.match(await doubtAbout(next), /last ran as a primary/);
+    assert.match(await doubtAbout(next), /has run as a primary/);
+  });
+
+  it('doubts earlier data without own commits if files of its own timeline wait for the archive', async () => {
+    const { old, next } = await members.startPair();
+    await disconnect(next);
+    await next.promote();
+    await next.end();
+    const wal = ownWal(next.options);
+    const timeline = await wal.timeline(never);
+    const status = new ArchiveStatus(next.options.dataDirectory);
+    for (const name of await status.names('ready')) await status.unmark(name);
+    assert.ok(isHarmless(await wal.commitsMissingOn(old.upstream, timeline, never, true)));
+    await status.mark([historyName(timeline)], 'ready');
+    assert.match(
+      (await wal.commitsMissingOn(old.upstream, timeline, never, true)).doubt,
+      /has run as a primary/,
+    );
   });
 
   it('a recovery does not make kept commits harmless', async () => {

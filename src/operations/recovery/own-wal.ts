@@ -17,6 +17,7 @@ import { configuredValue } from '../../adapters/postgres/process/start-settings.
 import { wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
 import { isEndOnPrimary } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
+import { ArchiveStatus } from '../../adapters/postgres/archive/archive-status.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -73,18 +74,17 @@ async function commitsMissingOn(
   const mayDescend = mayBeBehind && wal.timeline > theirs.timeline;
   const kept = mayDescend ? lineageUpTo(theirs, theirs.flushed) : theirs.history;
   const lost = { name, system: theirs.systemIdentifier, kept };
-  try {
-    const found = isSameHistory
-      ? unknown('')
-      : await countLostCommits(wal, lost, signal, leftAt(wal, timeline));
-    if (!mayBeBehind || !isHarmless(found)) return found;
-    return (await mayHaveWrittenUnpromoted(options, wal, theirs, primary, signal))
-      ? unknown(`it last ran as a primary, and ${primary.name} does not have the same WAL`)
-      : found;
-  } catch (error) {
+  const inDoubt = (error: unknown): LostCommits => {
     if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));
     throw error;
-  }
+  };
+  const found = isSameHistory
+    ? unknown('')
+    : await countLostCommits(wal, lost, signal, leftAt(wal, timeline)).catch(inDoubt);
+  if (!mayBeBehind || !isHarmless(found)) return found;
+  return (await mayHaveForeignWal(options, wal, theirs, primary, signal))
+    ? unknown(`it has run as a primary, and ${primary.name} does not have the same WAL`)
+    : found;
 }
 
 const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Lineage => [
@@ -96,19 +96,24 @@ const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Linea
  * A standby that is started without standby.signal writes on the old timeline, so its commits seem to be the cluster's.
  * Only the bytes of its WAL tell it from a former primary, or from a snapshot of one.
  */
-async function mayHaveWrittenUnpromoted(
+async function mayHaveForeignWal(
   options: ServerOptions,
   { control, lineage, timeline }: WalFiles,
   theirs: PrimaryWal,
   primary: Upstream,
   signal: AbortSignal,
 ): Promise<boolean> {
-  if (!(await wasPrimary(options.dataDirectory, control))) return false;
+  const hasUnarchived = (await new ArchiveStatus(options.dataDirectory).names('ready')).length > 0;
+  if (!hasUnarchived && !(await wasPrimary(options.dataDirectory, control))) return false;
   const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END)) ?? 0n;
   const promotedAt = lineage.at(-2)?.position ?? 0n;
-  // The count has then covered its whole timeline.
-  if (fork <= promotedAt) return false;
-  const last = await endOf(options, timeline, undefined, signal);
+  // The count has then covered its whole timeline, but the files of that timeline must not reach the archive.
+  if (fork <= promotedAt) return hasUnarchived;
+  const last = await endOf(options, timeline, undefined, signal).catch((error: unknown) => {
+    if (hasCode(error, 'refused')) return undefined;
+    throw error;
+  });
+  if (last === undefined) return true;
   // A standby has taken over exactly where this primary ended.
   if (last === fork) return false;
   const end = { timeline, position: last < fork ? last : fork, segmentSize: control.segmentSize };

@@ -28,6 +28,8 @@ import { requireVersions } from '../versions.js';
 import { fitSettings, sizeOfService } from '../programs/postgres-size.js';
 import { KEPT_SETTINGS } from '../takeover/certificate.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { SEGMENT_NAME } from '../../adapters/postgres/wal/wal-segment.js';
+import { namesIn } from '../../adapters/postgres/disk/layout.js';
 
 export interface JoinOptions extends InitOptions {
   /** The existing database host that receives the join request: `pg01` in `pgcm join pg01`. */
@@ -178,9 +180,11 @@ export function databaseSteps(given: JoinOptions, note: (text: string) => void):
 /** Such data may have served another cluster from the same backups. `supervise` then counts its commits before a repair. */
 async function markEarlierData(system: System, dataDirectory: string): Promise<void> {
   const hasRun = await system.exists(places.hostId);
-  // A backup that has never been started has no commits of its own, and may lack the WAL for a count.
-  const isBackup = await system.exists(`${dataDirectory}/backup_label`);
-  if (!hasRun && !isBackup && (await system.exists(`${dataDirectory}/PG_VERSION`)))
+  // pgBackRest restores a backup without its WAL. There is nothing to count then, and the repository has the same data.
+  const isRestored =
+    (await system.exists(`${dataDirectory}/backup_label`)) &&
+    !(await namesIn(`${dataDirectory}/pg_wal`)).some((name) => SEGMENT_NAME.test(name));
+  if (!hasRun && !isRestored && (await system.exists(`${dataDirectory}/PG_VERSION`)))
     await system.write(statePath(places.state, 'earlier-data'), '', onlyPostgres);
 }
 

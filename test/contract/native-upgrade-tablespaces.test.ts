@@ -100,7 +100,10 @@ describe('a major upgrade with tablespaces, and data directories that are mount 
     await upgrading;
     await site.lostNothing();
     await site.allRun(OLD, content);
-    assert.deepEqual(foldersOf(primary), [`PG_${OLD}`, 'notes'], site.cluster.story());
+    // A standby takes over if pgcm is slow to return. pg_rewind would delete the notes, so the old primary then gets a copy.
+    const isReplaced = (await site.cluster.primary()) !== primary;
+    const expected = isReplaced ? ['notes', `place/PG_${OLD}`] : [`PG_${OLD}`, 'notes'];
+    assert.deepEqual(foldersOf(primary), expected, site.cluster.story());
     await site.cluster.member('pg02').pgcm('cleanup');
     await site.isWell();
   });

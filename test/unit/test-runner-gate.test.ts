@@ -47,6 +47,7 @@ describe('the subjects', () => {
       'acceptance: disk-layouts',
       'acceptance: extensions',
       'acceptance: second-site',
+      'acceptance: stray-server',
     ]);
   });
 

@@ -67,7 +67,7 @@ export async function prepareArchive(
 
 /**
  * Moves all unarchived files of a stopped PostgreSQL to the spool, and ends all pauses. Call this before a rewind or a
- * copy replaces pg_wal.
+ * copy replaces pg_wal. The files of data from before a join are not saved: see `spoolReady`.
  * @throws PgcmError `unavailable` if the spool has no room yet
  */
 export async function saveLeftWal(options: ServerOptions, signal: AbortSignal): Promise<void> {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
@@ -8,6 +8,7 @@ import { parsePosition } from '../../src/domain/replication/wal-position.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { eventually } from '../support/eventually.js';
 import { nextSector, spoil } from './bad-sector.js';
+import { BINARIES } from './binaries.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
@@ -30,6 +31,11 @@ describe("what a member's files say about its WAL", () => {
 
   const positionOn = async (member: Member, name: string): Promise<bigint> =>
     parsePosition(String(await member.ask(`SELECT ${name}()`))) ?? assert.fail();
+
+  async function doubtAbout(earlier: Member, primary: Member): Promise<string> {
+    const wal = ownWal(earlier.options);
+    return (await wal.commitsMissingOn(primary.upstream, await wal.timeline(never), never, true)).doubt;
+  }
 
   it('names the commits that another primary lacks, and none that it has', async () => {
     const { old, next } = await members.startPair();
@@ -72,14 +78,10 @@ describe("what a member's files say about its WAL", () => {
 
   it('doubts earlier data that was written without a promotion, but not a snapshot of the primary', async () => {
     const { old, next } = await members.startPair();
-    const doubtAbout = async (member: Member): Promise<string> => {
-      const wal = ownWal(member.options);
-      return (await wal.commitsMissingOn(old.upstream, await wal.timeline(never), never, true)).doubt;
-    };
     await next.catchesUpWith(old);
     await next.end('SIGINT');
-    assert.equal(await doubtAbout(next), '');
-    assert.equal(await doubtAbout(old), '');
+    assert.equal(await doubtAbout(next, old), '');
+    assert.equal(await doubtAbout(old, old), '');
 
     rmSync(join(next.options.dataDirectory, 'standby.signal'));
     await next.start();
@@ -88,7 +90,7 @@ describe("what a member's files say about its WAL", () => {
     await next.ask('INSERT INTO t VALUES (0)');
     await next.end('SIGINT');
     await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
-    assert.match(await doubtAbout(next), /has run as a primary/);
+    assert.match(await doubtAbout(next, old), /has run as a primary/);
 
     // Now the timeline ends after the position of that commit, but before the end of its WAL.
     await next.start();
@@ -99,7 +101,62 @@ describe("what a member's files say about its WAL", () => {
     writeFileSync(join(old.options.dataDirectory, 'standby.signal'), '');
     await old.start();
     await old.promote();
-    assert.match(await doubtAbout(next), /has run as a primary/);
+    assert.match(await doubtAbout(next, old), /has run as a primary/);
+  });
+
+  it('doubts foreign WAL that ends exactly at the fork, also after a start as a standby', async () => {
+    const { old, next } = await members.startPair();
+    const standbySignal = join(next.options.dataDirectory, 'standby.signal');
+    await disconnect(next);
+    await next.end();
+    rmSync(standbySignal);
+    await next.start();
+    await next.removeBarrier();
+    for (const member of [old, next]) {
+      await member.ask('INSERT INTO t VALUES (0)');
+      await member.end();
+    }
+    const timeline = await ownWal(old.options).timeline(never);
+    const endOf = (member: Member) => ownWal(member.options).endOf(timeline, undefined, never);
+    assert.equal(await endOf(next), await endOf(old));
+    await old.start();
+    await old.promote();
+    const asPrimary = await doubtAbout(next, old);
+
+    writeFileSync(standbySignal, '');
+    await next.start();
+    await next.end();
+    const doubt = 'it has run as a primary, and pg01 does not have the same WAL';
+    assert.deepEqual([asPrimary, await doubtAbout(next, old)], [doubt, doubt]);
+  });
+
+  it('accepts a former primary that has handed over, and a standby that is too old to compare', async () => {
+    const { old, next } = await members.startPair();
+    await old.end();
+    await next.promote();
+    assert.equal(await doubtAbout(old, next), '');
+
+    await next.ask('ALTER SYSTEM SET wal_keep_size = 0');
+    await next.ask('SELECT pg_reload_conf()');
+    for (let file = 0; file < 2; file += 1) {
+      await next.ask(`SELECT pg_create_restore_point('x'), pg_switch_wal()`);
+      await next.ask('CHECKPOINT');
+    }
+    assert.match(await doubtAbout(old, next), /has run as a primary/);
+    await old.start();
+    await old.end();
+    assert.equal(await doubtAbout(old, next), '');
+  });
+
+  it("doubts a primary's data whose WAL cannot be read, so that pgcm rejoin can give it up", async () => {
+    const { old } = await members.startPair();
+    const binDir = join(old.folder, 'broken');
+    mkdirSync(binDir);
+    for (const name of readdirSync(BINARIES))
+      symlinkSync(name === 'pg_waldump' ? '/bin/false' : join(BINARIES, name), join(binDir, name));
+    const wal = ownWal({ ...old.options, binDir });
+    const { doubt } = await wal.commitsMissingOn(old.upstream, await wal.timeline(never), never, true);
+    assert.match(doubt, /has run as a primary/);
   });
 
   it('doubts earlier data without own commits if files of its own timeline wait for the archive', async () => {
@@ -110,13 +167,12 @@ describe("what a member's files say about its WAL", () => {
     const wal = ownWal(next.options);
     const timeline = await wal.timeline(never);
     const status = new ArchiveStatus(next.options.dataDirectory);
-    for (const name of await status.names('ready')) await status.unmark(name);
     assert.ok(isHarmless(await wal.commitsMissingOn(old.upstream, timeline, never, true)));
+    // The next start would mark it as ready.
+    await status.unmark(historyName(timeline));
+    assert.match(await doubtAbout(next, old), /has run as a primary/);
     await status.mark([historyName(timeline)], 'ready');
-    assert.match(
-      (await wal.commitsMissingOn(old.upstream, timeline, never, true)).doubt,
-      /has run as a primary/,
-    );
+    assert.match(await doubtAbout(next, old), /has run as a primary/);
   });
 
   it('a recovery does not make kept commits harmless', async () => {

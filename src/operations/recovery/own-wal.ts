@@ -14,10 +14,9 @@ import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
 import { OPEN_END, WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
-import { wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
-import { isEndOnPrimary } from '../../adapters/postgres/data/compare.js';
+import { hasUnarchivedWal, wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
+import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
-import { ArchiveStatus } from '../../adapters/postgres/archive/archive-status.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -94,7 +93,8 @@ const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Linea
 
 /**
  * A standby that is started without standby.signal writes on the old timeline, so its commits seem to be the cluster's.
- * Only the bytes of its WAL tell it from a former primary, or from a snapshot of one.
+ * Only the bytes of its WAL tell it from a former primary, or from a snapshot of one. An end exactly at the fork proves
+ * nothing: with archiving, every clean shutdown ends at the same offset in a new file.
  */
 async function mayHaveForeignWal(
   options: ServerOptions,
@@ -103,21 +103,22 @@ async function mayHaveForeignWal(
   primary: Upstream,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const hasUnarchived = (await new ArchiveStatus(options.dataDirectory).names('ready')).length > 0;
-  if (!hasUnarchived && !(await wasPrimary(options.dataDirectory, control))) return false;
+  const hasUnarchived = await hasUnarchivedWal(options, control, signal);
   const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END)) ?? 0n;
   const promotedAt = lineage.at(-2)?.position ?? 0n;
   // The count has then covered its whole timeline, but the files of that timeline must not reach the archive.
   if (fork <= promotedAt) return hasUnarchived;
   const last = await endOf(options, timeline, undefined, signal).catch((error: unknown) => {
-    if (hasCode(error, 'refused')) return undefined;
+    if (hasCode(error, 'refused', 'unavailable')) return undefined;
     throw error;
   });
-  if (last === undefined) return true;
-  // A standby has taken over exactly where this primary ended.
-  if (last === fork) return false;
-  const end = { timeline, position: last < fork ? last : fork, segmentSize: control.segmentSize };
-  return !(await isEndOnPrimary(options, end, theirs, primary, signal));
+  if (last !== undefined) {
+    const end = { timeline, position: last < fork ? last : fork, segmentSize: control.segmentSize };
+    const bytes = await compareLastBytes(options, end, theirs, primary, signal);
+    if (bytes !== 'unknown') return bytes === 'differs';
+  }
+  // An old standby must still be able to join.
+  return hasUnarchived || wasPrimary(options.dataDirectory, control);
 }
 
 /** The file need not be durable, because it is void after a boot. */

@@ -153,8 +153,29 @@ export async function spoolReady(
  * of the archive. A standby would archive it a second time after a promotion.
  */
 async function restoreStatus(options: ServerOptions, control: DataControlFile, mode: string): Promise<void> {
-  if (mode === 'off') return;
-  const { dataDirectory } = options;
+  const { names, status } = await missingStatus(options, control, mode);
+  await new ArchiveStatus(options.dataDirectory).mark(names, status);
+}
+
+/** Whether files wait for the archive, or will once `restoreStatus` has run. */
+export async function hasUnarchivedWal(
+  options: ServerOptions,
+  control: DataControlFile,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if ((await new ArchiveStatus(options.dataDirectory).names('ready')).length > 0) return true;
+  const mode = (await configuredValue(options, 'archive_mode', signal)) ?? 'on';
+  const { names, status } = await missingStatus(options, control, mode);
+  return status === 'ready' && names.length > 0;
+}
+
+/** The finished files that lack a status, and the status that they should have. */
+async function missingStatus(
+  { dataDirectory }: ServerOptions,
+  control: DataControlFile,
+  mode: string,
+): Promise<{ readonly names: readonly string[]; readonly status: 'ready' | 'done' }> {
+  if (mode === 'off') return { names: [], status: 'done' };
   const { segmentSize, checkpoint } = control;
   const status = new ArchiveStatus(dataDirectory);
   const unmarked = await status.unmarked();
@@ -168,13 +189,13 @@ async function restoreStatus(options: ServerOptions, control: DataControlFile, m
     if (isRecent && (await isComplete(join(status.wal, name), begin))) finished.push(name);
   }
   if (!(await wasPrimary(dataDirectory, control))) {
-    return status.mark(finished, mode === 'always' ? 'ready' : 'done');
+    return { names: finished, status: mode === 'always' ? 'ready' : 'done' };
   }
   // A promotion creates a history file and a .partial file, and marks both as ready a moment later.
   for (const name of unmarked.filter((one) => isHistory(one) && timelineOf(one) >= control.timeline)) {
     if (parentIn(await readFile(join(status.wal, name), 'utf8')) !== undefined) finished.push(name);
   }
-  await status.mark([...finished, ...unmarked.filter((name) => name.endsWith('.partial'))], 'ready');
+  return { names: [...finished, ...unmarked.filter((name) => name.endsWith('.partial'))], status: 'ready' };
 }
 
 /** A new base backup has the control file of the primary, but it also has a backup_label. */

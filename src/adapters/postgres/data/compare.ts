@@ -227,19 +227,20 @@ async function compareWal(
   return { kind: 'differs', why: missing, needsCopy: true, lacksWalAfter: needs };
 }
 
-/** True only if the primary still has the bytes just before `end`, and they equal the local ones. */
-export async function isEndOnPrimary(
+/** Compares the WAL just before `end` with the primary's. The result is `unknown` if one of them no longer has it. */
+export async function compareLastBytes(
   options: ServerOptions,
   end: Pick<DataEnd, 'timeline' | 'position' | 'segmentSize'>,
   wal: PrimaryWal,
   primary: Upstream,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<Comparison['kind']> {
   const last = lastPartOf(end);
   const own = await readOwnWal(options, end, last);
   const parts = filesWith(end.position - 1n, end, wal).map((file) => ({ ...last, file }));
-  const theirs = await readWalParts(options, primary, parts, signal);
-  return own !== undefined && theirs.some((part) => part?.equals(own) === true);
+  const theirs = (await readWalParts(options, primary, parts, signal)).filter((part) => part !== undefined);
+  if (own === undefined || theirs.length === 0) return 'unknown';
+  return theirs.some((part) => part.equals(own)) ? 'fits' : 'differs';
 }
 
 /** The bytes that are compared. The name of the file has no timeline. */

@@ -205,7 +205,7 @@ describe('a restore beside a live server', () => {
       isForced: true,
       todo: [],
       orders: [{ id: '1', member: 'pg01' }],
-      proposal: { backup: { repository: 'r', keep: '9' } },
+      proposal: { settings: {}, backup: { repository: 'r', keep: '9' } },
     } as unknown as OperationOf<'backup-setup'>;
     const said = async () => {
       const answer = { order: '1', problem: '', warnings: await probe.carryOut('write-probe', setup, never) };

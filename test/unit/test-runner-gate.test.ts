@@ -139,8 +139,8 @@ describe('slow files', () => {
 });
 
 describe('the release gate', () => {
-  it('knows which files boot installed hosts', () => {
-    const installed = ids(files.filter(({ isInstalled }) => isInstalled));
+  it('gives two processors to each file that boots installed hosts', () => {
+    const installed = ids(files.filter(({ processors }) => processors === 2));
     const names = ['readme', 'lost-hosts', 'move-in', 'torture'];
     assert.deepEqual(
       names.filter((name) => installed.includes(`acceptance: ${name}`)),

@@ -50,10 +50,10 @@ describe('the order of test files', () => {
     assert.deepEqual(await starts([job('b', 1_000, 0.5), job('a', 2_000, Infinity)], 8), { b: 0, a: 1 });
   });
 
-  it('runs one installed cluster for two processors', async () => {
-    const jobs = ['a', 'b', 'c'].map((id) => ({ ...job(id, 1_000, 0.5), isInstalled: id !== 'c' }));
-    assert.deepEqual(await starts(jobs, 2), { a: 0, c: 0, b: 1 });
-    assert.deepEqual(await starts(jobs, 4), { a: 0, b: 0, c: 0 });
+  it('starts a file beside an installed cluster only on further processors', async () => {
+    const jobs = [job('a', 1_000, 2), job('b', 1_000, 2), job('c', 1_000, 0.5)];
+    assert.deepEqual(await starts(jobs, 2), { a: 0, b: 1, c: 2 });
+    assert.deepEqual(await starts(jobs, 4), { a: 0, b: 0, c: 1 });
   });
 
   it('starts nothing after an abort', async () => {

@@ -4,8 +4,6 @@ export interface Job {
   readonly id: string;
   /** How many processors it keeps busy. Infinity means that it runs alone. */
   readonly processors: number;
-  /** Whether it boots Debian hosts. Each such cluster needs two processors at its peaks. */
-  readonly isInstalled?: boolean;
   /** How long it is expected to take, if that is known. */
   readonly ms: number | undefined;
 }
@@ -50,10 +48,7 @@ export async function runJobs<T extends Job>(
   const running = new Map<T, Promise<unknown>>();
   const fits = (job: T): boolean => {
     const all = [...running.keys(), job];
-    const isRoom = all.reduce((sum, one) => sum + one.processors, 0) <= processors;
-    return (
-      all.length === 1 || (isRoom && 2 * all.filter((one) => one.isInstalled === true).length <= processors)
-    );
+    return all.length === 1 || all.reduce((sum, one) => sum + one.processors, 0) <= processors;
   };
   while (waiting.length > 0 && !signal.aborted) {
     const next = waiting.findIndex(fits);

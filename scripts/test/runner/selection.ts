@@ -48,7 +48,6 @@ export interface TestFile {
   readonly isQuick: boolean;
   /** Whether every run of the release gate includes it. */
   readonly isInGate: boolean;
-  readonly isInstalled: boolean;
   readonly processors: number;
   /** Runs only the tests with such a name. */
   readonly only: RegExp | undefined;
@@ -71,6 +70,8 @@ const processors = {
   contract: 0.5,
   loopbackCluster: 0.65,
   acceptance: 0.75,
+  // Their daemons have a raised priority, so they starve any test that shares their processors.
+  installedHosts: 2,
 };
 
 /** Among the inputs of a slow file: the code and data of tests, and the pages whose commands it runs. */
@@ -119,8 +120,7 @@ export function select(
       about = inputs.filter((file) => own.has(file) || file.endsWith('.md') || isCodeOf(subject, file));
     }
     const text = checkout.text(source);
-    const usual =
-      processors[imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : stage.kind];
+    const usual = processors[loadOf(stage.kind, imported, checkout)];
     return {
       id,
       stage,
@@ -130,9 +130,6 @@ export function select(
       subject,
       isQuick: isQuick(stage, source),
       isInGate,
-      isInstalled:
-        stage.kind === 'acceptance' &&
-        [...imported].some((file) => file.startsWith('test/') && bootsHosts.test(checkout.text(file))),
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only: only ?? stage.tests?.[name],
       isWhole: only === undefined,
@@ -140,6 +137,12 @@ export function select(
       packages: /^export const needsPackages = '(.+)'/m.exec(text)?.[1],
     };
   });
+}
+
+function loadOf(kind: Kind, imported: ReadonlySet<string>, checkout: Checkout): keyof typeof processors {
+  const boots = (file: string): boolean => file.startsWith('test/') && bootsHosts.test(checkout.text(file));
+  if (kind === 'acceptance' && [...imported].some(boots)) return 'installedHosts';
+  return imported.has('test/contract/native-cluster.ts') ? 'loopbackCluster' : kind;
 }
 
 function sourcesOf(kind: Kind, checkout: Checkout): readonly string[] {

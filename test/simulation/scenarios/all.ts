@@ -26,7 +26,10 @@ const scenarios: Readonly<Record<ScenarioName, Scenario>> = {
   'strict-mode': { play: failovers.strictMode, shape: { ...notStrict, members: 2 } },
   'failed-promotion': { play: failovers.failedPromotion },
   'rival-promotion': { play: failovers.rivalPromotion },
-  'distant-standby': { play: failovers.distantStandby, shape: notStrict },
+  'distant-standby': {
+    play: failovers.distantStandby,
+    shape: { options: { ...notStrict.options, 'sync-standbys': 2 } },
+  },
   'cut-off-primary': { play: failovers.cutOffPrimary, shape: notStrict },
   'long-outage': { play: failovers.longOutage },
   'proxy-dies-in-hold': { play: failovers.proxyDiesInHold },

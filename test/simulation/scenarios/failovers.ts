@@ -49,22 +49,30 @@ export async function rivalPromotion(stage: Stage): Promise<void> {
   stage.endFaults();
 }
 
-/** The primary goes on alone. Then its standbys return on slow links, so some commits are always on their way. */
+/**
+ * The primary loses standbys. One returns on a slow link, so some commits are always on their way. A near one may have
+ * stayed, because pgcm proves the first standby in another way than the second.
+ */
 export async function distantStandby(stage: Stage): Promise<void> {
   const { cluster, world, primary, standbys } = stage;
   const timeline = cluster.record?.timeline;
-  for (const host of standbys) for (const name of ['supervise', 'postgres']) stage.strike('kill', host, name);
-  await stage.until(() => cluster.record?.entitled.size === 1, 'the lost standbys leave the record');
+  const staying = standbys.length > 1 && world.chance(0.5) ? 1 : 0;
+  const lost = standbys.slice(staying);
+  for (const host of lost) for (const name of ['supervise', 'postgres']) stage.strike('kill', host, name);
+  await stage.until(
+    () => lost.every(({ name }) => cluster.record?.entitled.has(name) === false),
+    'the lost standbys leave the record',
+  );
   const { commits } = cluster.ledger;
-  await stage.until(() => cluster.ledger.commits > commits, 'the primary commits alone', 5_000);
-  const distant = world.oneOf(standbys);
+  await stage.until(() => cluster.ledger.commits > commits, 'the primary commits without them', 5_000);
+  const distant = world.oneOf(lost);
   cluster.boot(distant);
-  const streams = (): boolean => (cluster.primary?.postmaster?.senders.size ?? 0) > 0;
+  const streams = (): boolean => (cluster.primary?.postmaster?.senders.size ?? 0) > staying;
   await stage.until(streams, 'the standby connects');
   stage.fault(`slow link: ${distant.name}`);
   cluster.etcd.elect(primary);
   [distant.delay, cluster.workload.speed] = [world.span(200, 400), 4];
-  await world.nextLine(/^record: .* entitled \S+ \S/, 8_000);
+  await world.nextLine(new RegExp(`^record: .* entitled .*${distant.name}`), 8_000);
   stage.endFaults();
   expect(cluster.record?.timeline === timeline, 'the primary stays');
 }

@@ -52,6 +52,8 @@ describe('how Pacemaker replaces a primary', () => {
   });
 
   it('after kill -9 of the primary, the standby gets the higher score at once', async (t) => {
+    // After a commit, both members usually have the same WAL.
+    await pg02.ask("INSERT INTO t VALUES ('last')");
     pg02.killPostmaster();
     await pg02.sends('score', '-INFINITY');
     await pg01.sends('score', '90');

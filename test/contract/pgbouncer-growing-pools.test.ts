@@ -127,7 +127,7 @@ for (const version of ['new', 'old'] as const) {
       assert.equal(await poolSize(), '50');
     });
 
-    it('delays no packets after a pause that saw no login, also if the pause was repeated', async () => {
+    it('delays packets even after a pause that saw no login, also if the pause was repeated', async () => {
       await start(0);
       const first = await connect();
       await pauseAsInSwitchover();
@@ -136,9 +136,10 @@ for (const version of ['new', 'old'] as const) {
       const waiting = first.query('SELECT 1');
       await untilSomeoneWaits();
       await bouncer.resume(never);
-      assert.ok(isGateGone());
+      assert.equal(isGateGone(), false);
       postgres.signal('SIGCONT');
       await waiting;
+      await eventually(isGateGone);
     });
 
     it('delays packets if an empty pool begins a login just before the PAUSE', async () => {

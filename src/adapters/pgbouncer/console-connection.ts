@@ -38,21 +38,12 @@ export interface ConsoleOptions {
 
 export type ConsoleRow = Record<string, unknown>;
 
-/**
- * Several commands are sent in one write, so PgBouncer does nothing else between them. The answer has the rows of all.
- * It must fit into the socket's buffer, because PgBouncer does not finish a long answer before it begins the next.
- */
-export type ConsoleCommands = string | readonly string[];
-
-/** Error messages name the last command, which the others only prepare. */
-const nameOf = (commands: ConsoleCommands): string => [commands].flat().at(-1) ?? '';
-
 /** Builds the socket path the way libpq does, for example `/var/run/postgresql/.s.PGSQL.6432`. */
 export function socketPath({ socketDir, port }: ConsoleOptions): string {
   return `${socketDir}/.s.PGSQL.${port}`;
 }
 
-/** A connection to PgBouncer's admin console. Callers wait for each answer before they ask again. */
+/** A connection to PgBouncer's admin console. Callers send one command at a time. */
 export class ConsoleConnection {
   readonly #options: ConsoleOptions;
   readonly #client: Client;
@@ -108,25 +99,21 @@ export class ConsoleConnection {
    * Sends a command. Closes the connection if PgBouncer does not answer, because a late answer could be mistaken for
    * the answer to the next command.
    */
-  async ask(command: ConsoleCommands, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
+  async ask(command: string, signal: AbortSignal): Promise<readonly ConsoleRow[]> {
     const onAbort = (): void => this.destroy();
     signal.addEventListener('abort', onAbort, { once: true });
     try {
       signal.throwIfAborted();
-      this.#socket.cork();
       // Send no parameters, because the console does not support the extended protocol.
-      const answers = [command].flat().map((text) => this.#client.query<ConsoleRow>(text));
-      this.#socket.uncork();
-      // Even after an error, the connection is free only when all answers have arrived.
-      await Promise.allSettled(answers);
-      return (await Promise.all(answers)).flatMap(({ rows }) => rows);
+      const { rows } = await this.#client.query<ConsoleRow>(command);
+      return rows;
     } catch (error) {
       // Keep the connection only if the severity is ERROR. After FATAL, PgBouncer closes the connection anyway.
       const isAnswer = error instanceof Error && 'severity' in error && error.severity === 'ERROR';
       if (!isAnswer) this.destroy();
       throw consoleError(
         error,
-        `PgBouncer at ${socketPath(this.#options)}: ${nameOf(command)}`,
+        `PgBouncer at ${socketPath(this.#options)}: ${command}`,
         this.#options,
         signal,
       );
@@ -175,7 +162,6 @@ function clientOn(socket: Socket, options: ConsoleOptions): Client {
     // Ignore PGSSLMODE, because a unix socket has no TLS.
     ssl: false,
     application_name: 'pgcm',
-    pipeline: true,
     stream: () => socket,
   });
   // Without a listener, an error would crash the process. The caller gets the error from the rejected promise.
@@ -260,7 +246,7 @@ export class ConsoleClient {
    * command
    */
   async askPatiently(
-    command: ConsoleCommands,
+    command: string,
     signal: AbortSignal,
     onSent: () => void,
   ): Promise<readonly ConsoleRow[]> {
@@ -274,14 +260,14 @@ export class ConsoleClient {
         if (kept.isOpen || !hasCode(error, 'unavailable')) throw error;
       }
     }
-    const opened = await ConsoleConnection.open(this.#options, nameOf(command), signal);
+    const opened = await ConsoleConnection.open(this.#options, command, signal);
     onSent();
     return await this.#askAndKeep(opened, command, signal);
   }
 
   async #askAndKeep(
     connection: ConsoleConnection,
-    command: ConsoleCommands,
+    command: string,
     signal: AbortSignal,
   ): Promise<readonly ConsoleRow[]> {
     try {

@@ -38,9 +38,6 @@ const DRAIN_CHECK_INTERVAL = 5;
 const LOGIN_CHECK_INTERVAL = 2;
 const LOGIN_WAIT = 250;
 
-/** With this many rows, the answer to SHOW SERVERS safely fits into a socket's buffer: see `ConsoleCommands`. */
-const MAX_SERVERS_IN_BUFFER = 300;
-
 const isLogin = (server: ConsoleRow): boolean => server['state'] === 'new';
 
 /**
@@ -71,12 +68,6 @@ export class PgBouncer implements Bouncer {
   readonly #console: ConsoleClient;
   readonly #gate: LoginGate | undefined;
   readonly #growth: PoolGrowth;
-  /**
-   * What is known about the logins in this pause:
-   * - `awaited`: they have ended, and the PAUSE will check that no other has begun.
-   * - `intact`: the PAUSE has interrupted none, so the RESUME needs no `LoginGate`.
-   */
-  #logins: 'unknown' | 'awaited' | 'intact' = 'unknown';
   /** The databases that were paused most recently. They are resumed first, because their clients are waiting. */
   #paused: PauseScope = [];
   /** Resolves when no RESUME is on its way. Each PAUSE waits for that, because a late RESUME would end it. */
@@ -125,7 +116,7 @@ export class PgBouncer implements Bouncer {
       );
       isAnswered = true;
       await this.#untilDrained(scope, signal);
-      this.#neededGate?.prepare();
+      this.#gate?.prepare();
     } catch (error) {
       // There is nothing to undo if pgcm sent no PAUSE, or if PgBouncer refused the only PAUSE.
       const isRefused = commands.length === 1 && !isAnswered && hasCode(error, 'refused');
@@ -135,59 +126,33 @@ export class PgBouncer implements Bouncer {
   }
 
   async untilNoLogins(scope: PauseScope, signal: AbortSignal): Promise<void> {
-    if (this.#logins === 'intact') return;
     await this.#briefly(() => this.#growth.stop(), signal);
-    const servers = await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
-    // While only single databases are paused, PgBouncer still begins logins for them, and interrupts each at once. No
-    // command shows those, so only a global PAUSE can be known to have interrupted none.
-    const canCheck = scope === 'all' && servers !== undefined && servers.length <= MAX_SERVERS_IN_BUFFER;
-    this.#logins = canCheck ? 'awaited' : 'unknown';
+    await this.#untilNone((server) => this.#isIn(scope, server) && isLogin(server), signal);
   }
 
-  /** @returns the last answer to SHOW SERVERS, or undefined if the wait was given up */
-  #untilNone(
-    matches: (server: ConsoleRow) => boolean,
-    signal: AbortSignal,
-  ): Promise<readonly ConsoleRow[] | undefined> {
+  #untilNone(matches: (server: ConsoleRow) => boolean, signal: AbortSignal): Promise<void> {
     return this.#briefly(async (on) => {
-      for (;;) {
-        const servers = await this.#console.ask('SHOW SERVERS', on);
-        if (!servers.some(matches)) return servers;
+      while ((await this.#console.ask('SHOW SERVERS', on)).some(matches))
         await sleep(LOGIN_CHECK_INTERVAL, on);
-      }
     }, signal);
   }
 
-  async #briefly<T>(work: (signal: AbortSignal) => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  async #briefly(work: (signal: AbortSignal) => Promise<void>, signal: AbortSignal): Promise<void> {
     try {
-      return await runWithDeadline('waiting for logins', this.#options.loginWait ?? LOGIN_WAIT, signal, work);
+      await runWithDeadline('waiting for logins', this.#options.loginWait ?? LOGIN_WAIT, signal, work);
     } catch (error) {
       // A slow login must not prevent the command that follows. If the admin console is down, that command will fail
       // and report the error.
       if (!hasCode(error, 'timed-out', 'unavailable', 'refused')) throw error;
-      return undefined;
     }
   }
 
   async #pauseOne(command: string, signal: AbortSignal, onSent: () => void): Promise<void> {
-    // An empty pool, or one with its own pool_size, can begin a login at any moment before the PAUSE.
-    const checksLogins = this.#logins === 'awaited';
-    if (checksLogins) this.#logins = 'unknown';
     try {
-      const servers = await this.#console.askPatiently(
-        checksLogins ? ['SHOW SERVERS', command] : command,
-        signal,
-        onSent,
-      );
-      // A repeated PAUSE gets here only if PgBouncer was resumed or restarted in the meantime.
-      this.#logins = checksLogins && !servers.some(isLogin) ? 'intact' : 'unknown';
+      await this.#console.askPatiently(command, signal, onSent);
     } catch (error) {
       if (![NO_DATABASE, ALREADY_PAUSED].some((text) => errorContains(error, text))) throw error;
     }
-  }
-
-  get #neededGate(): LoginGate | undefined {
-    return this.#logins === 'intact' ? undefined : this.#gate;
   }
 
   async packetRuleError(signal: AbortSignal): Promise<string | undefined> {
@@ -200,7 +165,7 @@ export class PgBouncer implements Bouncer {
     await inLanes(pauseCommands(scope), PAUSES_AT_ONCE, signal, (command, on) =>
       this.#pauseWithoutWaiting(command, on),
     );
-    this.#neededGate?.prepare();
+    this.#gate?.prepare();
   }
 
   /**
@@ -225,7 +190,6 @@ export class PgBouncer implements Bouncer {
       await withLinkedSignal(signal, enough.signal, (on) => this.#pauseOne(command, on, onSent));
     } catch (error) {
       if (!enough.signal.aborted || signal.aborted) throw error;
-      this.#logins = 'unknown';
     } finally {
       clearTimeout(timer);
       enough.abort();
@@ -242,13 +206,12 @@ export class PgBouncer implements Bouncer {
 
   resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
     const resuming =
-      this.#neededGate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
+      this.#gate?.around(this.#paused, () => this.#resume(signal), signal) ?? this.#resume(signal);
     this.#resuming = Promise.allSettled([this.#resuming, resuming]).then(() => undefined);
     return resuming;
   }
 
   async #resume(signal: AbortSignal): Promise<'resumed' | 'was-not-paused'> {
-    this.#logins = 'unknown';
     const lifted: string[] = [];
     const lift = async (command: string): Promise<void> => {
       if (await this.#lift(command, signal)) lifted.push(command);

@@ -84,8 +84,7 @@ export const proxyOptions = {
     default: false,
     commands: ['proxy'],
     explain:
-      'After a hold, or a pause that may have interrupted a login, ' +
-      'delays new statements until PgBouncer has logged in to PostgreSQL again. Otherwise, ' +
+      'After a pause or a hold, delays new statements until PgBouncer has logged in to PostgreSQL again. Otherwise, ' +
       'PgBouncer can refuse them with "server login has been failing". The proxy adds a table to nftables that drops ' +
       'their packets for at most 2.8s, and TCP sends them again. This needs the program nft and the capability ' +
       'CAP_NET_ADMIN. The hosts of a cluster that pgcm init creates have it turned on.',

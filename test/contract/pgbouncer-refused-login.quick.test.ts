@@ -1,0 +1,45 @@
+import { it } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '../support/eventually.js';
+import { startPgBouncer } from './pgbouncer-server.js';
+import { startPostgres } from './postgres-server.js';
+
+const never = new AbortController().signal;
+
+// PgBouncer remembers a refused login until the pool's next one succeeds, and its console does not show that.
+for (const version of ['new', 'old'] as const) {
+  it(`a pause fails no statement of a role that has met its CONNECTION LIMIT, with the ${version} PgBouncer`, async (t) => {
+    const postgres = await startPostgres();
+    t.after(() => postgres.stop());
+    const admin = await postgres.connect();
+    await admin.query('CREATE ROLE visitor LOGIN CONNECTION LIMIT 1');
+    const server = await startPgBouncer({
+      version,
+      databases: `app = host=127.0.0.1 port=${postgres.port} dbname=postgres user=visitor`,
+      settings: 'server_login_retry = 0.1',
+    });
+    t.after(() => server.kill().then(() => server.stop()));
+    const { bouncer } = server;
+    const [first, second] = [await server.connect('app'), await server.connect('app')];
+
+    await first.query('BEGIN');
+    const queued = second.query('SELECT 1');
+    await eventually(() => server.log().includes('too many connections'));
+    await first.query('COMMIT');
+    await queued;
+
+    await bouncer.untilNoLogins('all', never);
+    await bouncer.pause('all', never);
+    // The session that the pause has closed may count a little longer.
+    await admin.query('ALTER ROLE visitor CONNECTION LIMIT -1');
+    await admin.end();
+    const waiting = first.query('SELECT 1');
+    await eventually(async () =>
+      (await bouncer.pools(never)).some(({ clientsWaiting }) => clientsWaiting > 0),
+    );
+    // The second statement arrives while the pool logs in.
+    postgres.signal('SIGSTOP');
+    await bouncer.resume(never);
+    await Promise.all([waiting, second.query('SELECT 1'), delay(100).then(() => postgres.signal('SIGCONT'))]);
+  });
+}

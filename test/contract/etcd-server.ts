@@ -8,6 +8,7 @@ import type { Etcd } from '../../src/adapters/etcd/client/client.js';
 import { eventually } from '../support/eventually.js';
 import { forever, openClient } from './etcd-support.js';
 import { freePort } from './server-process.js';
+import { signalChild } from '../support/freeze.js';
 
 /** PEM files, for the etcd members and for etcdctl. */
 export interface ServerTls {
@@ -240,7 +241,7 @@ export class EtcdMember {
 
   /** Sends SIGSTOP. The connections of the member stay open, but the member does not answer. */
   freeze(): void {
-    this.#process?.kill('SIGSTOP');
+    if (this.#process !== undefined) signalChild(this.#process, 'SIGSTOP');
   }
 
   thaw(): void {

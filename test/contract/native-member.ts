@@ -12,6 +12,7 @@ import { eventually } from '../support/eventually.js';
 import { BINARIES, wrapPostgres } from './binaries.js';
 import { askOnce, clientOf } from './postgres-client.js';
 import { serverFolder, serverIdentity } from './server-process.js';
+import { freezeProcess } from '../support/freeze.js';
 
 /** All members can use the same ports, because each member has its own address. */
 const POSTGRES_PORT = 5432;
@@ -215,9 +216,11 @@ exec ${binaries}/postgres "$@"`;
 
   /** Freezes this member's pgcm and PostgreSQL. @returns a function that lets them continue */
   async freeze(): Promise<() => void> {
-    const pids = [...(this.#supervise?.pids ?? []), ...(await this.processes()).map(({ pid }) => pid)];
-    for (const pid of pids) sendSignal(pid, 'SIGSTOP');
-    return () => pids.forEach((pid) => sendSignal(pid, 'SIGCONT'));
+    const daemons = this.#supervise?.pids ?? [];
+    for (const pid of daemons) freezeProcess(pid);
+    const servers = (await this.processes()).map(({ pid }) => pid);
+    for (const pid of servers) sendSignal(pid, 'SIGSTOP');
+    return () => [...daemons, ...servers].forEach((pid) => sendSignal(pid, 'SIGCONT'));
   }
 
   client(timeout = 10_000): Client {

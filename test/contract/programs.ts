@@ -1,5 +1,6 @@
 import { spawn, type ChildProcessWithoutNullStreams } from 'node:child_process';
 import { eventually } from '../support/eventually.js';
+import { signalChild } from '../support/freeze.js';
 
 /** A program that runs during a test, and its output so far. */
 export class Program {
@@ -45,7 +46,7 @@ export class Program {
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.#child.kill(signal);
+    signalChild(this.#child, signal);
   }
 
   async exit(): Promise<number | null> {

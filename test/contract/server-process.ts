@@ -3,6 +3,7 @@ import { chownSync, mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { signalChild } from '../support/freeze.js';
 
 const returnedPorts = new Set<number>();
 
@@ -102,7 +103,7 @@ export class ServerProcess {
   }
 
   signal(name: NodeJS.Signals): void {
-    this.#child.kill(name);
+    signalChild(this.#child, name);
   }
 
   /** Sends a signal, and waits until the process has exited. If this takes longer than `limit` ms, sends SIGKILL. */

@@ -3,6 +3,7 @@ import { etcdMembers } from '../../bench/cluster/etcd-members.js';
 import type { FailoverRun } from '../acceptance/failover-run.js';
 import type { Arena, Roles } from './arena.js';
 import type { FaultSignal, Victim } from './cases.js';
+import { freezeCommand } from '../support/freeze.js';
 
 /** A process that is about to be killed or frozen. */
 export interface Target {
@@ -50,7 +51,10 @@ async function service({ cluster }: Arena, host: string, name: string): Promise<
   const pid = await cluster.pid(host, name);
   return {
     strike: async (signal) => {
-      await cluster.output(host, 'kill', `-${signal}`, pid);
+      await cluster.output(
+        host,
+        ...(signal === 'SIGSTOP' ? freezeCommand(pid) : ['kill', `-${signal}`, pid]),
+      );
     },
     thaw: async () => {
       await cluster.run(host, 'kill', '-SIGCONT', pid);

@@ -23,7 +23,7 @@ import { parseTestArguments } from './test/arguments.mjs';
 import { chooseParts, playgroundParts } from './test/prerequisites.mjs';
 
 const help = `Usage: npm run demo|playground|bench|model|simulate|mutate|torture|test:faults|manual|package -- [ARGS]
-       npm test -- [gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
+       npm test -- [ci | gate | due | all | record | changed [COMMIT] | [PART]... [PATTERN]] [--shard I/N] [--fresh] [--list]
 
 The following setup steps run before each command. A step is skipped if the command does not need it, or if nothing
 has changed since the last run.
@@ -45,12 +45,14 @@ Commands (add -- --help for their options)
   test:faults    kills or freezes each cluster component during each step of a switchover, and checks the result
   manual         builds the manual as a static site with search
   package        builds the Debian package, or a signed apt repository
-  test           runs tests. Without arguments: lint, the unit tests, the model, the simulation, each adapter against its
-                 real program, the README's installation on Debian hosts, and a switchover with Pacemaker.
+  test           runs tests. Without arguments: lint, the unit tests, a short model check and simulation, and a
+                 switchover and a failover with real PostgreSQL, etcd and PgBouncer.
                  It leaves out the parts that this machine cannot run, and names them. With CI=true, that is a failure
 
 Arguments of npm test
-  gate           the tests before a release: the quick ones, the main slow ones, and those whose turn it is.
+  ci             the other quick tests, which CI runs after npm test: each adapter against its real program, the long
+                 model checks, a clone, a follower's takeover, the README's installation, and a switchover with Pacemaker
+  gate           the tests before a release: all quick ones, the main slow ones, and those whose turn it is.
                  Takes about an hour, and needs micromamba
   due            the slow tests that have not passed since their subject changed
   record         once for each release: write this checkout's durations and last passes into scripts/test/records.json

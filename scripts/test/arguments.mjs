@@ -7,7 +7,7 @@ const parts = ['lint', 'unit', 'linux', 'node', 'model', 'simulation', 'contract
 /** The parts `node` and `releases` are left out, because they only repeat these. */
 const searched = ['unit', 'linux', 'model', 'simulation', 'contract', 'acceptance'];
 
-const usage = `usage: npm test -- [gate | due | all | record | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
+const usage = `usage: npm test -- [ci | gate | due | all | record | changed [COMMIT] | [${parts.join('|')}]... [PATTERN]] [--shard I/N] [--fresh] [--list]`;
 
 /**
  * @param {readonly string[]} args
@@ -44,7 +44,8 @@ function split(args) {
 /** @param {readonly string[]} words */
 function choose(words) {
   const [first, ...rest] = words;
-  if (first === undefined) return { parts: ['lint', ...searched], isQuick: true, mayLeaveOut: true };
+  if (first === undefined) return { parts: ['lint', ...searched], level: 'basic', mayLeaveOut: true };
+  if (first === 'ci' && rest.length === 0) return { parts: searched, level: 'ci', mayLeaveOut: true };
   if (first === 'all' && rest.length === 0) return { parts, resumes: true };
   if (first === 'gate' && rest.length === 0) return { parts, isGate: true };
   if (first === 'due' && rest.length === 0)
@@ -56,7 +57,7 @@ function choose(words) {
   const named = pattern === undefined ? words : words.slice(0, -1);
   if (
     named.some((word) => !parts.includes(word)) ||
-    ['all', 'changed', 'gate', 'due', 'record'].includes(pattern)
+    ['all', 'changed', 'ci', 'gate', 'due', 'record'].includes(pattern)
   )
     throw new Problem([`wrong arguments: '${words.join(' ')}'`, usage], 2);
   return {

@@ -62,8 +62,9 @@ const names = (args: string[], changed?: string[]) =>
     .join(' ');
 
 describe('npm test selects', () => {
-  it('a test on real programs only if its name says so', () => {
-    assert.equal(names([]), 'a links b');
+  it('a new test on real programs for CI only, and only if its name says so', () => {
+    assert.equal(names([]), 'a links');
+    assert.equal(names(['ci']), 'b');
     assert.equal(names(['all']), 'a links b slow whole');
     assert.equal(names(['contract']), 'b slow');
   });
@@ -86,6 +87,7 @@ describe('npm test selects', () => {
       ['unit', 'one', 'two'],
       ['all', 'unit'],
       ['unit', 'all'],
+      ['unit', 'ci'],
       ['--fast'],
       ['changed', 'a', 'b'],
     ])

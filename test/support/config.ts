@@ -1,7 +1,6 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after } from 'node:test';
 import { loadConfig, UsageError, type Loaded, type LoadRequest } from '../../src/config/load.js';
 import type { OptionName } from '../../src/config/options.js';
 
@@ -12,7 +11,8 @@ type Given = Partial<Omit<LoadRequest, 'flags'>> & {
 };
 
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-config-'));
-after(() => rmSync(folder, { recursive: true }));
+// `after` would run at the end of the first file that imports this one, and other files may share its process.
+process.once('exit', () => rmSync(folder, { recursive: true }));
 let files = 0;
 
 /** Creates a temporary file that is deleted after the tests. @returns its path */

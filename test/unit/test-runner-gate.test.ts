@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, describe, it } from 'node:test';
+import { inBatches } from '../../scripts/test/runner/batches.js';
 import { Checkout } from '../../scripts/test/runner/checkout.js';
 import { nextTurns } from '../../scripts/test/runner/gate.js';
 import { Journal } from '../../scripts/test/runner/journal.js';
@@ -135,6 +136,30 @@ describe('slow files', () => {
     writeRecords(root, old);
     assert.throws(() => writeRecords(root, {}), /already has the results for 1\.1\.0/);
     assert.deepEqual(readRecords(root), old);
+  });
+});
+
+describe('the quick files', () => {
+  const basic = select({ parts, level: 'basic' }, stages, checkout, undefined);
+
+  it('run either in npm test or in npm test -- ci, and all in the gate', () => {
+    const both = [...basic, ...select({ parts, level: 'ci' }, stages, checkout, undefined)];
+    assert.deepEqual(ids(both).sort(), ids(files.filter(({ isQuick }) => isQuick)).sort());
+    assert.ok(both.every(({ isInGate }) => isInGate));
+    assert.ok(ids(basic).includes('contract: demo'));
+  });
+
+  it('run once each, most unit files in four batches', () => {
+    const jobs = inBatches(
+      plan({ parts }, basic, checkout, { records: {}, journal: newJournal() }),
+      checkout,
+    );
+    assert.deepEqual(
+      jobs.flatMap(({ batch, source }) => batch ?? source).sort(),
+      basic.map(({ source }) => source).sort(),
+    );
+    assert.equal(jobs.filter(({ batch }) => batch !== undefined).length, 4);
+    assert.ok(ids(jobs).includes('unit: typed'));
   });
 });
 

@@ -9,9 +9,13 @@ import { packageFile } from '../../src/util/files/package-root.js';
 const folder = mkdtempSync(join(tmpdir(), 'pgcm-runner-'));
 after(() => rmSync(folder, { recursive: true }));
 
-async function run(source: string, { timeoutMs = 60_000, pattern = '', interruptAt = '' } = {}) {
-  const file = join(folder, 'one.test.mjs');
-  writeFileSync(file, `import { describe, it, test } from 'node:test';\n${source}`);
+/** Several sources run as a batch. */
+async function run(source: string | string[], { timeoutMs = 60_000, pattern = '', interruptAt = '' } = {}) {
+  const files = [source].flat().map((text, number) => {
+    const file = join(folder, `${number}.test.mjs`);
+    writeFileSync(file, `import { describe, it, test } from 'node:test';\n${text}`);
+    return file;
+  });
   let printed = '';
   const controller = new AbortController();
   const result = await runTestProcess({
@@ -24,7 +28,8 @@ async function run(source: string, { timeoutMs = 60_000, pattern = '', interrupt
         'stdout',
       ],
       ...(pattern === '' ? [] : [`--test-name-pattern=${pattern}`]),
-      file,
+      ...(files.length > 1 ? [packageFile('scripts/test/batch.mjs')] : []),
+      ...files,
     ],
     folder,
     timeoutMs,
@@ -87,6 +92,28 @@ test('a suite fails if its hook fails', async () => {
     import { before } from 'node:test';
     describe('suite', () => { before(() => { throw new Error('hook'); }); it('a', () => {}); });`);
   assert.ok(result.failed.length > 0);
+});
+
+test('in a batch, the hooks of a file end with it', async () => {
+  const { passed, failed } = await run([
+    `import { after, beforeEach } from 'node:test';
+    beforeEach(() => { globalThis.mark = true; });
+    after(() => { globalThis.mark = false; });
+    test('a', () => { if (!mark) throw new Error('no hook'); });`,
+    `test('b', () => { if (mark) throw new Error('the hook of a'); });`,
+  ]);
+  assert.deepEqual({ passed, failed }, { passed: 3, failed: [] });
+});
+
+test('a batch goes on after a file that cannot load, fails or is empty, and names each', async () => {
+  const { passed, failed } = await run([
+    `throw new Error('broken');`,
+    `test('a', () => { throw new Error('wrong'); });`,
+    '',
+    `test('b', () => {});`,
+  ]);
+  assert.equal(passed, 1);
+  assert.match(failed.join('\n'), /^0.test.mjs: broken\na: wrong\neach file.*2.test.mjs/);
 });
 
 const hanging = `test('a', () => {}); test('hangs', () => new Promise(() => setInterval(() => {}, 1000)));`;

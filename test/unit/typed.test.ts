@@ -12,6 +12,8 @@ import { size } from '../../src/config/kinds.js';
 import type { ConfigOf } from '../../src/config/options.js';
 import { describeTarget, targetFrom, targetText } from '../../src/domain/backup/restore-target.js';
 
+export const needsOwnProcess = 'it sets the time zone';
+
 process.env['TZ'] = 'Europe/Berlin';
 const now = new Date('2026-12-28T12:00:00.750Z');
 const HOUR = 3_600_000;

@@ -108,15 +108,16 @@ export class FileRunner {
     return this.#shellFolder;
   }
 
-  async #command({ stage, source, only }: TestFile): Promise<readonly string[]> {
+  async #command({ stage, source, batch, only, isBasic }: TestFile): Promise<readonly string[]> {
     const options = (root: string): readonly string[] => [
       '--enable-source-maps',
       ...['--test-reporter', `${root}/scripts/test/reporter.mjs`, '--test-reporter-destination', 'stdout'],
       ...(only === undefined ? [] : [`--test-name-pattern=/${only.source}/`]),
-      join(root, 'dist', source.replace(/\.ts$/, '.js')),
+      ...(batch === undefined ? [] : [`${root}/scripts/test/batch.mjs`]),
+      ...(batch ?? [source]).map((file) => join(root, 'dist', file.replace(/\.ts$/, '.js'))),
     ];
     if (stage.kind === 'contract') {
-      await this.#providePgbouncer();
+      if (!isBasic) await this.#providePgbouncer();
       return [process.execPath, playgroundProgram, 'layer', 'exec', '--', 'node', ...options('/opt/pgcm')];
     }
     if (stage.node !== undefined) return [await this.#node(stage.node), ...options(repository)];

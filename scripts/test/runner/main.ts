@@ -7,6 +7,7 @@ import { PlaygroundError } from '../../../playground/errors.js';
 import { describeNode } from '../../../playground/host-node.js';
 import { repository } from '../../../playground/paths.js';
 import { attemptAll, type Attempt } from './attempts.js';
+import { inBatches, withoutPasses } from './batches.js';
 import { Checkout } from './checkout.js';
 import { FileRunner } from './file-runner.js';
 import { isPass, Journal } from './journal.js';
@@ -100,7 +101,8 @@ async function run(
     );
     mkdirSync(dirname(log), { recursive: true });
     writeFileSync(log, output);
-    if (hasFailed(result) && !isLive && !signal.aborted) print(`-- ${file.id}\n${output}`);
+    if (hasFailed(result) && !isLive && !signal.aborted)
+      print(`-- ${file.id}\n${file.batch === undefined ? output : withoutPasses(output)}`);
     for (const complaint of result.complaints) print(`✖ ${file.id}: ${complaint}\n`);
     print(`-- ${file.id}: ${countLine(result)} (${duration(result.ms)})\n`);
     const edited = file.inputs.find((input) => checkout.isEdited(input));
@@ -108,7 +110,9 @@ async function run(
       print(`   This result is not kept, because ${edited} was edited during the run.\n`);
     return { result, isWhole: file.isWhole && edited === undefined };
   };
-  const verdicts = await attemptAll(files, {
+  // To continue a run, or to look into a failure, each file needs its own result.
+  const isByFile = wanted.resumes === true || wanted.pattern !== undefined;
+  const verdicts = await attemptAll(isByFile ? files : inBatches(files, checkout), {
     journal,
     resumes: wanted.resumes === true,
     repeats: wanted.pattern === undefined,

@@ -1,6 +1,7 @@
 // Finds the test files that the command line asks for.
 import { execFileSync } from 'node:child_process';
 import { messageOf, PlaygroundError } from '../../../playground/errors.js';
+import { isBasic } from './basic.js';
 import type { Checkout } from './checkout.js';
 import { isFixed } from './gate.js';
 import { InputFinder } from './inputs.js';
@@ -10,12 +11,14 @@ import type { Kind, Stage } from './stages.js';
 import { isCodeOf, isShared, subjects, type Subject } from './subjects.js';
 import type { LeftOut } from './summary.js';
 
+type Level = 'basic' | 'ci' | 'slow';
+
 /** The command line, as arguments.mjs has read it. */
 export interface Wanted {
   readonly parts: readonly string[];
   readonly pattern?: RegExp | undefined;
-  /** Only the files of `npm test`. */
-  readonly isQuick?: boolean;
+  /** Only the quick files of `npm test`, or only those of `npm test -- ci`. */
+  readonly level?: Exclude<Level, 'slow'>;
   /** Only the files of the release gate. */
   readonly isGate?: boolean;
   /** Only the slow files that have not passed since their subject changed. */
@@ -41,11 +44,15 @@ export interface TestFile {
   readonly id: string;
   readonly stage: Stage;
   readonly source: string;
+  readonly canShareProcess: boolean;
+  /** For a batch, the sources of all its files. */
+  readonly batch?: readonly string[];
   readonly inputs: readonly string[];
   /** The inputs whose change makes a slow file due: its subject's code, its own files, and the pages that it follows. */
   readonly about: readonly string[];
   readonly subject: Subject | undefined;
   readonly isQuick: boolean;
+  readonly isBasic: boolean;
   /** Whether every run of the release gate includes it. */
   readonly isInGate: boolean;
   readonly processors: number;
@@ -77,6 +84,9 @@ const processors = {
 /** Among the inputs of a slow file: the code and data of tests, and the pages whose commands it runs. */
 const ofTests = /^test\/(?!drivers\/|surface\/)|\.md$/;
 
+/** Real timers and sockets can outlast their file, and would disturb the virtual time of the next. */
+const needsOwnProcess = /^export const needs(OwnProcess|RealTime|MachineAlone) =/m;
+
 const bootsHosts = /\b(Hosts\.create|bootReadmeHosts)\(/;
 
 export function select(
@@ -90,7 +100,7 @@ export function select(
     .filter(({ part }) => wanted.parts.includes(part))
     .flatMap((stage) =>
       sourcesOf(stage.kind, checkout)
-        .filter((source) => wanted.isQuick !== true || isQuick(stage, source))
+        .filter((source) => wanted.level === undefined || wanted.level === levelOf(stage, source))
         .map((source) => ({ stage, source, name: nameOf(stage.kind, source) }))
         .filter(({ name }) => stage.files?.test(name) ?? true),
     );
@@ -129,6 +139,9 @@ export function select(
       about,
       subject,
       isQuick: isQuick(stage, source),
+      isBasic: levelOf(stage, source) === 'basic',
+      canShareProcess:
+        stage.kind === 'unit' && levelOf(stage, source) === 'basic' && !needsOwnProcess.test(text),
       isInGate,
       processors: /^export const needsMachineAlone =/m.test(text) ? Infinity : usual,
       only: only ?? stage.tests?.[name],
@@ -166,6 +179,11 @@ function testsWithSubject(checkout: Checkout): readonly SlowTest[] {
 function isQuick({ kind, part }: Stage, source: string): boolean {
   if (part === 'releases' || source.endsWith('.slow.test.ts')) return false;
   return ['unit', 'linux', 'model', 'simulation'].includes(kind) || source.endsWith('.quick.test.ts');
+}
+
+function levelOf(stage: Stage, source: string): Level {
+  if (!isQuick(stage, source)) return 'slow';
+  return isBasic(stage.kind, nameOf(stage.kind, source)) ? 'basic' : 'ci';
 }
 
 function nameOf(kind: Kind, source: string): string {

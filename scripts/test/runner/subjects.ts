@@ -195,14 +195,7 @@ export const subjects: readonly Subject[] = [
     postgres('checkup/ rehearsal/'),
     'monitoring/',
   ),
-  subject(
-    'tools',
-    ['(playground|hosts|init)(-.*)?|bench-.*|demo'],
-    'playground/',
-    'docker/',
-    'bench/',
-    'demo/',
-  ),
+  subject('tools', ['(playground|hosts|init)(-.*)?|bench-.*'], 'playground/', 'docker/', 'bench/', 'demo/'),
 ];
 
 export function isCodeOf({ code }: Subject, file: string): boolean {

@@ -324,6 +324,7 @@ describe('a file in the spool', () => {
       new Host().set({ archive_library: 'other', archive_command: NO_ARCHIVE }),
       new Host().write('exchange.json'),
       new Host().write(`archive/${nameOf(1)}`, 'our'),
+      new Host().write(`archive/${nameOf(1)}`, 'ourz'),
     ];
     for (const [at, host] of hosts.entries()) assert.ok(await isKept(host), String(at));
   });

@@ -1,4 +1,4 @@
-import { constants, lstat, open, readFile, writeFile } from 'node:fs/promises';
+import { constants, lstat, open, readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { dirname } from 'node:path';
 import { PgcmError } from '../domain/errors.js';
@@ -7,6 +7,7 @@ import { exec, WHILE_ADVANCING, type ExecOptions } from '../util/exec.js';
 import { moveTree, removeFile, removeOwnFolder, removeTree } from '../util/files/folders.js';
 import { ifExists } from '../util/files/if-exists.js';
 import { makeOpenFolders } from '../util/files/new-folders.js';
+import { syncFolder, writeDurably } from '../util/files/durable-write.js';
 
 /** Who may read a file. */
 export interface Access {
@@ -98,21 +99,20 @@ export class System {
   }
 
   /**
-   * Replaces a file atomically. Creates the parent folder if that folder is missing. Never writes through a symbolic
+   * Replaces a file atomically and durably. Creates a missing parent folder. Never writes through a symbolic
    * link: another user may own the folder, and could point a link at one of root's files.
    * @returns whether the content has changed
    */
   async write(path: string, content: string | Buffer, access: Access): Promise<boolean> {
     if ((await ifExists(readFile(path)))?.equals(Buffer.from(content)) === true) {
-      if (!(await isLink(path))) await this.#setAccess(path, access);
+      if (await isLink(path)) return false;
+      await this.#setAccess(path, access);
+      // An earlier run may have been killed right after its rename.
+      await syncFolder(dirname(path));
       return false;
     }
-    const temporary = `${path}.pgcm-new`;
     await makeOpenFolders(dirname(path));
-    await removeFile(temporary);
-    await writeFile(temporary, content, { mode: 0o600, flag: 'wx', flush: true });
-    await this.#setAccess(temporary, access);
-    await moveTree(temporary, path);
+    await writeDurably(path, content, { setAccess: (_, temporary) => this.#setAccess(temporary, access) });
     return true;
   }
 

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { System } from '../../src/setup/system.js';
+import { recordSyncs } from '../support/syncs.js';
 
 // `pgcm init` and `pgcm join` run as root, and write into folders of other users. Such a user could plant a symbolic
 // link there, to trick root into changing an arbitrary file.
@@ -39,4 +40,14 @@ describe('the installer never modifies what a symbolic link points to', () => {
     await assert.rejects(system.folder(path, { ...access, mode: 0o755 }), /is a symbolic link/);
     assert.equal(statSync(folder).mode & 0o777, 0o700);
   });
+});
+
+it('the installer flushes a file and then its folder, and the folder again in a second run', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'pgcm-system-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const access = { owner: `${userInfo().uid}:${userInfo().gid}`, mode: 0o600 };
+  const write = (): Promise<boolean> => new System(t.signal).write(join(folder, 'mark'), '', access);
+  const synced = await recordSyncs(t);
+  assert.deepEqual([await write(), await write()], [true, false]);
+  assert.deepEqual(synced, ['mark.pgcm-new', basename(folder), basename(folder)]);
 });

@@ -11,8 +11,11 @@ import {
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { geteuid } from 'node:process';
-import { moveTree, removeFile } from '../../util/files/folders.js';
+import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { syncFolder, writeDurably } from '../../util/files/durable-write.js';
+
+export { syncFolder };
 
 /** A disk writes this much either completely or not at all. */
 export const SECTOR_BYTES = 512;
@@ -43,19 +46,7 @@ async function replaceNow(path: string, content: string | Buffer, mode: number |
     // syncFolder. So sync the folder anyway. The sync is cheap if the folder has not changed.
     return syncFolder(dirname(path));
   }
-  const temporary = `${path}.pgcm-new`;
-  // An earlier attempt may have left this file.
-  await removeFile(temporary);
-  const file = await open(temporary, 'wx', 0o600);
-  try {
-    await file.writeFile(content);
-    if (mode !== undefined) await file.chmod(mode);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await moveTree(temporary, path);
-  await syncFolder(dirname(path));
+  await writeDurably(path, content, mode === undefined ? {} : { setAccess: (file) => file.chmod(mode) });
 }
 
 /**
@@ -99,14 +90,4 @@ export function removeDurably(path: string): Promise<void> {
 /** Creates a folder if it is missing. Only the owner can read the new folder. */
 export async function makeFolder(path: string): Promise<void> {
   await mkdir(path, { recursive: true, mode: 0o700 });
-}
-
-/** Calls fsync on a folder, so that file creations, renames and deletions in it survive a power failure. */
-export async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, 'r');
-  try {
-    await folder.sync();
-  } finally {
-    await folder.close();
-  }
 }

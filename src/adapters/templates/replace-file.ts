@@ -1,12 +1,13 @@
-import { constants, type Stats } from 'node:fs';
-import { lstat, open, readdir, readFile, readlink, realpath, stat, type FileHandle } from 'node:fs/promises';
+import { type Stats } from 'node:fs';
+import { lstat, readdir, readFile, readlink, realpath, stat, type FileHandle } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { kill, pid } from 'node:process';
 import { describeError, PgcmError } from '../../domain/errors.js';
 import { abortError } from '../../util/time/deadline.js';
 import { encodeExactly } from '../../util/files/editable-text.js';
-import { moveTree, removeFile } from '../../util/files/folders.js';
+import { removeFile } from '../../util/files/folders.js';
 import { ifExists } from '../../util/files/if-exists.js';
+import { writeDurably } from '../../util/files/durable-write.js';
 
 /** The default mode if there is no old file. It is not world-readable, because the file may contain passwords. */
 const MODE_WHEN_NEW = 0o640;
@@ -124,41 +125,14 @@ async function replace(
 ): Promise<void> {
   temporaryCount += 1;
   const temporary = join(dirname(target), `${temporaryPrefix(target)}${pid}-${temporaryCount}`);
-  try {
-    await writeTemporary(temporary, content, existing, attributes);
-    await beforeRename?.(temporary);
-    if (signal.aborted) throw abortError(signal, `writing ${target}`);
-    await moveTree(temporary, target);
-  } catch (error) {
-    await removeFile(temporary).catch((failure: unknown) => {
-      throw new Error(
-        `${describeError(error)}; in addition, the temporary file ${temporary} could not be deleted: ${describeError(failure)}`,
-        {
-          cause: error,
-        },
-      );
-    });
-    throw error;
-  }
-  await flushFolder(dirname(target));
-}
-
-/** Writes the temporary file. Other users cannot read it until it has its final owner and mode. */
-async function writeTemporary(
-  path: string,
-  content: Buffer,
-  existing: Stats | undefined,
-  attributes: Attributes | undefined,
-): Promise<void> {
-  const { O_CREAT, O_EXCL, O_WRONLY } = constants;
-  const file = await open(path, O_CREAT | O_EXCL | O_WRONLY, 0o600);
-  try {
-    await file.writeFile(content);
-    await setAttributes(file, existing, attributes);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
+  await writeDurably(target, content, {
+    temporary,
+    setAccess: (file) => setAttributes(file, existing, attributes),
+    async beforeRename() {
+      await beforeRename?.(temporary);
+      if (signal.aborted) throw abortError(signal, `writing ${target}`);
+    },
+  });
 }
 
 async function setAttributes(
@@ -171,21 +145,6 @@ async function setAttributes(
   const group = gid ?? existing?.gid ?? now.gid;
   if (owner !== now.uid || group !== now.gid) await file.chown(owner, group);
   await file.chmod(mode ?? (existing === undefined ? MODE_WHEN_NEW : existing.mode & 0o7777));
-}
-
-/** Calls fsync on the folder, so that the rename survives a power loss. */
-async function flushFolder(folder: string): Promise<void> {
-  try {
-    const handle = await open(folder, constants.O_RDONLY);
-    try {
-      await handle.sync();
-    } finally {
-      await handle.close();
-    }
-  } catch (cause) {
-    const text = `flushing the folder ${folder} to the disk after a file was replaced: ${describeError(cause)}`;
-    throw new PgcmError('unavailable', text, { cause });
-  }
 }
 
 /** Follows symbolic links, even if the target does not exist yet. */

@@ -1,4 +1,3 @@
-import { dirname } from 'node:path';
 import { PgcmError } from '../../domain/errors.js';
 import type { Revision } from '../../domain/routing/route.js';
 import { EtcdJournal } from '../../adapters/etcd/stores/operations/journal.js';
@@ -14,7 +13,7 @@ import { forget } from '../../setup/leave/leave.js';
 import { places } from '../../setup/places.js';
 import { insist, type Step } from '../../setup/steps.js';
 import { parseStored, withFormat } from '../../setup/stored-file.js';
-import { removeDurably, syncFolder } from '../../adapters/postgres/files.js';
+import { removeDurably } from '../../adapters/postgres/files.js';
 import { seenRecord } from '../../adapters/postgres/replication/seen-record.js';
 import { memberName } from '../../daemons/supervise/this-member.js';
 import { coordinationStore, entitlementStore, isOwnEtcd, routeStore } from '../../daemons/parts.js';
@@ -74,7 +73,6 @@ export function decidingStep(given: Recovering, found: Findings, onPlan: (plan: 
       owner: 'root:root',
       mode: 0o600,
     });
-    await syncFolder(dirname(places.recovering));
     if (typeof from === 'bigint') await commit(given, plan, from);
     onPlan(plan);
   };

@@ -9,6 +9,7 @@ import { clusterList } from '../../src/cli/status/clusters.js';
 import { setupResult, tokenResult } from '../../src/cli/setup/results.js';
 import { clusterStatus, history, switchoverPlan } from '../../src/cli/text/json.js';
 import { FORMAT } from '../../src/domain/formats.js';
+import { damageMeanings } from '../../src/util/files/state-damage.js';
 import {
   listedMember,
   memberReport,
@@ -418,7 +419,26 @@ A release that only adds fields or files keeps the format. It raises the format 
 - In every format, the topology has the fields \`system_identifier\` and \`timeline\`. So no build replaces a later
   topology with an earlier one. An unknown \`role\` or \`sync_state\` counts as \`"unknown"\`. If the topology has a newer
   format, pgcm still publishes the address of a new primary.
+
+## Damaged state files
+
+pgcm replaces the files in its state directories atomically, and flushes them to the disk. If a file still has the wrong form,
+this table says what follows. An error names the file and the host. An empty \`format\`, \`host\` or \`highest\` counts as
+missing. The files have no checksums, so pgcm does not notice damage that keeps their form.
+
+| file | counts as | consequence or remedy |
+| --- | --- | --- |
+${damageRows().join('\n')}
 `;
+
+function damageRows(): readonly string[] {
+  return Object.entries(damageMeanings).flatMap(([name, meaning]) => {
+    if (meaning === 'not parsed') return [];
+    if ('absent' in meaning) return `| \`${name}\` | missing | ${meaning.absent} |`;
+    if ('assumed' in meaning) return `| \`${name}\` | the cautious content | ${meaning.assumed} |`;
+    return `| \`${name}\` | an error | ${meaning.error.replace(/run: (.*)/, 'run `$1`')}. |`;
+  });
+}
 
 /** The parts of JSON Schema that the records use. */
 interface Schema {

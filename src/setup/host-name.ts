@@ -1,9 +1,9 @@
-import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { z } from 'zod';
 import { replaceDurably } from '../adapters/postgres/files.js';
 import { statePath } from '../util/files/state-paths.js';
 import { places } from './places.js';
+import { asJson, readState } from '../util/files/state-reader.js';
 
 const FILE = statePath(places.proxyState, 'host-name.json');
 
@@ -14,12 +14,8 @@ const stored = z.object({ member: z.string(), host: z.string() });
  * on a host of no member, and the old one would be missed.
  */
 export async function firstHostName(member: string, present = hostname(), file = FILE): Promise<string> {
-  try {
-    const known = stored.parse(JSON.parse(await readFile(file, 'utf8')));
-    return known.member === member ? known.host : present;
-  } catch {
-    return present;
-  }
+  const known = await readState(file, 'host-name.json', asJson(stored)).catch(() => undefined);
+  return known?.member === member ? known.host : present;
 }
 
 /** Like `firstHostName`, and stores the name. @param member the option member-name, which may be empty */

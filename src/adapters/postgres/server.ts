@@ -146,6 +146,7 @@ export class PostgresServer implements Server {
       return statusIn(String(await pidFile)) === 'stopping' ? { ...state, isStopping: true } : state;
     }
     const unfinished = await unfinishedWork(this.#options);
+    if (unfinished === 'unknown') return { kind: 'unfinished', isIntact: !(await isEmpty(dataDirectory)) };
     if (unfinished !== undefined) return { kind: 'unfinished', isIntact: unfinished === 'refused rewind' };
     if ((await findProcesses(dataDirectory)).length > 0) return { kind: 'remains' };
     const systemIdentifier = await systemIdentifierOf(dataDirectory);

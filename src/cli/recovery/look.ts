@@ -35,6 +35,7 @@ import { runWithDeadline } from '../../util/time/deadline.js';
 import { serverOptions } from '../../daemons/supervise/this-member.js';
 import { apiIdentity, coordinationStore, isOwnEtcd } from '../../daemons/parts.js';
 import { asDataOwner, type DataOwner } from './commands.js';
+import { storedHostId } from '../../util/files/host-id.js';
 
 /** What `pgcm recover` finds, and says, before it changes anything. */
 
@@ -116,7 +117,7 @@ export async function look(given: Recovering): Promise<Findings> {
   const source = live ?? (await fromCopy(given, options.member));
   const known = readKeys(source.all, options.member);
   const { record, members } = known;
-  const id = (await given.system.read(recoveryFiles(given.stateDirectory).hostId))?.trim();
+  const id = await storedHostId(given.stateDirectory);
   const self = members.find(({ host }) => host === id);
   const identity = await apiIdentity(config, log);
   const [found, own, ownSeen] = await Promise.all([

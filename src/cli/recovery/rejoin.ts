@@ -60,7 +60,7 @@ export const run: Command<'rejoin'> = async (context) => {
     const access = { etcd, isExternalEtcd: !isOwnEtcd(config), log };
     const enrolment = { kind: 'database', ...host, key: keyHash(publicKeyOf(await ownKey(system))) } as const;
     await requireEnrollable(access, enrolment, signal);
-    const found = lost && (await storedLostCommits(places.state));
+    const found = lost && (await storedLostCommits(places.state, lost.name));
     if (lost !== undefined)
       stdout.write(
         `${found ? describeLostCommits(found) : `pgcm has not counted which commits of ${lost.name} the cluster lacks`}. Its data will be discarded.\n\n`,

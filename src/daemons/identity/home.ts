@@ -1,7 +1,7 @@
-import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { replaceDurably } from '../../adapters/postgres/files.js';
 import { thisMachine, type Machine } from './machine.js';
+import { asJson, readState } from '../../util/files/state-reader.js';
 
 const stored = z.object({
   name: z.string(),
@@ -57,12 +57,8 @@ export class HomeFile {
     if (home.isCopy === true) await this.#write(home);
   }
 
-  async #read(): Promise<Home | undefined> {
-    try {
-      return stored.parse(JSON.parse(await readFile(this.path, 'utf8')));
-    } catch {
-      return undefined;
-    }
+  #read(): Promise<Home | undefined> {
+    return readState(this.path, 'home.json', asJson(stored)).catch(() => undefined);
   }
 
   /** The proxy reads the file as another user. A full disk must not keep the member from starting. */

@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { z } from 'zod';
 import type { Etcd } from '../../adapters/etcd/client/client.js';
@@ -17,8 +16,12 @@ import { statePath } from '../../util/files/state-paths.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import type { Live } from '../../web/collecting/live.js';
 import { backupStoreOf, POLL_INTERVAL, topologyStore } from '../parts.js';
+import { asJson, readState } from '../../util/files/state-reader.js';
 
 const keptReceivers = z.object({ id: z.string(), webhook: z.string(), heartbeat: z.string() });
+
+export const readReceivers = (file: string): Promise<KnownReceivers | undefined> =>
+  readState(file, 'notify.json', asJson(keptReceivers)).catch(() => undefined);
 
 /** Builds the notifier of this host. It runs in the process of web-collector.ts. */
 export async function notifications(
@@ -35,9 +38,7 @@ export async function notifications(
     { key: notifyKeys.senders + host, serialise: String },
     log,
   );
-  const kept = await readFile(file, 'utf8')
-    .then((text) => keptReceivers.parse(JSON.parse(text)))
-    .catch(() => undefined);
+  const kept = await readReceivers(file);
   let writing = Promise.resolve();
   // Nothing waits for the disk. Without the file, only a start without etcd stays silent.
   const keep = (receivers: KnownReceivers | undefined): void => {

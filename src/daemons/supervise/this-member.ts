@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { makeFolder, replaceDurably } from '../../adapters/postgres/files.js';
 import { DEFAULT_LOG_FILE, type ServerOptions } from '../../adapters/postgres/options.js';
@@ -13,9 +12,9 @@ import type { ListedMember } from '../../domain/cluster/coordination.js';
 import { PgcmError } from '../../domain/errors.js';
 import { MEMBER_NAME } from '../../domain/replication/entitlement.js';
 import { ownAddresses } from '../../setup/host.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { requireKnownFormat } from '../../util/files/state-format.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { storedHostId } from '../../util/files/host-id.js';
 
 /** @throws PgcmError `usage` if an option is missing */
 export function serverOptions(
@@ -107,11 +106,10 @@ function memberAddress(given: string): Address {
 
 /** Returns an id of this host that survives restarts. pgcm uses it to detect two hosts with the same member name. */
 async function hostId(stateDirectory: string): Promise<string> {
-  const file = statePath(stateDirectory, 'host');
-  const known = (await ifExists(readFile(file, 'utf8')))?.trim();
-  if (known !== undefined && known !== '') return known;
+  const known = await storedHostId(stateDirectory);
+  if (known !== undefined) return known;
   const id = randomUUID();
   await makeFolder(stateDirectory);
-  await replaceDurably(file, `${id}\n`);
+  await replaceDurably(statePath(stateDirectory, 'host'), `${id}\n`);
   return id;
 }

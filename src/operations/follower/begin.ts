@@ -40,8 +40,8 @@ export async function beginFollowing(
   await requireMovable(options);
   await requireSandbox(options, signal);
   const former = await FollowerData.find(options);
-  const hasCopy = (await former?.files.released()) !== undefined;
-  const keptSystem = hasCopy && !wish.discards ? former?.record.system : undefined;
+  const hasCopy = former !== undefined && (await exists(former.files.releasedFile));
+  const keptSystem = hasCopy && !wish.discards ? former.record.system : undefined;
   const { route, system } = await examine(options, wish, keptSystem, signal);
   const follower = await FollowerData.of(options, {
     dataDirectory,

@@ -1,11 +1,10 @@
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { z } from 'zod';
 import { makeFolder, removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
-import { PgcmError } from '../../domain/errors.js';
 import { removeTree } from '../../util/files/folders.js';
-import { ifExists } from '../../util/files/if-exists.js';
+import type { FollowerFile } from '../../util/files/state-damage.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { asJson, asText, readState, type StateReading } from '../../util/files/state-reader.js';
 
 const FORMAT = 1;
 
@@ -34,6 +33,8 @@ const followerReport = z.object({
 
 export type FollowerReport = z.infer<typeof followerReport>;
 
+const segments = asText(/^[\dA-F]{24}( [\dA-F]{24})*$/, 'names of WAL segments');
+
 /** A follower has no etcd. Its state is in one folder, with its server's socket and log, and the repository's keys. */
 export class FollowerFiles {
   readonly folder: string;
@@ -46,15 +47,8 @@ export class FollowerFiles {
   }
 
   /** Undefined on a host that is no follower. */
-  async record(): Promise<FollowerRecord | undefined> {
-    const text = await this.#read('record.json');
-    if (text === undefined) return undefined;
-    const record = parsed(followerRecord, text);
-    if (record !== undefined) return record;
-    throw new PgcmError(
-      'unsupported',
-      `${this.folder}/record.json is damaged, or a newer pgcm has written it. Upgrade pgcm, or run: pgcm leave`,
-    );
+  record(): Promise<FollowerRecord | undefined> {
+    return this.#read('follower/record.json', asJson(followerRecord));
   }
 
   saveRecord(record: FollowerRecord): Promise<void> {
@@ -62,7 +56,7 @@ export class FollowerFiles {
   }
 
   async released(): Promise<string | undefined> {
-    return (await this.#read('released'))?.slice(0, 24);
+    return (await this.#read('follower/released', segments))?.slice(0, 24);
   }
 
   /** @param forks earlier segments that PostgreSQL must not get */
@@ -72,8 +66,8 @@ export class FollowerFiles {
       : this.#write('released', `${[segment, ...forks].join(' ')}\n`);
   }
 
-  async report(): Promise<FollowerReport | undefined> {
-    return parsed(followerReport, (await this.#read('report.json')) ?? '');
+  report(): Promise<FollowerReport | undefined> {
+    return this.#read('follower/report.json', asJson(followerReport));
   }
 
   saveReport(report: Omit<FollowerReport, 'at'>): Promise<void> {
@@ -82,7 +76,7 @@ export class FollowerFiles {
 
   /** A copy of the source's access rules and settings, in case the repository is lost with it. */
   site(): Promise<string | undefined> {
-    return this.#read('site.json');
+    return this.#read('follower/site.json', jsonText, '');
   }
 
   async saveSite(text: string | undefined): Promise<void> {
@@ -94,20 +88,17 @@ export class FollowerFiles {
     await removeTree(this.folder);
   }
 
-  #read(name: string): Promise<string | undefined> {
-    return ifExists(readFile(join(this.folder, name), 'utf8'));
+  #read<T>(...reading: StateReading<T>): Promise<T | undefined> {
+    return readState(join(this.folder, basename(reading[0])), ...reading);
   }
 
-  async #write(name: string, text: string): Promise<void> {
+  async #write(name: FollowerFile, text: string): Promise<void> {
     await makeFolder(this.folder);
     await replaceDurably(join(this.folder, name), text, 0o600);
   }
 }
 
-function parsed<T>(schema: z.ZodType<T>, text: string): T | undefined {
-  try {
-    return schema.parse(JSON.parse(text));
-  } catch {
-    return undefined;
-  }
+function jsonText(text: string): string {
+  JSON.parse(text);
+  return text;
 }

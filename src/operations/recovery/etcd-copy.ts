@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { describeError } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
@@ -12,12 +11,12 @@ import { replaceDurably } from '../../adapters/postgres/files.js';
 import { isAppIdentity } from '../../setup/join/app-names.js';
 import { parseStored, withFormat } from '../../setup/stored-file.js';
 import { monotonic } from '../../util/time/clock.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { LogOnce } from '../../util/tasks/log-once.js';
 import type { Service } from '../../util/tasks/service-group.js';
 import { WakeUp } from '../../util/tasks/wake-up.js';
 import { onDisk } from './notices.js';
 import { superviseRounds } from '../../util/tasks/rounds.js';
+import { readState } from '../../util/files/state-reader.js';
 
 /** Every member keeps what a new etcd would need, so that it does not matter which hosts are lost. */
 
@@ -62,9 +61,8 @@ export async function copyEtcd(etcd: Etcd, signal: AbortSignal): Promise<EtcdCop
   };
 }
 
-export async function readEtcdCopy(file: string): Promise<EtcdCopy | undefined> {
-  const text = await onDisk(file, () => ifExists(readFile(file, 'utf8')));
-  return text === undefined ? undefined : parseStored(etcdCopy, text, file);
+export function readEtcdCopy(file: string): Promise<EtcdCopy | undefined> {
+  return onDisk(file, () => readState(file, 'etcd-copy.json', (text) => parseStored(etcdCopy, text, file)));
 }
 
 /** A copy waits for a quiet moment, because clients may be waiting during a series of changes. */

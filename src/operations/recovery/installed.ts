@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import type { Log } from '../../domain/log.js';
 import {
   adviceAfterReturn,
@@ -11,9 +10,10 @@ import {
 import { createEtcd, type Etcd, type EtcdOptions } from '../../adapters/etcd/client/client.js';
 import { lostCommits } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { places } from '../../setup/places.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { Notices, onDisk } from './notices.js';
 import { recoveryFiles } from './places.js';
+import { readState } from '../../util/files/state-reader.js';
+import { storedHostId } from '../../util/files/host-id.js';
 
 /** What the commands on a host of `pgcm init` or `pgcm join` know about recoveries. */
 
@@ -45,8 +45,8 @@ export function followingRecoveries(options: EtcdOptions, notices: Notices, log:
 export async function ownLoss(notices: Notices, stateDirectory: string): Promise<LostHost | undefined> {
   if (notices.latest.value === undefined) return undefined;
   const file = recoveryFiles(stateDirectory).hostId;
-  const id = await onDisk(file, () => readFile(file, 'utf8')).catch(() => undefined);
-  return lostHost(notices.latest.value, id?.trim());
+  const id = await onDisk(file, () => storedHostId(stateDirectory)).catch(() => undefined);
+  return lostHost(notices.latest.value, id);
 }
 
 export async function installedLoss(log: Log): Promise<LostHost | undefined> {
@@ -54,10 +54,12 @@ export async function installedLoss(log: Log): Promise<LostHost | undefined> {
 }
 
 /** Undefined until they have been counted. */
-export async function storedLostCommits(stateDirectory: string): Promise<LostCommits | undefined> {
+export function storedLostCommits(stateDirectory: string, name: string): Promise<LostCommits | undefined> {
   const file = recoveryFiles(stateDirectory).lostCommits;
-  const bytes = await onDisk(file, () => ifExists(readFile(file)));
-  return bytes && lostCommits.parse(bytes, file);
+  const doubt = `its count of them is damaged (${file})`;
+  const assumed = { name, count: 0, first: undefined, last: undefined, doubt };
+  const parse = (text: string): LostCommits => lostCommits.parse(Buffer.from(text), file);
+  return onDisk(file, () => readState(file, 'lost-commits.json', parse, assumed));
 }
 
 export const declaredLost = (name: string): string =>
@@ -67,7 +69,7 @@ export const declaredLost = (name: string): string =>
 export async function lostHostText(log: Log): Promise<string | undefined> {
   const lost = await installedLoss(log);
   if (lost === undefined) return undefined;
-  const found = await storedLostCommits(places.state);
+  const found = await storedLostCommits(places.state, lost.name);
   return found === undefined
     ? `${declaredLost(lost.name)}. To see which of its commits the cluster lacks, run: pgcm salvage`
     : `${declaredLost(lost.name)}. ${describeLostCommits(found)}. ${adviceAfterReturn(found)}`;

@@ -28,7 +28,7 @@ export async function accountFor(
   lost: LostHost,
   signal: AbortSignal,
 ): Promise<LostCommits> {
-  const stored = await storedLostCommits(options.stateDirectory);
+  const stored = await storedLostCommits(options.stateDirectory, lost.name);
   if (stored !== undefined) return stored;
   await stop(options, 'immediate', signal);
   const unknown = (doubt: string): LostCommits => ({

@@ -1,6 +1,6 @@
 import { sign, verify } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { describeError } from '../../domain/errors.js';
+import { describeError, hasCode } from '../../domain/errors.js';
 import { events } from '../../domain/events.js';
 import type { Log } from '../../domain/log.js';
 import { supersedes, type RecoveryNotice } from '../../domain/replication/recovery.js';
@@ -12,6 +12,7 @@ import { replaceDurably } from '../../adapters/postgres/files.js';
 import { certificatesOfPem } from '../../util/crypto/chains.js';
 import { runWithDeadline } from '../../util/time/deadline.js';
 import { Latest } from '../../util/tasks/latest.js';
+import { readState } from '../../util/files/state-reader.js';
 
 const DISK_LIMIT: Milliseconds = 5_000;
 
@@ -26,6 +27,11 @@ export function signNotice(notice: RecoveryNotice, authorityKey: string | undefi
 export function noticeIn(signed: string): RecoveryNotice {
   const { notice } = signedNotice.parse(Buffer.from(signed), recoveryKeys.notice);
   return recoveryNotice.parse(Buffer.from(notice), recoveryKeys.notice);
+}
+
+function noticeText(signed: string): string {
+  noticeIn(signed);
+  return signed;
 }
 
 function isSignedBy(signed: string, authorities: string): boolean {
@@ -61,7 +67,12 @@ export class Notices implements Replacements {
   static async open(options: NoticesOptions): Promise<Notices> {
     const notices = new Notices(options);
     for (const file of options.files) {
-      const text = await onDisk(file, () => readFile(file, 'utf8')).catch(() => undefined);
+      const text = await onDisk(file, () => readState(file, 'recovery.json', noticeText)).catch(
+        (error: unknown) => {
+          if (hasCode(error, 'invalid-answer', 'unsupported')) notices.#warn(error);
+          return undefined;
+        },
+      );
       if (text !== undefined) await notices.learn(text);
     }
     return notices;
@@ -84,7 +95,7 @@ export class Notices implements Replacements {
   /** Ignores an older notice, and one of another cluster. Never throws. */
   learn(signed: string): Promise<void> {
     return this.#serially(async () => {
-      const { authorities, log } = this.#options;
+      const { authorities } = this.#options;
       try {
         const notice = noticeIn(signed);
         if (!supersedes(notice, this.latest.value)) return;
@@ -95,8 +106,7 @@ export class Notices implements Replacements {
         this.#signed = signed;
         await this.#store().finally(() => this.latest.set(notice));
       } catch (error) {
-        const text = 'pgcm could not read or store the notice of a recovery';
-        log.warn(events.recoveryError, { error: describeError(error) }, text);
+        this.#warn(error);
       }
     });
   }
@@ -104,6 +114,11 @@ export class Notices implements Replacements {
   /** Repeats a write that has failed, for example on a full disk. */
   keep(): Promise<void> {
     return this.#serially(() => this.#store());
+  }
+
+  #warn(error: unknown): void {
+    const text = 'pgcm could not read or store the notice of a recovery';
+    this.#options.log.warn(events.recoveryError, { error: describeError(error) }, text);
   }
 
   #serially(work: () => Promise<void>): Promise<void> {

@@ -160,7 +160,7 @@ export async function requireRejoinPermit(
   { member, stateDirectory }: ServerOptions,
   isConfirmed: boolean,
 ): Promise<RejoinPermit> {
-  const permit = mayDiscardLost(await storedLostCommits(stateDirectory), isConfirmed);
+  const permit = mayDiscardLost(await storedLostCommits(stateDirectory, member), isConfirmed);
   if (permit !== undefined) return permit;
   throw new PgcmError(
     'refused',

@@ -9,7 +9,6 @@ import { describeError, hasCode } from '../../domain/errors.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
 import { forkOf, isHarmless, type Lineage, type LostCommits } from '../../domain/replication/recovery.js';
 import type { Upstream } from '../../domain/server.js';
-import { ifExists } from '../../util/files/if-exists.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
 import { OPEN_END, WalFiles } from './wal-files.js';
@@ -17,6 +16,7 @@ import { configuredValue } from '../../adapters/postgres/process/start-settings.
 import { hasUnarchivedWal, wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
 import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
+import { asText, readState } from '../../util/files/state-reader.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -127,7 +127,8 @@ function provenRunFile(stateDirectory: string): MemberWal['provenRun'] {
   const boot = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
   return {
     async read() {
-      const [text, prefix] = [await ifExists(readFile(file, 'utf8')), await boot()];
+      const run = asText(/^[\da-f-]{36}\n[ -~]+$/, 'a boot and a postmaster');
+      const [text, prefix] = [await readState(file, 'proven-run', run), await boot()];
       return text?.startsWith(prefix) === true ? text.slice(prefix.length) : undefined;
     },
     write: async (run) => writeFile(file, (await boot()) + run, { mode: 0o600 }),
@@ -139,17 +140,11 @@ export function keptCommitsFile({
   member,
 }: Pick<ServerOptions, 'stateDirectory' | 'member'>): MemberWal['kept'] {
   const file = statePath(stateDirectory, 'kept-commits.json');
+  const doubt = `its note of them is damaged (${file})`;
+  const assumed = { name: member, count: 0, first: undefined, last: undefined, doubt, isGivenUp: false };
   return {
-    async read() {
-      const bytes = await ifExists(readFile(file));
-      try {
-        return bytes && keptCommits.parse(bytes, file);
-      } catch (error) {
-        // That the file exists is reason enough to keep the data, and `pgcm rejoin` must still work.
-        const doubt = `its note of them is damaged (${describeError(error)})`;
-        return { name: member, count: 0, first: undefined, last: undefined, doubt, isGivenUp: false };
-      }
-    },
+    read: () =>
+      readState(file, 'kept-commits.json', (text) => keptCommits.parse(Buffer.from(text), file), assumed),
     write: (kept) => (kept ? replaceDurably(file, keptCommits.stored(kept)) : removeDurably(file)),
   };
 }

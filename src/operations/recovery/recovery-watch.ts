@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { isRecent } from '../../domain/replication/recovery.js';
 import type { Milliseconds } from '../../domain/time.js';
@@ -11,6 +10,7 @@ import { onDisk, type Notices } from './notices.js';
 import { periodically } from '../../util/tasks/periodically.js';
 import { commonRounds } from '../../util/tasks/rounds.js';
 import { onBeat } from '../../util/time/beat.js';
+import { asJson, readState } from '../../util/files/state-reader.js';
 
 export interface Peer {
   /** The HOST:PORT of its API. */
@@ -61,9 +61,8 @@ export class ClusterRecoveryWatch implements Service {
 
   static async open(options: ClusterRecoveryWatchOptions): Promise<ClusterRecoveryWatch> {
     const recoveryWatch = new ClusterRecoveryWatch(options);
-    const read = async (): Promise<readonly string[]> =>
-      apis.parse(JSON.parse(await readFile(options.file, 'utf8')));
-    recoveryWatch.#known = await onDisk(options.file, read).catch(() => []);
+    const read = (): Promise<string[] | undefined> => readState(options.file, 'members.json', asJson(apis));
+    recoveryWatch.#known = (await onDisk(options.file, read).catch(() => [])) ?? [];
     recoveryWatch.#stored = JSON.stringify(recoveryWatch.#known);
     return recoveryWatch;
   }

@@ -9,7 +9,12 @@ import type { Milliseconds } from '../../domain/time.js';
 import { readControlFile, type DataControlFile } from '../../adapters/postgres/data/control-file.js';
 import { prepareRunning } from '../../adapters/postgres/data/create.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
-import { inheritance, inheritanceFile, type Inheritance } from '../../adapters/postgres/data/inheritance.js';
+import {
+  inheritance,
+  inheritanceFile,
+  readInheritance,
+  type Inheritance,
+} from '../../adapters/postgres/data/inheritance.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
 import { quoteText } from '../../adapters/postgres/settings/settings.js';
 import { rulesIn, storedSettings, writeSettingsFile } from '../../adapters/postgres/settings/spec-files.js';
@@ -199,12 +204,6 @@ export async function describeFirstMember(
   };
   const spec = isClone === true ? { ...old, settings: cloneSettings(old.settings) } : { ...old, backup };
   return { control: await controlOf(options, options.dataDirectory, signal), spec, notes };
-}
-
-async function readInheritance({ stateDirectory }: ServerOptions): Promise<Inheritance> {
-  return inheritance.parse(
-    JSON.parse((await ifExists(readFile(inheritanceFile(stateDirectory), 'utf8'))) ?? '{}'),
-  );
 }
 
 const controlOf = (

@@ -11,6 +11,8 @@ import type { System } from '../system.js';
 import { ownRules, withoutInclude, withoutOwnRules } from '../takeover/own-lines.js';
 import { withoutOwnSettings } from '../takeover/own-settings.js';
 import { statePath } from '../../util/files/state-paths.js';
+import { stateIn } from '../../util/files/state-reader.js';
+import { slotNames } from '../../adapters/postgres/slots/slots.js';
 
 type Server = Pick<ClusterSecrets, 'postgres' | 'place'>;
 
@@ -60,9 +62,10 @@ export async function tidyDatabase({ system, secrets, note }: Tidying): Promise<
       `Commits would wait for your standbys (${standbys}). When they are back, run: ALTER SYSTEM RESET synchronous_standby_names`,
     );
   }
-  const slots = ((await system.read(statePath(places.state, 'slots'))) ?? '').split('\n').map(quoteText);
+  const file = statePath(places.state, 'slots');
+  const slots = (stateIn((await system.read(file)) ?? '', file, 'slots', slotNames) ?? []).map(quoteText);
   await run(`SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
-    WHERE slot_name IN (${slots.join(', ')}) AND slot_type = 'physical' AND NOT active`);
+    WHERE slot_name IN (${slots.join(', ') || 'NULL'}) AND slot_type = 'physical' AND NOT active`);
   await dropOwnRoles({ system, secrets, note });
 }
 

@@ -5,15 +5,15 @@ import { exists } from '../join/join-files.js';
 import { places } from '../places.js';
 import { editAsPostgres, readAs } from '../programs/postgres-files.js';
 import { sql } from '../programs/postgres.js';
+import { asJson, stateIn } from '../../util/files/state-reader.js';
 import type { System } from '../system.js';
 
 /** What `pgcm init --from-backup` does with the access rules of the old cluster. */
 
 async function readInheritance(system: System): Promise<Inheritance> {
   const file = inheritanceFile(places.state);
-  return inheritance.parse(
-    (await exists(file)) ? JSON.parse(String(await readAs(system, 'postgres', file))) : {},
-  );
+  const text = (await exists(file)) ? String(await readAs(system, 'postgres', file)) : '{}';
+  return stateIn(text, file, 'inheritance.json', asJson(inheritance)) ?? { notes: [] };
 }
 
 /** Does nothing unless the data is from a backup. The second run of an interrupted `pgcm init` may lack the flag. */

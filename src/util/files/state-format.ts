@@ -1,14 +1,19 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { lstat } from 'node:fs/promises';
 import { hostname } from 'node:os';
-import { quote } from '../../domain/address.js';
-import { PgcmError } from '../../domain/errors.js';
 import { FORMAT, newerFormatError } from '../../domain/formats.js';
 import type { Milliseconds } from '../../domain/time.js';
 import { runWithDeadline } from '../time/deadline.js';
 import { ifExists } from './if-exists.js';
 import { statePath } from './state-paths.js';
+import { asText, readState } from './state-reader.js';
+import { writeDurably } from './durable-write.js';
 
 const TIMEOUT: Milliseconds = 30_000;
+
+const digits = asText(/^\d*$/, 'a format version');
+
+/** Earlier releases did not flush the marker, so a power failure could leave zeros in it. */
+const version = (text: string): string => digits(text.replace(/^\0+$/, ''));
 
 /**
  * Checks that this build may use the files in a state directory. Call this before you read or write any of them. If the
@@ -17,16 +22,9 @@ const TIMEOUT: Milliseconds = 30_000;
  */
 export async function requireKnownFormat(folder: string): Promise<void> {
   const file = statePath(folder, 'format');
-  const found = await runWithDeadline(`reading ${file}`, TIMEOUT, new AbortController().signal, () =>
-    ifExists(readFile(file, 'utf8')),
+  const text = await runWithDeadline(`reading ${file}`, TIMEOUT, new AbortController().signal, () =>
+    readState(file, 'format', version),
   );
-  const text = found?.trim() ?? '';
-  if (!/^\d*$/.test(text)) {
-    throw new PgcmError(
-      'invalid-answer',
-      `${file} on ${hostname()} contains ${quote(text)} instead of a format version. If no newer pgcm has run on this host, run: rm ${file}`,
-    );
-  }
   if (Number(text) > FORMAT) throw newerFormatError(`the files in ${folder}`, Number(text), hostname());
 }
 
@@ -36,7 +34,8 @@ export async function requireKnownFormat(folder: string): Promise<void> {
  */
 export async function markFormat(folder: string): Promise<void> {
   const file = statePath(folder, 'format');
-  await runWithDeadline(`writing ${file}`, TIMEOUT, new AbortController().signal, () =>
-    writeFile(file, `${FORMAT}\n`, { flag: 'wx', mode: 0o644 }),
-  ).catch(() => undefined);
+  await runWithDeadline(`writing ${file}`, TIMEOUT, new AbortController().signal, async () => {
+    if ((await ifExists(lstat(file))) === undefined)
+      await writeDurably(file, `${FORMAT}\n`, { setAccess: (marker) => marker.chmod(0o644) });
+  }).catch(() => undefined);
 }

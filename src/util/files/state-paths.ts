@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 
-/** Every file and folder that a daemon keeps in its state directory. */
+/** Every file and folder that a daemon keeps in its state directory. state-damage.ts says what damage means. */
 export type StateEntry =
   | 'format' // the format version of all other entries
   | 'host' // the id of this host, which survives restarts

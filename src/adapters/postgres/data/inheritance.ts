@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { statePath } from '../../../util/files/state-paths.js';
+import { asJson, readState } from '../../../util/files/state-reader.js';
 
 const word = z.string().regex(/^[\w-]+$/);
 
@@ -31,3 +32,11 @@ export type Inheritance = z.infer<typeof inheritance>;
 
 export const inheritanceFile = (stateDirectory: string): string =>
   statePath(stateDirectory, 'inheritance.json');
+
+export async function readInheritance({ stateDirectory }: { stateDirectory: string }): Promise<Inheritance> {
+  return (
+    (await readState(inheritanceFile(stateDirectory), 'inheritance.json', asJson(inheritance))) ?? {
+      notes: [],
+    }
+  );
+}

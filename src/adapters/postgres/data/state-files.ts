@@ -1,10 +1,14 @@
 import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
 import type { LostData } from '../../../domain/server.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import type { DataProcess } from '../process/processes.js';
 import { statePath, type StateEntry } from '../../../util/files/state-paths.js';
+import { readState, type StateReading } from '../../../util/files/state-reader.js';
+import { readSeenRecord } from '../replication/seen-record.js';
 
 type Place = Pick<ServerOptions, 'stateDirectory'>;
 
@@ -13,8 +17,16 @@ type Place = Pick<ServerOptions, 'stateDirectory'>;
  * was interrupted and left the directory unusable. `refused rewind` means that pg_rewind cannot repair the directory.
  * In that case the directory is untouched, so an administrator can still look there for transactions that the new
  * primary never received. `delta` means that the tables have moved to the side folder of a delta restore.
+ * `unknown` stands for a damaged mark, which may have been any of these.
  */
-export type UnfinishedWork = 'create' | 'rewind' | 'copy' | 'delta' | 'refused rewind';
+export type UnfinishedWork = z.infer<typeof work> | 'unknown';
+
+const work = z.enum(['create', 'rewind', 'copy', 'delta', 'refused rewind']);
+const upgradeStage = z.enum(['preparing', 'converting']);
+
+/** A line without its end is cut off. */
+const line = (text: string): string => z.string().regex(/^[ -~]+\n$/).parse(text).trim(); // oxfmt-ignore
+const identifier = (text: string): string => z.string().regex(/^\d+$/).parse(line(text));
 
 /**
  * Marks the data as unusable until `markFinished` is called. Call this function before an operation changes the data
@@ -31,7 +43,12 @@ export async function markFinished({ stateDirectory }: Place): Promise<void> {
 
 /** Returns the operation that has left the data unusable, or undefined if there is none. */
 export async function unfinishedWork(options: Place): Promise<UnfinishedWork | undefined> {
-  const marked = (await read(options, 'unfinished')) as UnfinishedWork | undefined;
+  const marked = await read<UnfinishedWork>(
+    options,
+    'unfinished',
+    (text) => work.parse(text.trim()),
+    'unknown',
+  );
   return marked === 'create' || (await ifExists(readFile(exchangeFile(options)))) === undefined
     ? marked
     : 'copy';
@@ -42,7 +59,7 @@ export const exchangeFile = ({ stateDirectory }: Place): string => statePath(sta
 
 /** Whether the host had this data before it joined, and no comparison has found it harmless. */
 export async function isEarlierData(options: Place): Promise<boolean> {
-  return (await read(options, 'earlier-data')) !== undefined;
+  return (await ifExists(readFile(statePath(options.stateDirectory, 'earlier-data')))) !== undefined;
 }
 
 /** Remembers that pgcm has just initialized the data directory, and that PostgreSQL has never run on it. */
@@ -51,23 +68,22 @@ export async function rememberNew(options: Place, systemIdentifier: string): Pro
 }
 
 export async function forgetNew(options: Place): Promise<void> {
-  if ((await read(options, 'new')) !== undefined)
+  if ((await read(options, 'new', identifier)) !== undefined)
     await removeDurably(statePath(options.stateDirectory, 'new'));
 }
 
 export async function isNew(options: Place, systemIdentifier: string): Promise<boolean> {
-  return (await read(options, 'new')) === systemIdentifier;
+  return (await read(options, 'new', identifier)) === systemIdentifier;
 }
 
 /** The id of the last order that has restarted or rebuilt this member. */
-export const lastOrder = (options: Place): Promise<string | undefined> => read(options, 'order');
+export const lastOrder = (options: Place): Promise<string | undefined> => read(options, 'order', line);
 
 export const rememberOrder = (options: Place, id: string): Promise<void> => write(options, 'order', id);
 
 /** How far a major upgrade has got on this member. */
-export async function upgradeMark(options: Place): Promise<'preparing' | 'converting' | undefined> {
-  const mark = await read(options, 'upgrade');
-  return mark === undefined || mark === 'preparing' ? mark : 'converting';
+export function upgradeMark(options: Place): Promise<'preparing' | 'converting' | undefined> {
+  return read(options, 'upgrade', (text) => upgradeStage.parse(text.trim()), 'converting');
 }
 
 export function markUpgrade(options: Place, mark: string | undefined): Promise<void> {
@@ -83,7 +99,7 @@ export async function rememberPostmaster(options: Place, postmaster: DataProcess
 
 /** Whether pgcm has started this postmaster. */
 export async function isRemembered(options: Place, postmaster: DataProcess): Promise<boolean> {
-  return (await read(options, 'postmaster')) === (await identityOf(postmaster));
+  return (await read(options, 'postmaster', line)) === (await identityOf(postmaster));
 }
 
 /**
@@ -102,8 +118,10 @@ export async function lostData({
   stateDirectory,
   dataDirectory,
 }: Pick<ServerOptions, 'stateDirectory' | 'dataDirectory'>): Promise<LostData | undefined> {
-  const systemIdentifier = await read({ stateDirectory }, 'data');
-  if (systemIdentifier === undefined) return undefined;
+  const known = await read({ stateDirectory }, 'data', identifier, 'of this cluster');
+  if (known === undefined) return undefined;
+  const systemIdentifier =
+    known === 'of this cluster' ? ((await readSeenRecord(stateDirectory))?.system ?? '') : known;
   const advice =
     `Mount the disk that holds ${dataDirectory}. If the data is lost for good, run this command to make pgcm copy the data of the primary: ` +
     `rm ${statePath(stateDirectory, 'data')}`;
@@ -124,6 +142,6 @@ async function write({ stateDirectory }: Place, name: StateEntry, text: string):
   await replaceDurably(statePath(stateDirectory, name), `${text}\n`);
 }
 
-async function read({ stateDirectory }: Place, name: StateEntry): Promise<string | undefined> {
-  return (await ifExists(readFile(statePath(stateDirectory, name), 'utf8')))?.trim();
+function read<T>({ stateDirectory }: Place, ...reading: StateReading<T>): Promise<T | undefined> {
+  return readState(join(stateDirectory, reading[0]), ...reading);
 }

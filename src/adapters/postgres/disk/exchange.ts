@@ -1,9 +1,8 @@
-import { chmod, lstat, readFile, stat } from 'node:fs/promises';
+import { chmod, lstat, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { PgcmError } from '../../../domain/errors.js';
 import { isWithin, mountsIn, moveTree, removeTree } from '../../../util/files/folders.js';
-import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, removeDurably, replaceDurably, syncFolder } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { exchangeFile, markFinished, markUnfinished } from '../data/state-files.js';
@@ -24,6 +23,7 @@ import { knownLayout, MAIN, oweLayout } from './known-layout.js';
 import { requireMovable } from './limits.js';
 import { dropData, isFolder, relink, retire } from './places.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { asJson, readState } from '../../../util/files/state-reader.js';
 
 /**
  * Replaces the content of the data directory, for a rebuild, a restore or an upgrade. The directory itself stays, and so
@@ -59,9 +59,9 @@ export async function exchangeData(
 }
 
 export async function finishExchange(options: ServerOptions): Promise<void> {
-  const text = await ifExists(readFile(exchangeFile(options), 'utf8'));
-  if (text === undefined) return;
-  const { aside, next } = planShape.parse(JSON.parse(text));
+  const plan = await readState(exchangeFile(options), 'exchange.json', asJson(planShape));
+  if (plan === undefined) return;
+  const { aside, next } = plan;
   const data = await resolved(options.dataDirectory);
   if (aside !== undefined) {
     await moveOut(data, aside);
@@ -112,6 +112,8 @@ async function moveEntries(from: string, to: string, moves: (name: string) => bo
   for (const folder of [to, from]) await syncFolder(folder);
 }
 
+const layout = asJson(z.array(z.tuple([z.string(), z.string()])));
+
 const layoutFile = ({ stateDirectory }: ServerOptions): string => statePath(stateDirectory, 'layout.json');
 
 /** The folders that the administrator has chosen for this member's WAL and tablespaces, even while it has no data. */
@@ -126,10 +128,9 @@ export async function wantedLayout(options: ServerOptions): Promise<OuterFolders
   for (const { part, folder } of known !== undefined && (hasNone || isOwed) ? known.parts : [])
     await recall(part, baseOf(folder));
   // The last exchange knows better, unless the member has run with a layout of its own since then.
-  const text =
-    hasNone && known?.isOwed !== false ? await ifExists(readFile(layoutFile(options), 'utf8')) : undefined;
-  for (const [part, base] of z.array(z.tuple([z.string(), z.string()])).parse(JSON.parse(text ?? '[]')))
-    await recall(part, base);
+  const last =
+    hasNone && known?.isOwed !== false ? await readState(layoutFile(options), 'layout.json', layout) : [];
+  for (const [part, base] of last ?? []) await recall(part, base);
   // New data has its WAL elsewhere only by choice. But a tablespace may have got the folder that it has on the primary.
   for (const [part, folder] of await outerFoldersOf(data))
     if (part === WAL || !wanted.has(part)) wanted.set(part, baseOf(folder));

@@ -3,13 +3,13 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import type { LayoutLimit } from '../../../domain/checks/layout.js';
 import { isWithin, mountsIn } from '../../../util/files/folders.js';
-import { ifExists } from '../../../util/files/if-exists.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { shellWord } from '../../../util/text/shell-word.js';
 import { replaceDurably } from '../files.js';
 import type { ServerOptions } from '../options.js';
 import { findPostmaster } from '../process/processes.js';
 import { baseOf, exists, outerFoldersOf, resolved, WAL } from './layout.js';
+import { asJson, readState } from '../../../util/files/state-reader.js';
 
 /** Remembers on which disks a running member has its data. The links that say so are lost with the data directory's disk. */
 
@@ -29,9 +29,8 @@ type Part = KnownLayout['parts'][number];
 
 const fileOf = ({ stateDirectory }: ServerOptions): string => statePath(stateDirectory, 'disks.json');
 
-export async function knownLayout(options: ServerOptions): Promise<KnownLayout | undefined> {
-  const text = await ifExists(readFile(fileOf(options), 'utf8'));
-  return text === undefined ? undefined : shape.parse(JSON.parse(text));
+export function knownLayout(options: ServerOptions): Promise<KnownLayout | undefined> {
+  return readState(fileOf(options), 'disks.json', asJson(shape));
 }
 
 /** Call this before other data takes the place of the member's. */

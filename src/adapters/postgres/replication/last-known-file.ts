@@ -1,16 +1,15 @@
-import { readFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { z } from 'zod';
 import { parseAddress } from '../../../domain/address.js';
 import { MEMBER_NAME } from '../../../domain/replication/entitlement.js';
-import { PgcmError } from '../../../domain/errors.js';
+import { hasCode, PgcmError } from '../../../domain/errors.js';
 import type { LastKnown, LastKnownStore } from '../../../domain/replication/last-known.js';
 import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
-import { ifExists } from '../../../util/files/if-exists.js';
 import { makeFolder, replaceDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { STALL_LIMIT } from '../../../util/time/advancing.js';
+import { readState } from '../../../util/files/state-reader.js';
 
 const FORMAT = 1;
 
@@ -38,10 +37,10 @@ export class LastKnownFile implements LastKnownStore {
   }
 
   async read(signal: AbortSignal): Promise<LastKnown | undefined> {
-    const fields = await runWithDeadline(`reading ${this.#file}`, this.#within, signal, () => this.#fields());
-    if (fields === undefined) return undefined;
-    const { data } = content.safeParse(fields);
-    if (data === undefined) throw new PgcmError('invalid-answer', `${this.#file} is damaged`);
+    const data = await runWithDeadline(`reading ${this.#file}`, this.#within, signal, () =>
+      readState(this.#file, 'last-known', (text) => content.parse(this.#fieldsIn(text))),
+    );
+    if (data === undefined) return undefined;
     const { primary } = data;
     return { ...data, primary: primary && { ...primary, address: parseAddress(primary.address) } };
   }
@@ -60,22 +59,19 @@ export class LastKnownFile implements LastKnownStore {
   }
 
   /** All fields of the file, including those that a later build has added. A damaged file has none. */
-  async #fields(): Promise<object | undefined> {
-    const text = await ifExists(readFile(this.#file, 'utf8'));
-    if (text === undefined) return undefined;
-    const { data } = anyFormat.safeParse(parseJson(text));
-    if (data === undefined || data.format <= FORMAT) return data ?? {};
+  #fields(): Promise<object | undefined> {
+    return readState(this.#file, 'last-known', (text) => this.#fieldsIn(text)).catch((error: unknown) => {
+      if (hasCode(error, 'invalid-answer')) return undefined;
+      throw error;
+    });
+  }
+
+  #fieldsIn(text: string): object {
+    const data = anyFormat.parse(JSON.parse(text));
+    if (data.format <= FORMAT) return data;
     throw new PgcmError(
-      'refused',
+      'unsupported',
       `${this.#file} has format ${data.format}, which needs a newer pgcm. Upgrade pgcm, or delete this file`,
     );
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
   }
 }

@@ -1,11 +1,10 @@
-import { readFile } from 'node:fs/promises';
-import { quote } from '../../../domain/address.js';
 import type { SeenRecord } from '../../../domain/replication/entitlement.js';
 import { describeError, PgcmError } from '../../../domain/errors.js';
 import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
 import { makeFolder, overwriteDurably } from '../files.js';
 import { statePath } from '../../../util/files/state-paths.js';
+import { asText, readState } from '../../../util/files/state-reader.js';
 
 /**
  * Creates a reader for the state file `highest`. The reader returns undefined if the file is missing or empty.
@@ -21,7 +20,7 @@ export function seenRecord(
   within: Limit,
 ): (signal: AbortSignal) => Promise<SeenRecord | undefined> {
   const file = statePath(stateDirectory, 'highest');
-  return (signal) => read(file, within, signal);
+  return (signal) => runWithDeadline(`reading ${file}`, within, signal, () => readSeenRecord(stateDirectory));
 }
 
 /** Stores the version of the newest entitlement record that this member has seen. See `seenRecord`. */
@@ -33,27 +32,18 @@ export async function storeSeenRecord(
   await overwriteDurably(statePath(stateDirectory, 'highest'), `${system} ${timeline} ${counter}\n`);
 }
 
-async function read(file: string, within: Limit, signal: AbortSignal): Promise<SeenRecord | undefined> {
-  const text = await runWithDeadline(`reading ${file}`, within, signal, () => contentOf(file));
-  if (text.trim() === '') return undefined;
-  const match = /^(\d{1,20}) (\d{1,10}) (\d{1,15})$/.exec(text.trim());
-  if (match === null) {
-    throw new PgcmError(
-      'invalid-answer',
-      `${file} contains ${quote(text)} instead of a system identifier, a timeline and a counter`,
-    );
-  }
-  return { system: match[1] ?? '', timeline: Number(match[2]), counter: Number(match[3]) };
-}
+const line = asText(/^(\d{1,20} \d{1,10} \d{1,15})?$/, 'a system identifier, a timeline and a counter');
 
-async function contentOf(file: string): Promise<string> {
-  try {
-    return await readFile(file, 'utf8');
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return '';
+/** Like `seenRecord`, without a time limit. */
+export async function readSeenRecord(stateDirectory: string): Promise<SeenRecord | undefined> {
+  const file = statePath(stateDirectory, 'highest');
+  const text = await readState(file, 'highest', line).catch((error: unknown) => {
+    if (error instanceof PgcmError) throw error;
     throw new PgcmError('unavailable', `cannot read ${file}: ${describeError(error)}. Run pgcm as root`, {
       cause: error,
       retryable: false,
     });
-  }
+  });
+  const [system = '', timeline, counter] = text?.split(' ') ?? [];
+  return system === '' ? undefined : { system, timeline: Number(timeline), counter: Number(counter) };
 }

@@ -1,5 +1,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { statePath } from '../../../util/files/state-paths.js';
+import { asText, stateIn } from '../../../util/files/state-reader.js';
+
+const path = asText(/^\/[^\0]*\.conf$/, 'the path of a configuration file');
 
 /**
  * `pgcm upgrade` moves postgresql.conf into the data directory, but may not change root's files, which still name it.
@@ -9,8 +12,9 @@ import { statePath } from '../../../util/files/state-paths.js';
  */
 export function configFileInUse(named: string, stateDirectory: string): string {
   if (named === '' || existsSync(named)) return named;
+  const file = statePath(stateDirectory, 'moved-from');
   try {
-    return readFileSync(statePath(stateDirectory, 'moved-from'), 'utf8') === named ? '' : named;
+    return stateIn(readFileSync(file, 'utf8'), file, 'moved-from', path, named) === named ? '' : named;
   } catch {
     return named;
   }

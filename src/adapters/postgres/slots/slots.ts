@@ -1,4 +1,3 @@
-import { readFile } from 'node:fs/promises';
 import { z } from 'zod';
 import { slotOf } from '../../../domain/replication/entitlement.js';
 import type { Upstream } from '../../../domain/server.js';
@@ -11,6 +10,7 @@ import { limitSlots } from './slot-limit.js';
 import { XminRelease } from './slot-xmin.js';
 import { statePath } from '../../../util/files/state-paths.js';
 import { RoundLogin } from '../client/round-login.js';
+import { readState } from '../../../util/files/state-reader.js';
 
 /**
  * Makes sure that this member has a replication slot for every other member. If this member is the primary, the
@@ -142,10 +142,15 @@ async function slotsOf(
   return slots ?? {};
 }
 
+/** Parses the state file `slots`. A name that is cut off could be that of somebody else's slot. */
+export function slotNames(text: string): readonly string[] {
+  const lines = z.string().regex(/^(\w*\n)*$/);
+  return lines.parse(text).match(/\w+/g) ?? [];
+}
+
 /** The slots that pgcm has created on this member. */
-async function ownSlots({ stateDirectory }: ServerOptions): Promise<readonly string[]> {
-  const text = await readFile(statePath(stateDirectory, 'slots'), 'utf8').catch(() => '');
-  return text.split('\n').filter((name) => name !== '');
+export async function ownSlots({ stateDirectory }: ServerOptions): Promise<readonly string[]> {
+  return (await readState(statePath(stateDirectory, 'slots'), 'slots', slotNames).catch(() => [])) ?? [];
 }
 
 async function rememberSlots(options: ServerOptions, slots: readonly string[]): Promise<void> {

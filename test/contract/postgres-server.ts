@@ -35,7 +35,10 @@ export async function startPostgres({
   addresses = ['127.0.0.1'],
   settings = {},
   standbyOf,
+  create = createData,
 }: {
+  /** Makes the data directory, unless the server is a standby of another. */
+  create?: (data: string) => void;
   addresses?: readonly string[];
   settings?: Readonly<Record<string, string>>;
   /** If set, the new server starts from a base backup of this primary, and becomes its standby. */
@@ -44,7 +47,7 @@ export async function startPostgres({
   const folder = serverFolder('pg');
   const data = join(folder.path, 'data');
   if (standbyOf === undefined) {
-    createData(data);
+    create(data);
   } else {
     const source = `host=${standbyOf.folder} port=${standbyOf.port} user=postgres application_name=standby`;
     runProgram('pg_basebackup', ['-D', data, '-d', source, '-R', '-c', 'fast', '-X', 'stream', '--no-sync']);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { LocalRoleReader } from '../../src/adapters/postgres/client/local-role.js';
@@ -8,17 +8,17 @@ import { parsePosition } from '../../src/domain/replication/wal-position.js';
 import { ownWal } from '../../src/operations/recovery/own-wal.js';
 import { eventually } from '../support/eventually.js';
 import { nextSector, spoil } from './bad-sector.js';
-import { BINARIES } from './binaries.js';
 import type { Member } from './server-member.js';
 import { disconnect, diverge, Members, startAsStandbyOf } from './server-members.js';
 import { becomeServerUser } from './server-process.js';
 import { WalFiles } from '../../src/operations/recovery/wal-files.js';
 import { accountFor } from '../../src/operations/recovery/lost-data.js';
-import { requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
 import { commits } from '../fakes/own-wal.js';
 import { ArchiveStatus } from '../../src/adapters/postgres/archive/archive-status.js';
 import { isHarmless } from '../../src/domain/replication/recovery.js';
 import { historyName } from '../../src/adapters/postgres/wal/timeline-history.js';
+import { lookAtData, requireRejoinPermit } from '../../src/operations/recovery/own-data.js';
+import { hasWal } from '../../src/adapters/postgres/promotion/recovery.js';
 
 becomeServerUser();
 const never = new AbortController().signal;
@@ -149,14 +149,52 @@ describe("what a member's files say about its WAL", () => {
   });
 
   it("doubts a primary's data whose WAL cannot be read, so that pgcm rejoin can give it up", async () => {
-    const { old } = await members.startPair();
-    const binDir = join(old.folder, 'broken');
-    mkdirSync(binDir);
-    for (const name of readdirSync(BINARIES))
-      symlinkSync(name === 'pg_waldump' ? '/bin/false' : join(BINARIES, name), join(binDir, name));
-    const wal = ownWal({ ...old.options, binDir });
-    const { doubt } = await wal.commitsMissingOn(old.upstream, await wal.timeline(never), never, true);
-    assert.match(doubt, /has run as a primary/);
+    const { old, next } = await members.startPair();
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    await next.catchesUpWith(old);
+    await old.end('SIGQUIT');
+    await next.promote();
+    assert.equal(await doubtAbout(old, next), '');
+    spoil(old.options.dataDirectory, sector);
+    assert.notEqual(await doubtAbout(old, next), '');
+    rmSync(join(old.options.dataDirectory, 'pg_wal', sector.file_name));
+    assert.match(await doubtAbout(old, next), /lacks the WAL/);
+  });
+
+  it('doubts a count that stops at a bad sector after the fork, but only if a commit follows', async () => {
+    const { old, next } = await members.startPair();
+    await disconnect(next);
+    await next.promote();
+    const wal = ownWal(old.options);
+    const sector = await nextSector(old);
+    const isHarmlessNow = async () =>
+      isHarmless(await wal.commitsMissingOn(next.upstream, await wal.timeline(never), never));
+    await old.ask('BEGIN; INSERT INTO t SELECT generate_series(1, 1000); ROLLBACK');
+    const inserted = await positionOn(old, 'pg_current_wal_insert_lsn');
+    await eventually(async () => (await positionOn(old, 'pg_current_wal_flush_lsn')) >= inserted - 8_192n);
+    spoil(old.options.dataDirectory, sector);
+    assert.equal(await isHarmlessNow(), true);
+    await old.ask('INSERT INTO t VALUES (0)');
+    assert.equal(await isHarmlessNow(), false);
+  });
+
+  it('a survivor claims no WAL beyond a bad sector, unless it has replayed it', async () => {
+    const { old, next } = await members.startPair();
+    const sector = await nextSector(old);
+    await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
+    const flushed = await positionOn(old, 'pg_current_wal_flush_lsn');
+    await old.ask('SELECT pg_switch_wal()');
+    await old.ask('INSERT INTO t VALUES (0)');
+    await next.catchesUpWith(old);
+    await old.end('SIGQUIT');
+    assert.equal(await hasWal(old.options, flushed, never), true);
+    const claimsIt = async ({ options }: Member): Promise<boolean> => {
+      spoil(options.dataDirectory, sector);
+      return ((await lookAtData(options, never)).lineage.at(-1)?.position ?? 0n) > flushed;
+    };
+    assert.deepEqual([await claimsIt(old), await claimsIt(next)], [false, true]);
+    assert.equal(await hasWal(old.options, flushed, never), false);
   });
 
   it('doubts earlier data without own commits if files of its own timeline wait for the archive', async () => {

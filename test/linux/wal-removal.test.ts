@@ -27,6 +27,16 @@ import { ARCHIVE_COMMAND, NO_ARCHIVE } from '../../src/domain/backup/backup.js';
 import { silentLog } from '../../src/domain/log.js';
 import { mayTrimWal } from '../../src/domain/permits/trim-wal.js';
 import { mayUnspoolAbandoned } from '../../src/domain/permits/unarchived-wal.js';
+import { crc32c } from '../../src/adapters/postgres/wal/crc32c.js';
+import {
+  IN_PAGE,
+  IN_RECORD,
+  PAGE,
+  PAGE_FLAG,
+  RECORD_HEADER,
+  SEGMENT_HEADER,
+  viewOf,
+} from '../../src/adapters/postgres/wal/wal-format.js';
 
 const SIZE = 2n ** 24n;
 const { signal } = new AbortController();
@@ -131,9 +141,7 @@ Bytes per WAL segment: ${SIZE}`;
     content: 'whole' | 'begun' | 'blank' = 'whole',
   ): this {
     for (const number of numbers) {
-      const page = Buffer.alloc(8_192);
-      if (content !== 'blank') page.writeBigUInt64LE(BigInt(number) * SIZE, 8);
-      if (content === 'whole') page.writeUInt32LE(8_192, 40);
+      const page = content === 'blank' ? Buffer.alloc(8_192) : firstPage(number, content === 'whole');
       this.write(`data/pg_wal/${nameOf(number)}`, page);
       if (status !== '') this.write(`data/pg_wal/archive_status/${nameOf(number)}.${status}`);
     }
@@ -391,3 +399,18 @@ describe('the spooled files of a promotion from timeline 3 to 5', () => {
     assert.equal(mayUnspoolAbandoned(confirmed, false), undefined);
   });
 });
+
+function firstPage(segment: number, hasSwitch: boolean): Buffer {
+  const page = Buffer.alloc(PAGE);
+  page.writeUInt16LE(PAGE_FLAG.beginsSegment, IN_PAGE.flags);
+  page.writeUInt32LE(1, IN_PAGE.timeline);
+  page.writeBigUInt64LE(BigInt(segment) * SIZE, IN_PAGE.address);
+  page.writeUInt32LE(Number(SIZE), IN_PAGE.segmentSize);
+  page.writeUInt32LE(PAGE, IN_PAGE.pageSize);
+  if (!hasSwitch) return page;
+  const record = viewOf(page, SEGMENT_HEADER);
+  record.setUint32(IN_RECORD.length, RECORD_HEADER, true);
+  record.setUint8(IN_RECORD.type, 0x40);
+  record.setInt32(IN_RECORD.checksum, crc32c(record, 0, IN_RECORD.checksum), true);
+  return page;
+}

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { forkOf } from '../../src/domain/replication/recovery.js';
 import { countLostCommits } from '../../src/operations/recovery/commits.js';
-import { OPEN_END, type WalFiles, type WalRecord } from '../../src/operations/recovery/wal-files.js';
+import type { WalFiles, WalRecord } from '../../src/operations/recovery/wal-files.js';
+import { forkOf, OPEN_END } from '../../src/domain/replication/ancestry.js';
 
 type Line = readonly [position: number, xid: number, manager: string, text: string];
 
@@ -14,13 +14,22 @@ const running: Line = [210, 0, 'Standby', 'RUNNING_XACTS nextXid 100 latestCompl
 /** A segment has 100 bytes. The cluster has left this member's timeline at 350. */
 function count(
   lines: readonly Line[],
-  { first = 100n, last = 400n, checkpoint = 210n, recovered = 0n, system = '7', end = OPEN_END } = {},
+  {
+    first = 100n,
+    last = 400n,
+    checkpoint = 210n,
+    recovered = 0n,
+    system = '7',
+    end = OPEN_END,
+    tail = {},
+  } = {},
 ) {
   const wal = {
     control: { systemIdentifier: system, checkpoint, recovered: { position: recovered } },
     lineage: [{ timeline: 2, position: OPEN_END }],
     size: 100n,
     segmentOf: (position: bigint) => position - (position % 100n),
+    ending: () => Promise.resolve({ why: 'clean', ...tail }),
     span: () => Promise.resolve({ first, last }),
     read(range: { first: bigint; last: bigint }, onRecord: (record: WalRecord) => void) {
       assert.ok(range.first >= first && range.first <= last);
@@ -77,6 +86,15 @@ describe('the count of the commits that the cluster lacks', () => {
     assert.equal(await doubts({ checkpoint: 350n, recovered: 360n }, change(350, 100)), false);
     for (const files of [{ recovered: 350n }, { last: 100n }, { first: 400n, end: 350n }])
       assert.equal(await doubts(files), false, Object.keys(files).join());
+  });
+
+  it('is in doubt if damage may hide a commit, but not after a torn write', async () => {
+    const doubts = async (tail: object, last = 400n) =>
+      (await count([change(360, 100)], { tail, last })).doubt !== '';
+    for (const tail of [{ why: 'damage' }, { why: 'doubt' }, { lastRecord: 370n }])
+      assert.deepEqual([await doubts(tail), await doubts(tail, 200n)], [true, true]);
+    for (const tail of [{ why: 'cut' }, { why: 'doubt', isOnlyTail: true }, { lastRecord: 360n }])
+      assert.equal(await doubts(tail), false);
   });
 
   it('begins where the first of the two has left their last common timeline', () => {

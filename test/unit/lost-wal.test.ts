@@ -15,7 +15,7 @@ import type { Coordination } from '../../src/domain/cluster/coordination.js';
 import { postgresWorks } from '../../src/operations/upkeep/turns.js';
 import { commits } from '../fakes/own-wal.js';
 import { keptCommitsFile } from '../../src/operations/recovery/own-wal.js';
-import { forkOf } from '../../src/domain/replication/recovery.js';
+import { forkOf } from '../../src/domain/replication/ancestry.js';
 
 const record: Entitlement = {
   ...{ system: '7', counter: 5, primary: 'pg01', timeline: 9, claim: undefined, highest: 9 },

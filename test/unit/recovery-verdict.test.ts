@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parseAddress } from '../../src/domain/address.js';
-import { forkOf } from '../../src/domain/replication/recovery.js';
 import {
   describeRisk,
   lostIn,
@@ -9,6 +8,7 @@ import {
   type Sighting,
   type RecoverySituation,
 } from '../../src/operations/recovery/verdict.js';
+import { forkOf } from '../../src/domain/replication/ancestry.js';
 
 const gone = (name: string, change: Partial<Sighting> = {}): Sighting => ({
   ...{ name, votes: true, hasEtcd: false, hasPgcm: false, postgres: { kind: 'down' } },

@@ -1,3 +1,5 @@
+import { includesEnd, lineageOf, timelineOfSegment } from '../replication/ancestry.js';
+
 /** Which times can be restored, given the backups and the segments in the archive. A segment is known by its number. */
 
 export interface Segment {
@@ -75,7 +77,8 @@ export function reachOf(line: TimelineSpan, holdings: Holdings): Reach {
   const replays = new Map<Run, ReplayPath>();
   const stops = new Set<number>();
   let newest: string | undefined;
-  for (const backup of backups.filter((one) => isOn(line, one))) {
+  const lineage = lineageOf(line.forks, line.timeline);
+  for (const backup of backups.filter(({ timeline, end }) => includesEnd(lineage, timeline, end))) {
     const begin = numberOf(backup.begin);
     const stretch = stretches.find(({ first, last }) => first <= begin && begin <= last);
     stops.add(stretch === undefined ? begin : stretch.last + 1);
@@ -107,14 +110,9 @@ export function* missingOn(line: TimelineSpan, wal: Wal, from: number, limit: nu
   }
 }
 
-/** A replay reads each segment from the last timeline that has a part in it. */
 export function segmentOn({ timeline, forks }: TimelineSpan, size: bigint, number: number): Segment {
-  return { timeline: forks.find(({ position }) => number < position / size)?.timeline ?? timeline, number };
+  return { timeline: timelineOfSegment(forks, timeline, BigInt(number) * size, size), number };
 }
-
-const isOn = ({ timeline, forks }: TimelineSpan, backup: Anchor): boolean =>
-  backup.timeline === timeline ||
-  forks.some((fork) => fork.timeline === backup.timeline && backup.end <= fork.position);
 
 /** The timeline from which only promotions have led to the line's own. */
 function entryOf({ timeline, forks }: TimelineSpan, runs: readonly Run[]): number {

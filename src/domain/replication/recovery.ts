@@ -1,7 +1,4 @@
-import type { TimelineSwitch } from './wal-position.js';
-
-/** The timelines of some data, oldest first, each with the position at which that data leaves it or ends. */
-export type Lineage = readonly TimelineSwitch[];
+import type { Lineage } from './ancestry.js';
 
 /** A database host that an administrator has declared lost. */
 export interface LostHost {
@@ -43,22 +40,6 @@ export const SEARCH_DAYS = 30;
 
 export function isRecent({ at }: RecoveryNotice, now: number): boolean {
   return now - Date.parse(at) < SEARCH_DAYS * 86_400_000;
-}
-
-/** The first position at which `own` has WAL that `kept` lacks. Undefined if they have no timeline in common. */
-export function forkOf(own: Lineage, kept: Lineage): bigint | undefined {
-  const first = own.find(({ timeline }) => kept.some((one) => one.timeline === timeline));
-  if (first === undefined) return undefined;
-  const others = kept.filter(({ timeline }) => timeline >= first.timeline);
-  let fork: bigint | undefined;
-  // After the first difference, timelines may have the same numbers, but not the same WAL.
-  for (const [index, { timeline, position }] of own.slice(own.indexOf(first)).entries()) {
-    const other = others[index];
-    if (other?.timeline !== timeline) break;
-    if (other.position !== position) return other.position < position ? other.position : position;
-    fork = position;
-  }
-  return fork;
 }
 
 /** The commits that a lost host has, and the cluster lacks. */

@@ -4,6 +4,7 @@ import { until } from '../../util/time/until.js';
 import { FOLDER, STORED_SEGMENT } from '../../adapters/pgbackrest/archive-index.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import type { RestoreRoute } from '../restore/route.js';
+import { includesStart, lineageOf, timelineOfSegment } from '../../domain/replication/ancestry.js';
 
 /** A replay without a target takes a missing segment for the end. This file says how far it must get. */
 
@@ -15,13 +16,6 @@ const PATIENCE: Milliseconds = 15_000;
 type Line = Pick<RestoreRoute, 'archives' | 'timeline' | 'switches'>;
 
 const larger = (a: bigint, b: bigint): bigint => (a > b ? a : b);
-
-/** A replay reads each segment from the last timeline that has a part in it. */
-export const timelineOfSegment = (
-  { switches, timeline }: Omit<Line, 'archives'>,
-  begin: bigint,
-  size: bigint,
-): number => switches.find(({ position }) => position >= begin + size)?.timeline ?? timeline;
 
 /**
  * The begin of the last segment that the archive must have. That follows from the segments that it has of this line of
@@ -51,7 +45,7 @@ export async function untilArchived(
   const missing = async (): Promise<bigint> => {
     // After a restore, the old timeline has a segment at the fork too. It is no substitute for that of the new one.
     const begins = (await newestSegments(tool, line, size, signal)).flatMap(({ timeline, begin }) =>
-      timeline === timelineOfSegment(line, begin, size) ? [begin] : [],
+      timeline === timelineOfSegment(line.switches, line.timeline, begin, size) ? [begin] : [],
     );
     const top = begins.filter((one) => one <= last).reduce(larger, 0n);
     const from = larger(first - (first % size), top - UNSETTLED * size);
@@ -71,11 +65,9 @@ async function newestSegments(
   size: bigint,
   signal: AbortSignal,
 ): Promise<readonly { readonly timeline: number; readonly begin: bigint }[]> {
+  const lineage = lineageOf(line.switches, line.timeline);
   const isOwn = (name: string): boolean =>
-    timelineOf(name) === line.timeline ||
-    line.switches.some(
-      ({ timeline, position }) => timeline === timelineOf(name) && beginOf(name, Number(size)) < position,
-    );
+    includesStart(lineage, timelineOf(name), beginOf(name, Number(size)));
   const folders: (readonly [name: string, path: string])[] = [];
   for (const archive of line.archives)
     for (const name of (await tool.list(archive, signal)).keys())

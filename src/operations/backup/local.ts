@@ -168,7 +168,7 @@ export class LocalBackups {
     const push = async (name: string, on: AbortSignal): Promise<boolean> => {
       const isWhole = async (path: string): Promise<boolean> =>
         SEGMENT_NAME.test(name)
-          ? isComplete(path, beginOf(name, segmentSize))
+          ? isComplete({ path, name, segmentSize })
           : parentIn((await ifExists(text(path))) ?? '') !== undefined;
       const spool = await WalSpool.of(this.#options);
       if (spool !== undefined && (await untilLeft(spool, name, FILE_LIMIT, on))) return true;
@@ -180,7 +180,7 @@ export class LocalBackups {
       const file = statePath(this.#options.stateDirectory, 'fetched-segment');
       try {
         await this.#tool.fetch(name, file, this.#options.dataDirectory, on);
-        return lastCommitIn(await this.#read(file, (path) => readFile(path), on), beginOf(name, segmentSize));
+        return await this.#read(file, (path) => lastCommitIn({ path, name, segmentSize }), on);
       } finally {
         await ifExists(unlink(file));
       }

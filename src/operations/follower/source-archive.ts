@@ -3,9 +3,10 @@ import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import { walFileName } from '../../adapters/postgres/wal/timeline-history.js';
 import { beginOf, timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { PgcmError } from '../../domain/errors.js';
-import { lastSegment, timelineOfSegment } from '../backup/archive-end.js';
+import { lastSegment } from '../backup/archive-end.js';
 import { TIMELINES_AHEAD } from '../restore/member-data.js';
 import { findRoute, type RestoreRoute } from '../restore/route.js';
+import { timelineOfSegment } from '../../domain/replication/ancestry.js';
 
 export const COPY_ANEW = 'pgcm init --from-backup KIT --follow --discard-data';
 
@@ -44,8 +45,8 @@ export class SourceArchive {
   }
 
   segmentAt(position: bigint): string {
-    const begin = position - (position % this.#size);
-    return walFileName(timelineOfSegment(this.route, begin, this.#size), begin, this.#size);
+    const { switches, timeline } = this.route;
+    return walFileName(timelineOfSegment(switches, timeline, position, this.#size), position, this.#size);
   }
 
   /** The first segment that a replay at this position has not begun. */

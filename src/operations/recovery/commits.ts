@@ -1,5 +1,8 @@
-import { forkOf, type LostCommits, type LostHost } from '../../domain/replication/recovery.js';
-import { OPEN_END, type WalFiles, type WalRecord } from './wal-files.js';
+import type { LostCommits, LostHost } from '../../domain/replication/recovery.js';
+import type { WalFiles, WalRecord } from './wal-files.js';
+import { forkOf, OPEN_END } from '../../domain/replication/ancestry.js';
+import { PAGE } from '../../adapters/postgres/wal/wal-format.js';
+import { mayHideCommits } from '../../adapters/postgres/wal/wal-reader.js';
 
 /** Finds commits in the WAL. */
 
@@ -18,9 +21,20 @@ function commitIn({ manager, xid, text }: WalRecord): Commit | undefined {
   return { at: `${day}T${time}Z`, xid: Number(prepared ?? xid), subtransactions };
 }
 
-export async function lastCommitTime(wal: WalFiles, signal: AbortSignal): Promise<string | undefined> {
-  const found = await wal.findLast((record) => commitIn(record) !== undefined, signal, 'Transaction');
-  return found && commitIn(found)?.at;
+/** @param last where the last record of the replay begins */
+export async function lastCommitTime(
+  wal: WalFiles,
+  last: bigint,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  const { first } = await wal.span();
+  // Each attempt reads twice as far back.
+  for (let back = 0n; ; back = 2n * back + wal.size) {
+    const from = last - back > first ? wal.segmentOf(last - back) : first;
+    const { lastCommit } = await wal.ending(from, { signal, mayStartInRecord: true });
+    if (lastCommit !== undefined) return new Date(lastCommit).toISOString();
+    if (from === first) return undefined;
+  }
 }
 
 const ROW_CHANGE = /^(?:MULTI_INSERT|INSERT|UPDATE|HOT_UPDATE|DELETE)\b/;
@@ -80,10 +94,18 @@ export async function countLostCommits(
   if (fork === undefined)
     return { ...none, doubt: 'its data is too old to compare it with that of the cluster' };
   if (fork >= end) return { ...none, doubt: '' };
+  const { checkpoint, recovered, isIncomplete } = wal.control;
+  const written = !isIncomplete && recovered.position > fork ? recovered.position : undefined;
+  // This comes first, because the WAL may still grow.
+  const tail = await wal.ending(fork - (fork % BigInt(PAGE)), {
+    signal,
+    written,
+    until: end,
+    mayStartInRecord: true,
+  });
   const { first: oldest, last } = await wal.span();
   const doubt = fork < oldest ? 'PostgreSQL has removed the first WAL that it wrote after the loss' : '';
   let found: LostCommits = { ...none, doubt };
-  if (wal.segmentOf(fork) > last) return found;
   const before = wal.segmentOf(fork) - wal.size;
   const changes = new Changes();
   let reached = 0n;
@@ -94,9 +116,13 @@ export async function countLostCommits(
     if (commit !== undefined && changes.madeBy(commit) && record.position >= fork && record.position < end)
       found = { ...found, count: found.count + 1, first: found.first ?? commit.at, last: commit.at };
   };
-  await wal.read({ first: before > oldest ? before : oldest, last }, onRecord, signal);
-  // pg_waldump stops at a bad sector as it does at the end.
-  const { checkpoint, recovered } = wal.control;
-  const isCutShort = reached < fork ? checkpoint >= fork || recovered.position > fork : reached < checkpoint;
+  const hasFork = wal.segmentOf(fork) <= last;
+  if (hasFork) await wal.read({ first: before > oldest ? before : oldest, last }, onRecord, signal);
+  const isUncounted = (record = 0n): boolean => record >= fork && record > reached;
+  const isCutShort =
+    mayHideCommits(tail) ||
+    isUncounted(tail.lastRecord) ||
+    isUncounted(checkpoint) ||
+    (hasFork && reached < fork && recovered.position > fork);
   return isCutShort ? { ...found, doubt: doubt || 'a part of its WAL cannot be read' } : found;
 }

@@ -1,7 +1,5 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
-import type { Lineage } from '../../domain/replication/recovery.js';
 import type { Fetch } from '../../adapters/postgres/archive/archive.js';
 import { replaceDurably } from '../../adapters/postgres/files.js';
 import { parentIn } from '../../adapters/postgres/wal/histories.js';
@@ -10,7 +8,14 @@ import {
   parseTimelineHistory,
   walFileName,
 } from '../../adapters/postgres/wal/timeline-history.js';
-import { OPEN_END, timelinesAt, type WalFiles } from './wal-files.js';
+import type { WalFiles } from './wal-files.js';
+import {
+  haveSamePast,
+  includesStart,
+  lineageOf,
+  timelinesAt,
+  type Lineage,
+} from '../../domain/replication/ancestry.js';
 
 /** The WAL in the archive that follows this member's. */
 export class LaterWal {
@@ -26,16 +31,13 @@ export class LaterWal {
     [this.#wal, this.#last, this.#fetch, this.#histories] = [wal, last, fetch, histories];
     const branches = [...histories]
       .filter(([, text]) => parentIn(text.toString()) !== undefined)
-      .map(([timeline, text]) => [
-        ...parseTimelineHistory(text.toString(), timeline, 'the archive'),
-        { timeline, position: OPEN_END },
-      ]);
-    const ancestors = wal.lineage.slice(0, -1);
-    const continues = (branch: Lineage): boolean => {
-      const at = branch.findIndex(({ timeline }) => timeline === wal.timeline);
-      const isSame = ancestors.length === 0 || isDeepStrictEqual(branch.slice(0, at), ancestors);
-      return (branch[at]?.position ?? 0n) > last && isSame;
-    };
+      .map(([timeline, text]) =>
+        lineageOf(parseTimelineHistory(text.toString(), timeline, 'the archive'), timeline),
+      );
+    const knowsItsPast = wal.lineage.length > 1;
+    const continues = (branch: Lineage): boolean =>
+      includesStart(branch, wal.timeline, last) &&
+      (!knowsItsPast || haveSamePast(wal.timeline, branch, wal.lineage));
     const followed = branches.findLast(continues);
     this.hasOtherBranch = followed !== branches.at(-1);
     this.#lineage = followed ?? wal.lineage;

@@ -78,11 +78,11 @@ export async function openReadOnly(options: ServerOptions, signal: AbortSignal):
     // Nothing may cancel a long pg_dump.
     max_standby_archive_delay: '-1',
   };
-  const last = await (await WalFiles.open(options, signal)).findLast(() => true, signal);
+  const { lastRecord = 0n } = await (await WalFiles.open(options, signal)).endOfReplay(signal);
   await launchAsStandby(options, server, control, { settings }, signal);
   const hasReplayed = async (): Promise<boolean> => {
     const [row] = await server.query(`SELECT (pg_last_wal_replay_lsn() - '0/0')::text AS at`, signal);
-    return BigInt(String(row?.['at'])) > (last?.position ?? 0n);
+    return BigInt(String(row?.['at'])) > lastRecord;
   };
   // A standby accepts connections before it has replayed its last commits.
   if (await server.untilReady(signal))

@@ -31,6 +31,9 @@ import { ARCHIVING } from '../../adapters/postgres/archive/archive-pauses.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { mayDiscardLost, type RejoinPermit } from '../../domain/permits/kept-data.js';
 import { storedLostCommits } from './installed.js';
+import { endOfStandby } from '../../adapters/postgres/data/compare.js';
+import { RECORD_HEADER } from '../../adapters/postgres/wal/wal-format.js';
+import { isSound } from '../../adapters/postgres/wal/wal-reader.js';
 
 /** What `pgcm recover` and `pgcm rejoin` do with this member's files. It runs as the owner of these files. */
 
@@ -68,16 +71,32 @@ async function endOfWal(options: ServerOptions, signal: AbortSignal): Promise<re
     throw unusable('a copy or a repair of its data is unfinished');
   const wal = await WalFiles.open(options, signal);
   if (wal.control.isIncomplete) throw unusable('its copy of the data is not yet consistent');
-  const last = await wal.findLast(() => true, signal);
+  const last = await lastReplayedRecord(options, wal, signal);
   if (last === undefined) throw unusable('pgcm cannot read its WAL');
-  return [wal, last.position];
+  return [wal, last];
+}
+
+/** WAL beyond damage does not count. The lost hosts would take its commits for saved. */
+async function lastReplayedRecord(
+  options: ServerOptions,
+  wal: WalFiles,
+  signal: AbortSignal,
+): Promise<bigint | undefined> {
+  const ending = await wal.endOfReplay(signal);
+  if (isSound(ending)) return ending.lastRecord;
+  // A running standby may have passed that place while it was sound.
+  const standby = await endOfStandby(options, signal).catch(() => undefined);
+  if (standby === undefined || standby.position <= ending.end) return ending.lastRecord;
+  return (
+    (await wal.ending(standby.position, { signal })).lastRecord ?? standby.position - BigInt(RECORD_HEADER)
+  );
 }
 
 async function describe(wal: WalFiles, last: bigint, signal: AbortSignal): Promise<OwnData> {
   return {
     system: wal.control.systemIdentifier,
     lineage: [...wal.lineage.slice(0, -1), { timeline: wal.timeline, position: last + 1n }],
-    lastCommit: await lastCommitTime(wal, signal),
+    lastCommit: await lastCommitTime(wal, last, signal),
     archive: 'none',
     hasOtherBranch: false,
     whyNoArchive: '',

@@ -1,22 +1,22 @@
 import { readFile, writeFile } from 'node:fs/promises';
-import { isDeepStrictEqual } from 'node:util';
 import { keptCommits } from '../../adapters/etcd/stores/cluster/recovery-records.js';
 import { removeDurably, replaceDurably } from '../../adapters/postgres/files.js';
 import type { ServerOptions } from '../../adapters/postgres/options.js';
-import { LocalWal } from '../../adapters/postgres/wal/local-wal.js';
 import { readFlushed, readPrimaryWal, type PrimaryWal } from '../../adapters/postgres/wal/primary-wal.js';
 import { describeError, hasCode } from '../../domain/errors.js';
 import type { MemberWal } from '../../domain/replication/own-wal.js';
-import { forkOf, isHarmless, type Lineage, type LostCommits } from '../../domain/replication/recovery.js';
+import { isHarmless, type LostCommits } from '../../domain/replication/recovery.js';
 import type { Upstream } from '../../domain/server.js';
 import { statePath } from '../../util/files/state-paths.js';
 import { countLostCommits } from './commits.js';
-import { OPEN_END, WalFiles } from './wal-files.js';
+import { WalFiles } from './wal-files.js';
 import { configuredValue } from '../../adapters/postgres/process/start-settings.js';
 import { hasUnarchivedWal, wasPrimary } from '../../adapters/postgres/archive/left-wal.js';
 import { compareLastBytes } from '../../adapters/postgres/data/compare.js';
 import { isEarlierData } from '../../adapters/postgres/data/state-files.js';
 import { asText, readState } from '../../util/files/state-reader.js';
+import { forkOf, haveSamePast, lineageOf, passedAt } from '../../domain/replication/ancestry.js';
+import { mayHideCommits } from '../../adapters/postgres/wal/wal-reader.js';
 
 export function ownWal(options: ServerOptions): MemberWal {
   return {
@@ -34,9 +34,6 @@ export function ownWal(options: ServerOptions): MemberWal {
   };
 }
 
-const leftAt = ({ lineage }: WalFiles, timeline: number): bigint =>
-  lineage.findLast((one) => one.timeline <= timeline)?.position ?? OPEN_END;
-
 async function endOf(
   options: ServerOptions,
   timeline: number,
@@ -44,16 +41,8 @@ async function endOf(
   signal: AbortSignal,
 ): Promise<bigint> {
   const wal = await WalFiles.open(options, signal);
-  if (wal.timeline > timeline) return leftAt(wal, timeline);
-  if (position !== undefined) return position;
-  // Like a replay, this stops at a bad sector, whatever follows it.
-  const { redo, segmentSize } = wal.control;
-  let last = redo;
-  const range = { first: wal.segmentOf(redo), last: (await wal.span()).last };
-  await wal.read(range, (record) => (last = record.position), signal);
-  const end = await new LocalWal(options.dataDirectory, segmentSize).endOfNextRecord(wal.timeline, last);
-  // PostgreSQL's own positions are multiples of eight.
-  return ((end ?? last) + 7n) & ~7n;
+  if (wal.timeline > timeline) return passedAt(wal.lineage, timeline);
+  return position ?? (await wal.endOfReplay(signal)).end;
 }
 
 async function commitsMissingOn(
@@ -67,11 +56,12 @@ async function commitsMissingOn(
   const wal = await WalFiles.open(options, signal);
   const name = options.member;
   const unknown = (doubt: string): LostCommits => ({ name, count: 0, first: undefined, last: undefined, doubt }); // oxfmt-ignore
-  const isSameHistory = wal.timeline === theirs.timeline && isDeepStrictEqual(wal.lineage.slice(0, -1), theirs.history); // oxfmt-ignore
+  const isSameHistory =
+    wal.timeline === theirs.timeline && haveSamePast(wal.timeline, wal.lineage, theirs.history);
   if (isSameHistory && !mayBeBehind)
     return unknown(`${primary.name} no longer has the WAL that it has sent to this member`);
   const mayDescend = mayBeBehind && wal.timeline > theirs.timeline;
-  const kept = mayDescend ? lineageUpTo(theirs, theirs.flushed) : theirs.history;
+  const kept = mayDescend ? lineageOf(theirs.history, theirs.timeline, theirs.flushed) : theirs.history;
   const lost = { name, system: theirs.systemIdentifier, kept };
   const inDoubt = (error: unknown): LostCommits => {
     if (hasCode(error, 'refused', 'unavailable')) return unknown(describeError(error));
@@ -79,17 +69,12 @@ async function commitsMissingOn(
   };
   const found = isSameHistory
     ? unknown('')
-    : await countLostCommits(wal, lost, signal, leftAt(wal, timeline)).catch(inDoubt);
+    : await countLostCommits(wal, lost, signal, passedAt(wal.lineage, timeline)).catch(inDoubt);
   if (!mayBeBehind || !isHarmless(found)) return found;
   return (await mayHaveForeignWal(options, wal, theirs, primary, signal))
     ? unknown(`it has run as a primary, and ${primary.name} does not have the same WAL`)
     : found;
 }
-
-const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Lineage => [
-  ...history,
-  { timeline, position },
-];
 
 /**
  * A standby that is started without standby.signal writes on the old timeline, so its commits seem to be the cluster's.
@@ -98,24 +83,28 @@ const lineageUpTo = ({ history, timeline }: PrimaryWal, position: bigint): Linea
  */
 async function mayHaveForeignWal(
   options: ServerOptions,
-  { control, lineage, timeline }: WalFiles,
+  wal: WalFiles,
   theirs: PrimaryWal,
   primary: Upstream,
   signal: AbortSignal,
 ): Promise<boolean> {
+  const { control, lineage, timeline } = wal;
   const hasUnarchived = await hasUnarchivedWal(options, control, signal);
-  const fork = forkOf(lineage, lineageUpTo(theirs, OPEN_END)) ?? 0n;
+  const fork = forkOf(lineage, lineageOf(theirs.history, theirs.timeline)) ?? 0n;
   const promotedAt = lineage.at(-2)?.position ?? 0n;
   // The count has then covered its whole timeline, but the files of that timeline must not reach the archive.
   if (fork <= promotedAt) return hasUnarchived;
-  const last = await endOf(options, timeline, undefined, signal).catch((error: unknown) => {
+  const ending = await wal.endOfReplay(signal).catch((error: unknown) => {
     if (hasCode(error, 'refused', 'unavailable')) return undefined;
     throw error;
   });
-  if (last !== undefined) {
-    const end = { timeline, position: last < fork ? last : fork, segmentSize: control.segmentSize };
+  if (ending !== undefined) {
+    const isBeforeFork = ending.end < fork;
+    const end = { timeline, position: isBeforeFork ? ending.end : fork, segmentSize: control.segmentSize };
     const bytes = await compareLastBytes(options, end, theirs, primary, signal);
-    if (bytes !== 'unknown') return bytes === 'differs';
+    if (bytes === 'differs') return true;
+    // Foreign WAL may begin beyond a bad sector.
+    if (bytes === 'fits' && !(isBeforeFork && mayHideCommits(ending))) return false;
   }
   // An old standby must still be able to join.
   return hasUnarchived || wasPrimary(options.dataDirectory, control);

@@ -3,7 +3,7 @@ import type { ListedMember } from '../../domain/cluster/coordination.js';
 import type { Entitlement, SeenRecord } from '../../domain/replication/entitlement.js';
 import { PgcmError } from '../../domain/errors.js';
 import { UNKNOWN_HOST, type Removal } from '../../domain/cluster/hosts.js';
-import type { Lineage, LostHost, RecoveryNotice } from '../../domain/replication/recovery.js';
+import type { LostHost, RecoveryNotice } from '../../domain/replication/recovery.js';
 import { memberIn, withMember, type Spec } from '../../domain/operations/spec.js';
 import { listedMember } from '../../adapters/etcd/stores/cluster/coordination-store.js';
 import { entitlement } from '../../adapters/etcd/stores/cluster/entitlement-store.js';
@@ -17,6 +17,7 @@ import { storedKeys, type StoredKeys } from './etcd-copy.js';
 import { noticeIn, signNotice } from './notices.js';
 import type { Sighting } from './verdict.js';
 import { kindName } from '../../domain/operations/operation.js';
+import type { Lineage } from '../../domain/replication/ancestry.js';
 
 /** What the keys of the cluster say, whether they come from etcd or from this member's copy. */
 export interface ClusterKeys {

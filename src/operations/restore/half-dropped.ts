@@ -4,10 +4,10 @@ import { makeFolder } from '../../adapters/postgres/files.js';
 import { walFileName } from '../../adapters/postgres/wal/timeline-history.js';
 import { exec, WHILE_ADVANCING } from '../../util/exec.js';
 import { removeFile, removeTree } from '../../util/files/folders.js';
-import { timelineOfSegment } from '../backup/archive-end.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
 import type { RestoreRoute } from './route.js';
 import type { SeparateServer } from './separate-server.js';
+import { timelineOfSegment } from '../../domain/replication/ancestry.js';
 
 /**
  * A replay to a time stops at the first commit after that time. But DROP DATABASE and DROP TABLESPACE destroy their
@@ -45,7 +45,7 @@ export async function beforeDrop(
     // A record can continue in the next segment, so that one stays for one more round.
     for (let begin = end - 1n - ((end - 1n) % size); begin + size > first; begin -= size) {
       await tool.fetch(
-        walFileName(timelineOfSegment(route, begin, size), begin, size),
+        walFileName(timelineOfSegment(route.switches, route.timeline, begin, size), begin, size),
         pathOf(begin),
         server.data,
         signal,

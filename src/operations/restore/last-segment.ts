@@ -1,9 +1,9 @@
-import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
-import { beginOf, continuesInNextSegment } from '../../adapters/postgres/wal/wal-segment.js';
+import { beginOf } from '../../adapters/postgres/wal/wal-segment.js';
 import { removeFile } from '../../util/files/folders.js';
 import type { SeparateServer } from './separate-server.js';
+import { readWal } from '../../adapters/postgres/wal/wal-reader.js';
 
 export interface ReplayEnd {
   /** The name of the last segment that the replay was given. */
@@ -22,13 +22,15 @@ export async function hasEndedEarly(
   { segment, segmentSize, reached }: ReplayEnd,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const offset = Number(reached - beginOf(segment, segmentSize));
-  if (offset <= 0) return true;
-  if (offset >= segmentSize) return false;
+  const begin = beginOf(segment, segmentSize);
+  const written = begin + BigInt(segmentSize);
+  if (reached <= begin) return true;
+  if (reached >= written) return false;
   const path = join(server.folder, segment);
   try {
     await tool.fetch(segment, path, server.data, signal);
-    return !continuesInNextSegment(await readFile(path), offset);
+    const { end, why } = await readWal({ path, name: segment, segmentSize }, reached, { signal, written });
+    return end > reached || why !== 'cut';
   } catch {
     signal.throwIfAborted();
     // A repository that fails now is no evidence of damage, and must not cost a finished restore.

@@ -19,7 +19,7 @@ import {
 } from '../../adapters/postgres/wal/timeline-history.js';
 import { moveTree, removeTree } from '../../util/files/folders.js';
 import { usableMemory } from '../../util/memory.js';
-import { lastSegment, untilArchived, timelineOfSegment } from '../backup/archive-end.js';
+import { lastSegment, untilArchived } from '../backup/archive-end.js';
 import { replayBuffers } from './buffers.js';
 import { neededSettings, SAVED_SETTINGS, type NeededSettings } from './data-settings.js';
 import { endFetching, fetchCommand } from './fetching.js';
@@ -33,6 +33,7 @@ import type { RestoreRoute } from './route.js';
 import { killRestored, type SeparateServer } from './separate-server.js';
 import { forLongWork } from '../../adapters/postgres/data/patience.js';
 import { hasEndedEarly } from './last-segment.js';
+import { timelineOfSegment } from '../../domain/replication/ancestry.js';
 
 export type OnProgress = (step: string, percent: number) => void;
 
@@ -159,7 +160,11 @@ async function recoverFrom(
   const reached = await endOfReplay(server, signal);
   if (target.kind === 'end') {
     if (reached <= last) throw gap('unavailable', lastRecord, last);
-    const segment = walFileName(timelineOfSegment(route, last, segmentSize), last, segmentSize);
+    const segment = walFileName(
+      timelineOfSegment(route.switches, route.timeline, last, segmentSize),
+      last,
+      segmentSize,
+    );
     if (await hasEndedEarly(tool, server, { segment, segmentSize: control.segmentSize, reached }, signal))
       throw damage(segment, lastRecord);
     return recovered;

@@ -6,6 +6,7 @@ import { historyName, parseTimelineHistory } from '../../adapters/postgres/wal/t
 import { timelineOf } from '../../adapters/postgres/wal/wal-segment.js';
 import type { Contents, Inventory, Stored } from '../../adapters/pgbackrest/contents.js';
 import type { PgBackRest } from '../../adapters/pgbackrest/pgbackrest.js';
+import { includesEnd, lineageOf } from '../../domain/replication/ancestry.js';
 
 /** The way from a backup to the target of a restore. */
 export interface RestoreRoute {
@@ -111,8 +112,7 @@ function leadsTo(
   timeline: number,
   switches: readonly TimelineSwitch[],
 ): boolean {
-  const fork = switches.find((one) => one.timeline === backup.timeline)?.position;
-  if (backup.timeline !== timeline && (fork === undefined || backup.end > fork)) return false;
+  if (!includesEnd(lineageOf(switches, timeline), backup.timeline, backup.end)) return false;
   if (target.kind === 'time') return Date.parse(backup.endedAt) <= target.time.getTime();
   return target.kind !== 'position' || backup.end <= target.position;
 }

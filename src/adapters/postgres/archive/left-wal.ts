@@ -16,8 +16,9 @@ import type { ServerOptions } from '../options.js';
 import { spoolSkipped } from './spool-histories.js';
 import { configuredValue } from '../process/start-settings.js';
 import { isEarlierData, unfinishedWork } from '../data/state-files.js';
-import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from '../wal/wal-segment.js';
+import { beginOf, SEGMENT_NAME, timelineOf } from '../wal/wal-segment.js';
 import { WalSpool } from './wal-spool.js';
+import { LocalWal } from '../wal/local-wal.js';
 
 /**
  * A standby removes WAL files without archiving them, and so do pg_rewind and a new base backup. No other member
@@ -181,12 +182,13 @@ async function missingStatus(
   const unmarked = await status.unmarked();
   const marked = [...(await status.names('done')), ...(await status.names('ready'))];
   const oldest = marked.filter((name) => SEGMENT_NAME.test(name)).sort()[0];
+  const wal = new LocalWal(dataDirectory, segmentSize);
   const finished: string[] = [];
   for (const name of unmarked.filter((one) => SEGMENT_NAME.test(one))) {
     const begin = beginOf(name, segmentSize);
     // Older files were written before archiving was turned on.
     const isRecent = begin + BigInt(segmentSize) > checkpoint || (oldest !== undefined && name > oldest);
-    if (isRecent && (await isComplete(join(status.wal, name), begin))) finished.push(name);
+    if (isRecent && (await wal.isFinished(name))) finished.push(name);
   }
   if (!(await wasPrimary(dataDirectory, control))) {
     return { names: finished, status: mode === 'always' ? 'ready' : 'done' };

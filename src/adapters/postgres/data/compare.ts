@@ -1,8 +1,6 @@
 import { open, readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
-import type { TimelineSwitch } from '../../../domain/postgres.js';
 import type { Comparison, Upstream } from '../../../domain/server.js';
 import { formatPosition, parsePosition } from '../../../domain/replication/wal-position.js';
 import { ownArchiveReader } from '../archive/archive.js';
@@ -15,7 +13,14 @@ import { beginOf } from '../wal/wal-segment.js';
 import type { ServerOptions } from '../options.js';
 import { readPrimaryWal, readWalParts, type PrimaryWal, type WalPart } from '../wal/primary-wal.js';
 import { configuredValue } from '../process/start-settings.js';
-import { readLocalHistory, walFileName } from '../wal/timeline-history.js';
+import { readUsedHistory, walFileName } from '../wal/timeline-history.js';
+import {
+  haveSamePast,
+  includesEnd,
+  leftAt,
+  lineageOf,
+  timelinesAt,
+} from '../../../domain/replication/ancestry.js';
 
 /** The timeline and WAL position up to which this member has applied WAL to its data files. */
 export interface DataEnd {
@@ -142,17 +147,15 @@ export function checkSameCluster(
 
 /** Checks that the local timeline and position are in the primary's history. If they are not, returns the reason. */
 function whyNotInHistory({ timeline, position }: DataEnd, wal: PrimaryWal, name: string): string | undefined {
+  const lineage = lineageOf(wal.history, wal.timeline, wal.flushed);
+  if (includesEnd(lineage, timeline, position)) return undefined;
   const at = `the data is on timeline ${timeline} at ${formatPosition(position)}`;
-  if (timeline === wal.timeline) {
-    if (position <= wal.flushed) return undefined;
-    return `${at}, and ${name} has written this timeline only up to ${formatPosition(wal.flushed)}`;
-  }
-  const left = wal.history.find((one) => one.timeline === timeline);
-  if (left === undefined) {
+  const left = leftAt(lineage, timeline);
+  if (left === undefined)
     return `${at}, and timeline ${wal.timeline} of ${name} does not descend from timeline ${timeline}`;
-  }
-  if (position <= left.position) return undefined;
-  return `${at}, and ${name} left this timeline at ${formatPosition(left.position)}`;
+  return timeline === wal.timeline
+    ? `${at}, and ${name} has written this timeline only up to ${formatPosition(left)}`
+    : `${at}, and ${name} left this timeline at ${formatPosition(left)}`;
 }
 
 /**
@@ -171,16 +174,8 @@ async function whyHistoriesDiffer(
   name: string,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  const own = await readLocalHistory(dataDirectory, timeline, local.timeout, signal).catch(
-    (error: unknown) => {
-      // `invalid-answer` means that the history file has no valid entries, so there is nothing to compare. The file may
-      // be a placeholder that pgcm wrote to reserve a timeline number (see histories.ts).
-      if (hasCode(error, 'invalid-answer')) return undefined;
-      throw error;
-    },
-  );
-  const theirs = wal.history.filter((one) => one.timeline < timeline);
-  if (own === undefined || isDeepStrictEqual(own, theirs)) return undefined;
+  const own = await readUsedHistory(dataDirectory, timeline, local.timeout, signal);
+  if (own === undefined || haveSamePast(timeline, own, wal.history)) return undefined;
   return `timeline ${timeline} is not the same here as on ${name}: two timelines have this number, and they began at different positions`;
 }
 
@@ -270,13 +265,9 @@ export function filesWith(
   wal: PrimaryWal,
 ): readonly string[] {
   const size = BigInt(segmentSize);
-  const fileEnd = (position / size + 1n) * size;
-  const timelines: readonly Partial<TimelineSwitch>[] = [...wal.history, { timeline: wal.timeline }];
-  return timelines.flatMap(({ timeline = wal.timeline, position: end }, i) => {
-    const begin = wal.history[i - 1]?.position ?? 0n;
-    const contains = (end === undefined || position < end) && begin < fileEnd;
-    return contains ? [walFileName(timeline, position, size)] : [];
-  });
+  return timelinesAt(lineageOf(wal.history, wal.timeline), position, size)
+    .map((timeline) => walFileName(timeline, position, size))
+    .reverse();
 }
 
 /** Reads a part of a local WAL file. Returns undefined if the file is gone or too short. */
@@ -361,8 +352,8 @@ async function endOfLocalWal(
   const timeline = Math.max(known.timeline, ...(await wal.timelines()));
   // The standby is changing timelines. It does so only if its data fit.
   if (timeline !== known.timeline) return known;
-  const fork = history.find((one) => one.timeline === timeline)?.position;
-  const beyond = fork && (await wal.endOfNextRecord(timeline, fork));
+  const fork = leftAt(history, timeline);
+  const beyond = fork && (await wal.reachAfter(timeline, fork));
   const position = beyond || (await wal.lastFileFrom(timeline, known.position));
   const mayHaveMore =
     ((await configuredValue(options, 'restore_command', signal)) ?? '') !== '' ||

@@ -1,4 +1,6 @@
 import type { ControlFile, TimelineSwitch } from '../../../domain/postgres.js';
+import { ancestorsIn, haveSamePast, includesStart, leftAt } from '../../../domain/replication/ancestry.js';
+import { formatPosition } from '../../../domain/replication/wal-position.js';
 
 /** The facts that decide whether an old primary can become a standby of the new primary. */
 export interface DivergenceEvidence {
@@ -52,17 +54,16 @@ export function whyRejoinIsUnsafe({
     const why = `the old primary was not shut down cleanly, or it last ran as a standby. Its control file says "${control.state}", so it may have WAL that no other server has`;
     return { why, remedy: 'rewind', isTemporary: !control.state.startsWith('shut down') };
   }
-  const left = primary.history.findIndex(({ timeline }) => timeline === control.timeline);
-  const leaving = primary.history[left];
-  if (leaving === undefined) {
+  const left = leftAt(primary.history, control.timeline);
+  if (left === undefined) {
     return copy(
       `the old primary is on timeline ${control.timeline}, which is not an ancestor of the primary's timeline ${primary.timeline}. The ancestors are: ${timelines(primary.history)}`,
     );
   }
-  const differs = differentPast(control.timeline, ownHistory, primary.history.slice(0, left));
+  const differs = differentPast(control.timeline, ownHistory, ancestorsIn(primary.history, control.timeline));
   if (differs !== undefined) return copy(differs);
-  if (control.checkpoint >= leaving.position) {
-    const why = `the old primary's last checkpoint is at ${position(control.checkpoint)}, but the new primary left timeline ${control.timeline} at ${position(leaving.position)}. So the old primary has WAL that the new primary never had`;
+  if (!includesStart(primary.history, control.timeline, control.checkpoint)) {
+    const why = `the old primary's last checkpoint is at ${formatPosition(control.checkpoint)}, but the new primary left timeline ${control.timeline} at ${formatPosition(left)}. So the old primary has WAL that the new primary never had`;
     return { why, remedy: 'rewind', isTemporary: false };
   }
   return undefined;
@@ -81,20 +82,13 @@ function differentPast(
   if (own === undefined) {
     return `the history file of timeline ${timeline} is missing on the old primary, so pgcm cannot compare this timeline with the new primary's timeline ${timeline}`;
   }
-  const same =
-    own.length === ofPrimary.length &&
-    own.every((one, i) => one.timeline === ofPrimary[i]?.timeline && one.position === ofPrimary[i].position);
-  if (same) return undefined;
+  if (haveSamePast(timeline, own, ofPrimary)) return undefined;
   return `timeline ${timeline} began at different WAL positions on the old and the new primary. Earlier timelines of the old primary: ${timelines(own)}. Earlier timelines of the new primary: ${timelines(ofPrimary)}`;
 }
 
 function timelines(history: readonly TimelineSwitch[]): string {
   return (
-    history.map(({ timeline, position: at }) => `${timeline} until ${position(at)}`).join(', ') || 'none'
+    history.map(({ timeline, position: at }) => `${timeline} until ${formatPosition(at)}`).join(', ') ||
+    'none'
   );
-}
-
-/** Formats a WAL position as PostgreSQL does. */
-function position(value: bigint): string {
-  return `${(value >> 32n).toString(16)}/${(value & 0xffff_ffffn).toString(16)}`.toUpperCase();
 }

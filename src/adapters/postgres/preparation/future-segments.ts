@@ -43,7 +43,8 @@ export async function readyWal(
   // A restartpoint also saves the slots that have moved. Otherwise the new primary does that while commits wait.
   if (lacksNext || unsaved <= SHORT_RESTARTPOINT_BYTES) await connection.query('CHECKPOINT');
   const names = await future();
-  const unused = (name = ''): Promise<boolean> => isUnused(join(folder, name), beginOf(name, size));
+  const unused = (name = ''): Promise<boolean> =>
+    isUnused({ path: join(folder, name), name, segmentSize: size });
   for (let last = names.length - 1; last >= KEPT; last -= 1) {
     signal.throwIfAborted();
     // The stream goes on meanwhile. So remove a file only while the stream has not reached the ones before it.

@@ -78,8 +78,7 @@ export async function checkFork(
   if (fork === undefined || received <= fork.position) return;
   // A primary that dies can leave a standby with the first part of a record. That is no loss.
   const { segmentSize } = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-  const end = await new LocalWal(dataDirectory, segmentSize).endOfNextRecord(fork.timeline, fork.position);
-  if (end !== undefined && end > received) return;
+  if (await new LocalWal(dataDirectory, segmentSize).isCutAt(fork, received, signal)) return;
   throw new LostWal(
     `PostgreSQL of ${member} had received WAL up to ${formatPosition(received)}, but ended its replay at ` +
       `${formatPosition(fork.position)}. For the reason, read ${options.logFile}`,

@@ -5,6 +5,9 @@ import { readControlFile } from '../data/control-file.js';
 import { LocalWal } from '../wal/local-wal.js';
 import type { ServerOptions } from '../options.js';
 import { activityOf, findProcesses, type Activity } from '../process/processes.js';
+import { readUsedHistory } from '../wal/timeline-history.js';
+import { hasPage } from '../wal/wal-pages.js';
+import { readWal } from '../wal/wal-reader.js';
 
 /** The startup process is judged by what it did in a period of at least this length. */
 const PERIOD: Milliseconds = 1_000;
@@ -64,10 +67,23 @@ export async function hasWal(
 ): Promise<boolean> {
   const { dataDirectory, binDir, local } = options;
   const control = await readControlFile(dataDirectory, { binDir, timeout: local.timeout }, signal);
-  if (control.checkpoint >= position || control.recovered.position >= position) return true;
+  const { checkpoint, recovered } = control;
+  const known = checkpoint > recovered.position ? checkpoint : recovered.position;
+  if (known >= position) return true;
   const wal = new LocalWal(dataDirectory, control.segmentSize);
   for (const timeline of await wal.timelines()) {
-    if (timeline >= control.timeline && (await wal.hasPage(timeline, position - 1n))) return true;
+    if (timeline < control.timeline || !(await hasPage(wal.source(timeline), position - 1n))) continue;
+    const source = wal.source(
+      timeline,
+      await readUsedHistory(dataDirectory, timeline, local.timeout, signal),
+    );
+    const { end, cutRecordEnd = end } = await readWal(source, known, {
+      signal,
+      written: position,
+      until: position,
+    });
+    // A primary flushes page by page, so the position may lie within a record.
+    if (cutRecordEnd >= position) return true;
   }
   return false;
 }

@@ -1,9 +1,11 @@
-import { open, readdir, readFile, writeFile } from 'node:fs/promises';
+import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgcmError } from '../../../domain/errors.js';
 import { removeFile } from '../../../util/files/folders.js';
 import type { DataControlFile } from '../data/control-file.js';
-import { historyName, parseTimelineHistory, walFileName } from './timeline-history.js';
+import { historyName, parseTimelineHistory } from './timeline-history.js';
+import { canFollow, leftAt, timelineReached } from '../../../domain/replication/ancestry.js';
+import { hasPage } from './wal-pages.js';
 
 /**
  * PostgreSQL chooses the timeline for a recovery or a promotion from the names of the history files in pg_wal. The
@@ -15,9 +17,6 @@ import { historyName, parseTimelineHistory, walFileName } from './timeline-histo
  * no parent timeline, no member can switch to the reserved timeline.
  */
 export const PLACEHOLDER = '# pgcm reserved this number, and did not use it\n';
-
-/** The WAL page size in all standard builds of PostgreSQL. */
-const WAL_PAGE_SIZE = 8_192n;
 
 /**
  * Forces the next promotion to use the given timeline number. A promotion takes the first timeline number that has no
@@ -52,11 +51,11 @@ export async function removeUnfitHistories(
   control: DataControlFile,
 ): Promise<readonly number[]> {
   const folder = join(dataDirectory, 'pg_wal');
-  const reached = Math.max(control.timeline, control.recovered.timeline);
+  const reached = timelineReached(control);
   const removed: number[] = [];
   const newest = [...(await timelinesIn(folder))].sort((a, b) => b - a);
   for (const timeline of newest) {
-    if (timeline <= reached || (await isContinuation(folder, timeline, reached, control))) break;
+    if (timeline <= reached || (await isContinuation(folder, timeline, control))) break;
     await removeFile(join(folder, historyName(timeline)));
     removed.push(timeline);
   }
@@ -85,18 +84,19 @@ async function timelinesIn(folder: string): Promise<readonly number[]> {
   return names.filter((name) => /^[0-9A-F]{8}\.history$/.test(name)).map((name) => Number.parseInt(name, 16));
 }
 
-/** Whether recovery can reach `timeline` with the WAL in `folder`. The control file says where recovery starts. */
-async function isContinuation(
-  folder: string,
-  timeline: number,
-  reached: number,
-  { checkpoint, recovered, segmentSize }: DataControlFile,
-): Promise<boolean> {
+/**
+ * Whether recovery can reach `timeline` with the WAL in `folder`. A standby that was connected to a new primary only
+ * for a moment can have the history file of the new timeline, but no WAL of it. Recovery would then continue on the old
+ * timeline, and diverge from the primary.
+ */
+async function isContinuation(folder: string, timeline: number, control: DataControlFile): Promise<boolean> {
+  const { segmentSize } = control;
+  const reached = timelineReached(control);
   const history = await historyIn(folder, timeline);
-  const fork = history.find((one) => one.timeline === reached)?.position;
-  if (fork === undefined || checkpoint >= fork || recovered.position > fork) return false;
+  const fork = leftAt(history, reached);
+  if (fork === undefined || !canFollow(control, history)) return false;
   const followed = [...history.map((one) => one.timeline).filter((one) => one > reached), timeline];
-  for (const one of followed) if (await hasPage(folder, one, fork, BigInt(segmentSize))) return true;
+  for (const one of followed) if (await hasPage({ folder, segmentSize, timeline: one }, fork)) return true;
   return false;
 }
 
@@ -114,22 +114,4 @@ async function readHistory(
 ): Promise<ReturnType<typeof parseTimelineHistory>> {
   const file = join(folder, historyName(timeline));
   return parseTimelineHistory(await readFile(file, 'utf8'), timeline, file);
-}
-
-/**
- * Whether this member has the first WAL page of a timeline. A standby that was connected to a new primary only for a
- * moment can have the history file of the new timeline, but no WAL of this timeline. Without that WAL, recovery cannot
- * switch to the new timeline at the fork point. It would continue on the old timeline, and diverge from the primary.
- */
-async function hasPage(folder: string, timeline: number, at: bigint, segmentSize: bigint): Promise<boolean> {
-  const page = at - (at % WAL_PAGE_SIZE);
-  const file = await open(join(folder, walFileName(timeline, at, segmentSize))).catch(() => undefined);
-  if (file === undefined) return false;
-  try {
-    // A page header contains the LSN of the page. A page that was never received is zeroed or has a different LSN.
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(8), 0, 8, Number(page % segmentSize) + 8);
-    return bytesRead === 8 && buffer.readBigUInt64LE() === page;
-  } finally {
-    await file.close();
-  }
 }

@@ -1,13 +1,9 @@
-import { open, readdir } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ifExists } from '../../../util/files/if-exists.js';
-import { walFileName } from './timeline-history.js';
-
-/** The sizes, in bytes, in all standard builds of PostgreSQL. The first page of a file has a longer header. */
-const PAGE = 8_192n;
-const PAGE_HEADER = 24n;
-const FILE_HEADER = 40n;
-const RECORD_HEADER = 24n;
+import { hasPage, type WalSource } from './wal-pages.js';
+import { isSound, readWal } from './wal-reader.js';
+import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from './wal-segment.js';
+import type { TimelineSwitch } from '../../../domain/replication/wal-position.js';
 
 /** Reads the WAL files of this member, to learn what a PostgreSQL that accepts no connections cannot tell. */
 export class LocalWal {
@@ -24,53 +20,56 @@ export class LocalWal {
     return timelinesIn(this.#folder);
   }
 
-  /** Whether the page with this position was written. An unused page has zeros or old WAL, and so a wrong address. */
-  async hasPage(timeline: number, position: bigint): Promise<boolean> {
-    const page = position - (position % PAGE);
-    return (await this.#read(timeline, page + 8n, 8))?.readBigUInt64LE() === page;
+  /** For `readWal` and `hasPage`. */
+  source(timeline: number, history?: WalSource['history']): WalSource {
+    return { folder: this.#folder, segmentSize: Number(this.#segmentSize), timeline, history };
   }
 
   /** The beginning of the last file that follows `position` without a gap, or `position` itself if none follows. */
   async lastFileFrom(timeline: number, position: bigint): Promise<bigint> {
     const next = position - (position % this.#segmentSize) + this.#segmentSize;
-    return (await this.hasPage(timeline, next)) ? this.lastFileFrom(timeline, next) : position;
+    return (await hasPage(this.source(timeline), next)) ? this.lastFileFrom(timeline, next) : position;
+  }
+
+  /** A position after `fork` that this timeline's WAL has reached. Undefined if at most a part of a record follows. */
+  async reachAfter(timeline: number, fork: bigint): Promise<bigint | undefined> {
+    const source = this.source(timeline);
+    const ending = await readWal(source, fork, { until: fork + 1n });
+    if (ending.end > fork) return ending.end;
+    return isSound(ending) || !(await hasPage(source, fork)) ? undefined : fork + 1n;
+  }
+
+  /** After a promotion at `fork`: whether the WAL from there to `received` is merely the first part of one record. */
+  async isCutAt(
+    { timeline, position }: TimelineSwitch,
+    received: bigint,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    // The promotion has removed the later segments of the old timeline.
+    const segmentEnd = position - (position % this.#segmentSize) + this.#segmentSize;
+    const written = received < segmentEnd ? received : segmentEnd;
+    const { end, cutRecordEnd = 0n } = await readWal(this.source(timeline), position, {
+      signal,
+      written,
+      until: position + 1n,
+    });
+    return end === position && cutRecordEnd > received;
   }
 
   /**
-   * Where the record ends that follows `position`, according to its header. Undefined if no record follows.
-   * @param position the end of a record
+   * Whether PostgreSQL has written this segment to its end. It may have been damaged since.
+   * @param next the name of the following segment, if that may be on a later timeline
    */
-  async endOfNextRecord(timeline: number, position: bigint): Promise<bigint | undefined> {
-    if (!(await this.hasPage(timeline, position))) return undefined;
-    let at = this.#afterHeader(position);
-    let left = BigInt((await this.#read(timeline, at, 4))?.readUInt32LE() ?? 0);
-    if (left < RECORD_HEADER) return undefined;
-    for (let room = PAGE - (at % PAGE); left > room; room = PAGE - (at % PAGE)) {
-      left -= room;
-      at = this.#afterHeader(at + room);
-    }
-    return at + left;
-  }
-
-  #afterHeader(position: bigint): bigint {
-    if (position % this.#segmentSize === 0n) return position + FILE_HEADER;
-    return position % PAGE === 0n ? position + PAGE_HEADER : position;
-  }
-
-  async #read(timeline: number, position: bigint, length: number): Promise<Buffer | undefined> {
-    const path = join(this.#folder, walFileName(timeline, position, this.#segmentSize));
-    // With a WAL archive, a promotion renames the last file of the old timeline.
-    const file = (await ifExists(open(path))) ?? (await ifExists(open(`${path}.partial`)));
-    try {
-      const read = await file?.read(Buffer.alloc(length), 0, length, Number(position % this.#segmentSize));
-      return read?.bytesRead === length ? read.buffer : undefined;
-    } finally {
-      await file?.close();
-    }
+  async isFinished(name: string, next = name): Promise<boolean> {
+    const segmentSize = Number(this.#segmentSize);
+    const file = { path: join(this.#folder, name), name, segmentSize };
+    const end = beginOf(name, segmentSize) + this.#segmentSize;
+    const goesOn = (await hasPage(file, end - 1n)) && (await hasPage(this.source(timelineOf(next)), end));
+    return goesOn || isComplete(file);
   }
 }
 
 export async function timelinesIn(folder: string): Promise<readonly number[]> {
-  const names = (await readdir(folder)).filter((name) => /^[0-9A-F]{24}$/.test(name));
-  return [...new Set(names.map((name) => Number.parseInt(name.slice(0, 8), 16)))];
+  const names = (await readdir(folder)).filter((name) => SEGMENT_NAME.test(name));
+  return [...new Set(names.map(timelineOf))];
 }

@@ -7,7 +7,8 @@ import { namesIn } from '../disk/layout.js';
 import { LocalWal } from './local-wal.js';
 import type { PrimaryWal } from './primary-wal.js';
 import { walFileName } from './timeline-history.js';
-import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from './wal-segment.js';
+import { beginOf, SEGMENT_NAME } from './wal-segment.js';
+import { timelineOfSegment } from '../../../domain/replication/ancestry.js';
 
 /** The WAL files that lead this member along the history of a primary. */
 export class NeededWal {
@@ -22,11 +23,9 @@ export class NeededWal {
     this.#status = new ArchiveStatus(dataDirectory);
   }
 
-  /** A segment with a fork counts as part of the later timeline. The earlier one may go on in another direction. */
   nameAt(position: bigint): string {
-    const end = position - (position % this.size) + this.size;
-    const { timeline } = this.#line.history.find((fork) => fork.position >= end) ?? this.#line;
-    return walFileName(timeline, position, this.size);
+    const { history, timeline } = this.#line;
+    return walFileName(timelineOfSegment(history, timeline, position, this.size), position, this.size);
   }
 
   /** The begin of the first segment, from this position on, that pg_wal lacks in whole or in part. */
@@ -35,7 +34,9 @@ export class NeededWal {
     const done = new Set(await this.#status.names('done'));
     for (let begin = position - (position % this.size); ; begin += this.size) {
       const name = this.nameAt(begin);
-      if (!files.has(name) || !(done.has(name) || (await this.#isComplete(begin)))) return begin;
+      if (!files.has(name)) return begin;
+      if (!done.has(name) && !(await this.#local.isFinished(name, this.nameAt(begin + this.size))))
+        return begin;
     }
   }
 
@@ -45,7 +46,7 @@ export class NeededWal {
     const known = [...forks, this.#line].map((one) => one.timeline);
     if ((await this.#local.timelines()).some((one) => one > timeline && !known.includes(one))) return true;
     for (const fork of forks)
-      if ((await this.#local.endOfNextRecord(fork.timeline, fork.position)) !== undefined) return true;
+      if ((await this.#local.reachAfter(fork.timeline, fork.position)) !== undefined) return true;
     return false;
   }
 
@@ -56,13 +57,6 @@ export class NeededWal {
       const needed = this.nameAt(beginOf(name, Number(this.size)));
       return name < needed && !files.has(needed);
     });
-  }
-
-  async #isComplete(begin: bigint): Promise<boolean> {
-    const has = (at: bigint): Promise<boolean> => this.#local.hasPage(timelineOf(this.nameAt(at)), at);
-    // This saves reading the whole file.
-    if ((await has(begin + this.size - 1n)) && (await has(begin + this.size))) return true;
-    return isComplete(join(this.#status.wal, this.nameAt(begin)), begin);
   }
 }
 

@@ -27,12 +27,11 @@ import type { WalPages } from './wal-pages.js';
  */
 export type Obstacle = 'unwritten' | 'bad-page' | 'no-record' | 'bad-record';
 
-export interface ChainOptions {
+interface ChainOptions {
   /** The record before the start may be longer than a segment. */
   readonly mayFollowLongRecord?: boolean;
   /** The first page begins with this many bytes of an earlier record, which only the page headers can confirm. */
   readonly skip?: number;
-  readonly onCommit?: ((time: number) => void) | undefined;
 }
 
 const LINK_END = IN_RECORD.previous + 8;
@@ -41,6 +40,9 @@ const LINK_END = IN_RECORD.previous + 8;
 export class RecordChain {
   /** The end of the last complete record. */
   end: number;
+  /** Where that record begins. */
+  last: number | undefined;
+  lastCommit: number | undefined;
   /** The page that `take` needs next, or that had the obstacle. */
   page: number;
   /** Where the record after `end` begins. */
@@ -51,7 +53,6 @@ export class RecordChain {
   #done = 0;
   #checksum = 0;
   #isSkipping: boolean;
-  #previous: number | undefined;
   readonly #head = new DataView(new ArrayBuffer(RECORD_HEAD));
   readonly #seen: { magic?: number; system?: bigint; timeline: number } = { timeline: 1 };
   readonly #pages: WalPages;
@@ -102,9 +103,9 @@ export class RecordChain {
       this.#checksum = crc32c(page, offset + Math.max(0, RECORD_HEADER - done), to, this.#checksum);
       if (this.#done < this.length) return undefined;
       if (!matchesChecksum(head, this.#checksum)) return 'bad-record';
-      if (isCommit(head)) this.#options.onCommit?.(commitTime(head));
+      if (isCommit(head)) this.lastCommit = commitTime(head);
       if (isSwitch(head)) unit = this.#pages.segmentSize;
-      this.#previous = this.start;
+      this.last = this.start;
     }
     if (this.#done < this.length) return undefined;
     this.end = roundUp(this.page + to, unit);
@@ -121,7 +122,7 @@ export class RecordChain {
   /** An old record in a recycled file has a valid checksum. But it points back by more than a segment. */
   #isLinked(): boolean {
     const previous = this.#pages.placeIn(this.#head, IN_RECORD.previous);
-    if (this.#previous !== undefined) return previous === this.#previous;
+    if (this.last !== undefined) return previous === this.last;
     if (previous >= this.start) return false;
     // Directly after a page header, a record is as new as that header.
     if (this.start === this.#pages.afterHeader(roundDown(this.start, PAGE))) return true;

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { quote } from '../../../domain/address.js';
-import { describeError, PgcmError } from '../../../domain/errors.js';
+import { describeError, hasCode, PgcmError } from '../../../domain/errors.js';
 import type { TimelineSwitch } from '../../../domain/postgres.js';
 import type { Limit } from '../../../domain/time.js';
 import { runWithDeadline } from '../../../util/time/deadline.js';
@@ -121,6 +121,16 @@ export async function readLocalHistory(
       if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
       throw new PgcmError('unavailable', `${file}: ${describeError(error)}`, { cause: error });
     }
+  });
+}
+
+/** Like `readLocalHistory`, but a file without valid entries counts as missing. It may only reserve its number. */
+export function readUsedHistory(
+  ...args: Parameters<typeof readLocalHistory>
+): Promise<readonly TimelineSwitch[] | undefined> {
+  return readLocalHistory(...args).catch((error: unknown) => {
+    if (hasCode(error, 'invalid-answer')) return undefined;
+    throw error;
   });
 }
 

@@ -1,9 +1,15 @@
 import { open, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TimelineSwitch } from '../../../domain/replication/wal-position.js';
 import { ifExists } from '../../../util/files/if-exists.js';
 import { walFileName } from './timeline-history.js';
 import { IN_PAGE, PAGE, PAGE_HEADER, roundDown, SEGMENT_HEADER, viewOf } from './wal-format.js';
+import {
+  includesStart,
+  leftAt,
+  lineageOf,
+  timelinesAt,
+  type Lineage,
+} from '../../../domain/replication/ancestry.js';
 
 /** The WAL of one timeline in a folder. */
 export interface WalSource {
@@ -11,7 +17,7 @@ export interface WalSource {
   readonly segmentSize: number;
   readonly timeline: number;
   /** With this, positions before a fork are also read from the files of the ancestors. */
-  readonly history?: readonly TimelineSwitch[] | undefined;
+  readonly history?: Lineage | undefined;
 }
 
 /** A single segment. Its file need not have its name. */
@@ -33,8 +39,13 @@ const LONGEST_READ = 64 * PAGE;
 export class WalPages {
   readonly segmentSize: number;
   readonly timeline: number;
+  /** Set once the disk has refused a read. */
+  diskError: Error | undefined;
   readonly #source: WalSource | SegmentFile;
+  readonly #lineage: Lineage;
   readonly #originHigh: number;
+  /** Without a history: the timeline has begun by here. Only its first file has pages of an ancestor. */
+  #ownFrom: number;
   #memory: Buffer | undefined;
   #cached = { from: 0, length: 0 };
 
@@ -42,7 +53,9 @@ export class WalPages {
     this.#source = source;
     this.segmentSize = source.segmentSize;
     this.timeline = 'name' in source ? Number.parseInt(source.name.slice(0, 8), 16) : source.timeline;
+    this.#lineage = lineageOf('name' in source ? [] : (source.history ?? []), this.timeline);
     this.#originHigh = Number(near >> 32n);
+    this.#ownFrom = roundDown(this.placeOf(near), this.segmentSize) + this.segmentSize;
   }
 
   placeOf(position: bigint): number {
@@ -76,9 +89,19 @@ export class WalPages {
     return place;
   }
 
-  /** An unused page has zeros or old WAL, and so a wrong address. */
+  /**
+   * An unused page has zeros or old WAL, and so a wrong address. But a promotion may recycle what the old timeline had
+   * after the fork at the same address.
+   */
   isWritten(page: DataView, place: number): boolean {
-    return this.placeIn(page, IN_PAGE.address) === place && this.positionOf(place) > 0n;
+    const position = this.positionOf(place);
+    if (page.getBigUint64(IN_PAGE.address, true) !== position || position === 0n) return false;
+    const timeline = page.getUint32(IN_PAGE.timeline, true);
+    if (timeline === this.timeline) this.#ownFrom = Math.min(this.#ownFrom, place);
+    if (timeline >= this.timeline) return true;
+    return this.#lineage.length > 1
+      ? includesStart(this.#lineage, timeline, position)
+      : place < this.#ownFrom;
   }
 
   /** Reads ahead. The result is valid until the next call. */
@@ -122,14 +145,14 @@ export class WalPages {
 
   /** A timeline's first file begins with a copy of its parent's WAL. A standby may have either file only in part. */
   async #fill(target: Buffer, place: number): Promise<void> {
-    const history = ('history' in this.#source && this.#source.history) || [];
-    const ends = history.map(({ position }) => this.placeOf(position));
-    const segmentEnd = roundDown(place, this.segmentSize) + this.segmentSize;
-    const newest = history.findIndex((_, i) => (ends[i] ?? 0) >= segmentEnd);
-    await this.#read(history[newest]?.timeline ?? this.timeline, target, place);
-    for (const { timeline, position } of history.slice(0, newest < 0 ? undefined : newest).reverse()) {
-      const length = Math.min(this.placeOf(position) - place, target.length);
-      if (length <= 0) break;
+    const [newest = this.timeline, ...ancestors] = timelinesAt(
+      this.#lineage,
+      this.positionOf(place),
+      BigInt(this.segmentSize),
+    );
+    await this.#read(newest, target, place);
+    for (const timeline of ancestors) {
+      const length = Math.min(this.placeOf(leftAt(this.#lineage, timeline) ?? 0n) - place, target.length);
       let older: Buffer | undefined;
       for (let at = 0; at < length; at += PAGE) {
         if (this.isWritten(viewOf(target, at), place + at)) continue;
@@ -143,8 +166,27 @@ export class WalPages {
   async #read(timeline: number, target: Buffer, place: number): Promise<Buffer> {
     const file = await this.#open(walFileName(timeline, this.positionOf(place), BigInt(this.segmentSize)));
     if (file === undefined) return target.fill(0);
-    await readAround(file, target, place - roundDown(place, this.segmentSize)).finally(() => file.close());
+    await this.#readAround(file, target, place - roundDown(place, this.segmentSize)).finally(() =>
+      file.close(),
+    );
     return target;
+  }
+
+  /** Reads all that the disk still gives. */
+  async #readAround(file: FileHandle, target: Buffer, offset: number): Promise<void> {
+    for (let at = 0; at < target.length;) {
+      try {
+        const { bytesRead } = await file.read(target, at, target.length - at, offset + at);
+        if (bytesRead === 0) target.fill(0, at);
+        at += bytesRead || target.length;
+      } catch (error) {
+        if (!(error instanceof Error && 'code' in error && error.code === 'EIO')) throw error;
+        this.diskError = error;
+        const nextPage = roundDown(at, PAGE) + PAGE;
+        target.fill(0, at, nextPage);
+        at = nextPage;
+      }
+    }
   }
 
   async #open(name: string): Promise<FileHandle | undefined> {
@@ -156,24 +198,11 @@ export class WalPages {
   }
 }
 
-/** Reads all that the disk still gives. */
-async function readAround(file: FileHandle, target: Buffer, offset: number): Promise<void> {
-  for (let at = 0; at < target.length;) {
-    try {
-      const { bytesRead } = await file.read(target, at, target.length - at, offset + at);
-      if (bytesRead === 0) target.fill(0, at);
-      at += bytesRead || target.length;
-    } catch (error) {
-      if (!(error instanceof Error && 'code' in error && error.code === 'EIO')) throw error;
-      const nextPage = roundDown(at, PAGE) + PAGE;
-      target.fill(0, at, nextPage);
-      at = nextPage;
-    }
-  }
-}
-
 /** Whether the page with this position was written. That says nothing about its records. */
 export async function hasPage(source: WalSource | SegmentFile, position: bigint): Promise<boolean> {
   const pages = new WalPages(source, position);
-  return (await pages.written(pages.placeOf(position))) !== undefined;
+  const page = await pages.written(pages.placeOf(position));
+  // Files that seem unused get deleted.
+  if (page === undefined && pages.diskError !== undefined) throw pages.diskError;
+  return page !== undefined;
 }

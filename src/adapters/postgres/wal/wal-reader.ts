@@ -23,10 +23,16 @@ export interface WalEnding {
   readonly why: 'clean' | 'cut' | 'damage' | 'doubt';
   /** With `doubt`: no complete commit lies beyond the end, so the files have nothing more that could be saved. */
   readonly isOnlyTail?: true;
+  /** Where the unfinished record after `end` would end. No page header before `written` contradicts that. */
+  readonly cutRecordEnd?: bigint;
+  /** Where the last complete record begins, if one was read. */
+  readonly lastRecord?: bigint;
+  /** The time of the last commit that was read. */
+  readonly lastCommit?: number;
 }
 
 export interface WalReading {
-  readonly signal: AbortSignal;
+  readonly signal?: AbortSignal;
   /** The WAL of this timeline is known to have been flushed at least up to here. */
   readonly written?: bigint | undefined;
   /** Stops soon after a record that ends here or later, and calls that a clean end. */
@@ -35,7 +41,6 @@ export interface WalReading {
   readonly mayStartInRecord?: boolean;
   /** Called once for each megabyte. The position may lie within a record. */
   readonly onProgress?: ((position: bigint) => void) | undefined;
-  readonly onCommit?: (time: number) => void;
 }
 
 const MEGABYTE = 1_024 ** 2;
@@ -45,47 +50,49 @@ const LONGEST_HOLE = { expectedEnd: 8 * PAGE, otherwise: 2 * MEGABYTE };
 
 export const isSound = ({ why }: WalEnding): boolean => why === 'clean' || why === 'cut';
 
+export const mayHideCommits = (ending: WalEnding): boolean => !isSound(ending) && ending.isOnlyTail !== true;
+
 /** @param from the start or the end of a record */
 export async function readWal(
   source: WalSource | SegmentFile,
   from: bigint,
   options: WalReading,
 ): Promise<WalEnding> {
-  for (let start = from; ;) {
-    const pages = new WalPages(source, start);
+  let read: Omit<WalEnding, 'why'> = { end: from };
+  for (;;) {
+    const pages = new WalPages(source, from);
     const chain = await chainFrom(
       pages,
-      pages.placeOf(start),
-      start === from ? options : { ...options, mayStartInRecord: false },
+      pages.placeOf(read.end),
+      read.end === from && options.mayStartInRecord === true,
     );
     const obstacle = await follow(chain, pages, options);
-    const end = pages.positionOf(chain.end);
-    if (obstacle === undefined) return { end, why: 'clean' };
+    read = {
+      ...read,
+      end: pages.positionOf(chain.end),
+      ...(chain.last !== undefined && { lastRecord: pages.positionOf(chain.last) }),
+      ...(chain.lastCommit !== undefined && { lastCommit: chain.lastCommit }),
+    };
+    if (obstacle === undefined) return { ...read, why: 'clean' };
     const lastPage = await checksumOf(pages, chain.page);
-    if (end === start && obstacle === 'unwritten' && (await lacksStart(chain, pages)))
-      return { end, why: 'doubt' };
-    const ending = { end, ...(await explain(obstacle, chain, pages, options)) };
+    const ending = { ...read, ...(await explain(obstacle, chain, pages, options)) };
     // WAL that is written during the read seems to lie beyond a hole. But then the last page has changed too.
-    if (isSound(ending) || lastPage === (await checksumOf(new WalPages(source, start), chain.page)))
-      return ending;
-    start = end;
+    if (!isSound(ending) && lastPage !== (await checksumOf(new WalPages(source, from), chain.page))) continue;
+    if (read.end > from || obstacle !== 'unwritten' || !(await lacksStart(chain, pages))) return ending;
+    return { ...read, why: 'doubt', ...(!mayHideCommits(ending) && { isOnlyTail: true }) };
   }
 }
 
 const checksumOf = async (pages: WalPages, page: number): Promise<number> =>
   crc32c(await pages.next(page), 0, PAGE);
 
-async function chainFrom(
-  pages: WalPages,
-  from: number,
-  { mayStartInRecord, onCommit }: WalReading,
-): Promise<RecordChain> {
+async function chainFrom(pages: WalPages, from: number, mayStartInRecord: boolean): Promise<RecordChain> {
   const begin = roundDown(from, PAGE);
   const page = await pages.next(begin);
   const endOfRest = (one: DataView, place: number): number =>
     roundUp(pages.advance(place, restOn(one)), ALIGNMENT);
-  if (!pages.isWritten(page, begin)) return new RecordChain(pages, from, { onCommit });
-  const skip = mayStartInRecord === true ? restOn(page) : 0;
+  if (!pages.isWritten(page, begin)) return new RecordChain(pages, from, {});
+  const skip = mayStartInRecord ? restOn(page) : 0;
   const first = skip > 0 ? endOfRest(page, begin) : from;
   let mayFollowLongRecord = first > begin && first === endOfRest(page, begin);
   // Such a record would also cover these pages, unless their file is gone.
@@ -96,7 +103,7 @@ async function chainFrom(
     const earlier = mayFollowLongRecord ? await pages.written(place) : undefined;
     if (earlier !== undefined && endOfRest(earlier, place) !== first) mayFollowLongRecord = false;
   }
-  return new RecordChain(pages, from, { skip, mayFollowLongRecord, onCommit });
+  return new RecordChain(pages, from, { skip, mayFollowLongRecord });
 }
 
 async function follow(
@@ -106,7 +113,7 @@ async function follow(
 ): Promise<Obstacle | undefined> {
   const enough = until === undefined ? Infinity : pages.placeOf(until);
   for (;;) {
-    signal.throwIfAborted();
+    signal?.throwIfAborted();
     const obstacle = chain.take(await pages.next(chain.page));
     if (chain.end >= enough) return undefined;
     if (obstacle !== undefined) return obstacle;
@@ -149,6 +156,7 @@ async function explain(
   if (hasSegment || (record !== undefined && record < written)) return { why: 'damage' };
   if (hasCommit) return { why: 'doubt' };
   const isTorn = obstacle === 'bad-page' || (obstacle === 'bad-record' && written <= Math.max(start, page));
-  if (isTorn || hasPage || record !== undefined) return { why: 'doubt', isOnlyTail: true };
-  return { why: hasBegun || written > end ? 'cut' : 'clean' };
+  const cut = isCutAtWritten && { cutRecordEnd: pages.positionOf(pages.advance(start, length)) };
+  if (isTorn || hasPage || record !== undefined) return { why: 'doubt', isOnlyTail: true, ...cut };
+  return { why: hasBegun || written > end ? 'cut' : 'clean', ...cut };
 }

@@ -32,7 +32,7 @@ export async function findRemains(
   pages: WalPages,
   stop: Stop,
   longestHole: number,
-  signal: AbortSignal,
+  signal: AbortSignal | undefined,
 ): Promise<Remains> {
   const segmentEnd = roundDown(stop.page, pages.segmentSize) + pages.segmentSize;
   let record: number | undefined;
@@ -45,7 +45,7 @@ export async function findRemains(
     page <= Math.min(segmentEnd, lastWritten + longestHole) && !hasCommit;
     page += PAGE
   ) {
-    signal.throwIfAborted();
+    signal?.throwIfAborted();
     if (pages.isWritten(await pages.next(page), page)) lastWritten = Math.max(lastWritten, page);
     // The last page may have lost only its header.
     if (page > lastWritten + PAGE) continue;

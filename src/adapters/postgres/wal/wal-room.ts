@@ -26,6 +26,7 @@ import { configuredValue } from '../process/start-settings.js';
 import { unfinishedWork, isEarlierData } from '../data/state-files.js';
 import { beginOf, isComplete, SEGMENT_NAME, timelineOf } from './wal-segment.js';
 import type { WalSpool } from '../archive/wal-spool.js';
+import { hasPage } from './wal-pages.js';
 
 /** With less free space, a standby cannot start, or will soon be unable to receive WAL. */
 const FULL = 64 * 1024 ** 2;
@@ -145,7 +146,7 @@ export class WalRoom {
     for (const name of segmentsIn(await this.#status.names('done'))) {
       const begin = beginOf(name, segmentSize);
       if (found.length >= most || !isSpent({ name, begin }, needs)) continue;
-      if (!(await isComplete(join(folder, name), begin))) continue;
+      if (!(await isComplete({ path: join(folder, name), name, segmentSize }))) continue;
       // A standby calls a segment `done` even if its primary never archives it. pgBackRest accepts a file twice.
       if (isOwnArchive(this.#options, command))
         await runArchiveCommand(this.#options, command, { folder, name }, signal);
@@ -160,7 +161,7 @@ export class WalRoom {
     const found: LocalSegment[] = [];
     for (const name of segmentsIn(await this.#status.unmarked())) {
       const begin = beginOf(name, segmentSize);
-      if (!(await wal.hasPage(timelineOf(name), begin))) found.push({ name, begin });
+      if (!(await hasPage(wal.source(timelineOf(name)), begin))) found.push({ name, begin });
     }
     return found;
   }

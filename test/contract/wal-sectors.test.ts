@@ -1,0 +1,3 @@
+import { sweepSectors } from './wal-sweep.js';
+
+sweepSectors(3);

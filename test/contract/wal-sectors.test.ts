@@ -1,3 +1,3 @@
 import { sweepSectors } from './wal-sweep.js';
 
-sweepSectors(3);
+sweepSectors(5);

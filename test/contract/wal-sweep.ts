@@ -114,6 +114,14 @@ export function sweepSectors(parts: number): void {
       for (const at of [sample.from, sample.from + SEGMENT]) await checkArchive(at, sample.to);
     });
 
+    it('can be read record by record', async () => {
+      for (const { start, end } of seededShare(sample.records, parts))
+        assert.equal(
+          (await readWal(walOf(sample.data), BigInt(start), { until: BigInt(start + 1) })).end,
+          BigInt(end),
+        );
+    });
+
     const spoilers: Record<string, typeof zeros> = {
       zeros,
       garbage: (from, to) => noise(from, to - from),

@@ -67,8 +67,8 @@ export class RecordChain {
     this.#isSkipping = this.length > 0;
   }
 
-  /** Reads the records on the next page. */
-  take(page: DataView): Obstacle | undefined {
+  /** Reads the records on the next page. Once `end` has reached `enough`, the chain is not to be continued. */
+  take(page: DataView, enough: number): Obstacle | undefined {
     if (!this.#pages.isWritten(page, this.page)) return 'unwritten';
     if (!this.#acceptHeader(page)) return 'bad-page';
     const first = this.#pages.afterHeader(this.page);
@@ -80,7 +80,7 @@ export class RecordChain {
     for (let place = Math.max(first, this.start); place < pageEnd; place = this.start) {
       const obstacle = this.#takePart(page, (place - this.page) | 0);
       if (obstacle !== undefined) return obstacle;
-      if (this.#done > 0) break;
+      if (this.#done > 0 || this.end >= enough) break;
     }
     this.page = Math.max(pageEnd, this.end);
     return undefined;

@@ -35,7 +35,7 @@ export interface WalReading {
   readonly signal?: AbortSignal;
   /** The WAL of this timeline is known to have been flushed at least up to here. */
   readonly written?: bigint | undefined;
-  /** Stops soon after a record that ends here or later, and calls that a clean end. */
+  /** Stops after the first record that ends here or later, and calls that a clean end. */
   readonly until?: bigint;
   /** The start is the beginning of a page, and may lie within a record. */
   readonly mayStartInRecord?: boolean;
@@ -114,7 +114,7 @@ async function follow(
   const enough = until === undefined ? Infinity : pages.placeOf(until);
   for (;;) {
     signal?.throwIfAborted();
-    const obstacle = chain.take(await pages.next(chain.page));
+    const obstacle = chain.take(await pages.next(chain.page), enough);
     if (chain.end >= enough) return undefined;
     if (obstacle !== undefined) return obstacle;
     if (chain.page % MEGABYTE === 0) onProgress?.(pages.positionOf(chain.page));
@@ -136,7 +136,9 @@ async function explain(
 ): Promise<Omit<WalEnding, 'end'>> {
   const { end, start, length, page } = chain;
   const written = pages.placeOf(options.written ?? 0n);
-  const hasBegun = length > 0 && obstacle !== 'no-record';
+  // The last bytes of a page hold only a length, which may be that of old WAL.
+  const mayBeOld = page - start === ALIGNMENT && written <= start;
+  const hasBegun = length > 0 && obstacle !== 'no-record' && !mayBeOld;
   // All page headers up to `written` agree that the record goes on beyond it.
   const isCutAtWritten =
     hasBegun &&

@@ -150,6 +150,7 @@ describe("what a member's files say about its WAL", () => {
 
   it("doubts a primary's data whose WAL cannot be read, so that pgcm rejoin can give it up", async () => {
     const { old, next } = await members.startPair();
+    for (const sql of ['SELECT pg_switch_wal()', 'CHECKPOINT']) await old.ask(sql);
     const sector = await nextSector(old);
     await old.ask('INSERT INTO t SELECT generate_series(1, 1000)');
     await next.catchesUpWith(old);

@@ -29,7 +29,7 @@ function count(
     lineage: [{ timeline: 2, position: OPEN_END }],
     size: 100n,
     segmentOf: (position: bigint) => position - (position % 100n),
-    ending: () => Promise.resolve({ why: 'clean', ...tail }),
+    endingAfter: () => Promise.resolve({ why: 'clean', ...tail }),
     span: () => Promise.resolve({ first, last }),
     read(range: { first: bigint; last: bigint }, onRecord: (record: WalRecord) => void) {
       assert.ok(range.first >= first && range.first <= last);

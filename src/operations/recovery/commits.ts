@@ -1,7 +1,6 @@
 import type { LostCommits, LostHost } from '../../domain/replication/recovery.js';
 import type { WalFiles, WalRecord } from './wal-files.js';
 import { forkOf, OPEN_END } from '../../domain/replication/ancestry.js';
-import { PAGE } from '../../adapters/postgres/wal/wal-format.js';
 import { mayHideCommits } from '../../adapters/postgres/wal/wal-reader.js';
 
 /** Finds commits in the WAL. */
@@ -97,12 +96,7 @@ export async function countLostCommits(
   const { checkpoint, recovered, isIncomplete } = wal.control;
   const written = !isIncomplete && recovered.position > fork ? recovered.position : undefined;
   // This comes first, because the WAL may still grow.
-  const tail = await wal.ending(fork - (fork % BigInt(PAGE)), {
-    signal,
-    written,
-    until: end,
-    mayStartInRecord: true,
-  });
+  const tail = await wal.endingAfter(fork, { signal, written, until: end });
   const { first: oldest, last } = await wal.span();
   const doubt = fork < oldest ? 'PostgreSQL has removed the first WAL that it wrote after the loss' : '';
   let found: LostCommits = { ...none, doubt };

@@ -20,6 +20,7 @@ import {
 } from '../../domain/replication/ancestry.js';
 import { hasPage } from '../../adapters/postgres/wal/wal-pages.js';
 import { readWal, type WalEnding, type WalReading } from '../../adapters/postgres/wal/wal-reader.js';
+import { PAGE, RECORD_HEADER } from '../../adapters/postgres/wal/wal-format.js';
 
 export interface WalRecord {
   readonly manager: string;
@@ -118,10 +119,20 @@ export class WalFiles {
     return readWal(this.#wal.source(this.timeline, this.lineage.slice(0, -1)), from, reading);
   }
 
+  /** Like `ending`, from any position: it may lie within a record, in the padding after a switch, or beyond damage. */
+  async endingAfter(position: bigint, reading: WalReading): Promise<WalEnding> {
+    const anywhere = { ...reading, mayStartInRecord: true };
+    const { end } = await this.ending(this.segmentOf(position), { ...anywhere, until: position });
+    return end >= position && position > this.segmentOf(position)
+      ? this.ending(end, reading)
+      : this.ending(position - (position % BigInt(PAGE)), anywhere);
+  }
+
   /** Where the replay stops after a start of PostgreSQL. @throws PgcmError `refused` if it cannot even begin */
   async endOfReplay(signal: AbortSignal): Promise<WalEnding> {
     await this.#segmentOfCheckpoint();
-    return this.ending(this.control.redo, { signal });
+    const { redo, checkpoint } = this.control;
+    return this.ending(redo, { signal, written: checkpoint + BigInt(RECORD_HEADER) });
   }
 
   async #segmentOfCheckpoint(): Promise<bigint> {

@@ -131,7 +131,12 @@ export function sweepSectors(parts: number): void {
     };
     for (const [name, spoil] of Object.entries(spoilers))
       it(`is never sound if a sector with ${name} loses a commit`, async () => {
-        for (const at of seededShare(places(SECTOR), parts))
+        // A sector that begins with the length of a record is the hardest, so every share has some.
+        const starts = new Set(sample.records.map(({ start }) => start));
+        const hardest = places(SECTOR)
+          .filter((at) => starts.has(at))
+          .slice(0, 2);
+        for (const at of new Set([...hardest, ...seededShare(places(SECTOR), parts)]))
           await whileReplaced(at, spoil(at, at + SECTOR), async () => {
             const end = await checkDamage(at, sample.to);
             assert.equal(
